@@ -66,6 +66,7 @@ pub(crate) type RaftHandle = Raft<TypeConfig, StateMachine>;
 
 /// openraft's view of the shared store.
 pub(crate) struct StateMachine {
+    node_id: u64,
     store: SharedStore,
     storage: Storage,
     buggify: Buggify,
@@ -107,6 +108,7 @@ enum ApplyError {
 
 impl StateMachine {
     pub(crate) fn new(
+        node_id: u64,
         store: SharedStore,
         storage: Storage,
         buggify: Buggify,
@@ -121,6 +123,7 @@ impl StateMachine {
             cache: Some(ValueCache::new(store.clone(), storage.clone())),
         };
         Self {
+            node_id,
             store,
             storage,
             buggify,
@@ -142,7 +145,8 @@ impl StateMachine {
 
     /// Applies decoded entries. One that needs a value which cannot be read fails a start. Later it
     /// waits, so that the node keeps its vote and its log, and can be repaired.
-    async fn apply_decoded(&self, mut commands: VecDeque<CommittedEntry>) -> io::Result<()> {
+    async fn apply_decoded(&mut self, mut commands: VecDeque<CommittedEntry>) -> io::Result<()> {
+        self.planted_bugs.entries(&mut commands);
         let mut reported = Vec::new();
         while let Err(error) = self.applier.apply(&mut commands).await {
             if !self.is_replayed {
@@ -189,14 +193,23 @@ impl StateMachine {
         if !gone.is_empty() {
             self.store.note_removed(gone);
         }
+        self.set_membership(next);
+    }
+
+    fn set_membership(&mut self, next: StoredMembership) {
+        if let Some(entry) = next.log_id().filter(|_entry| next.get_node(&self.node_id).is_some()) {
+            self.store.note_member_from(entry.index);
+        }
         self.membership = next;
     }
 
+    /// Decodes and applies `batch`, in parts if its values would take too much memory.
     async fn apply_batch(&mut self, batch: Vec<(Entry, Option<Responder>)>) -> io::Result<()> {
         let mut commands = VecDeque::with_capacity(batch.len());
         // Entries before one that cannot be applied are applied: this node continues to serve that
         // state.
         let mut failed = None;
+        let mut decoded_bytes = 0;
         let committed = self.storage.committed().map(|committed| committed.index);
         for (entry, responder) in batch {
             let next = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
@@ -206,7 +219,10 @@ impl StateMachine {
             let envelope = match entry.payload {
                 EntryPayload::Blank => None,
                 EntryPayload::Normal(encoded) => match self.read(&encoded.0, entry.log_id.index) {
-                    Ok(envelope) => Some(envelope),
+                    Ok((envelope, len)) => {
+                        decoded_bytes += len;
+                        Some(envelope)
+                    }
                     Err(error) => {
                         failed = Some(io::Error::other(error));
                         break;
@@ -224,16 +240,21 @@ impl StateMachine {
                 responder: responder.map(Proposer),
                 mark,
             });
+            if decoded_bytes >= self.store.memory_limit().decoded_entry_bytes() {
+                self.apply_decoded(std::mem::take(&mut commands)).await?;
+                decoded_bytes = 0;
+            }
         }
-        self.planted_bugs.entries(&mut commands);
         self.apply_decoded(commands).await?;
         failed.map_or(Ok(()), Err)
     }
 
-    /// Decodes the envelope of a committed entry and checks that this program supports it.
-    fn read(&self, bytes: &[u8], index: u64) -> Result<Envelope, ApplyError> {
+    /// Decodes the envelope of a committed entry and checks that this program supports it. Returns it
+    /// with its decoded size.
+    fn read(&self, bytes: &[u8], index: u64) -> Result<(Envelope, usize), ApplyError> {
         let (envelope, compressed) =
             Envelope::decode(bytes).map_err(|source| ApplyError::Envelope { index, source })?;
+        let decoded_len = Envelope::decoded_len(bytes.len(), &compressed);
         for value in compressed {
             self.store
                 .note_saved_log_bytes(value.plain.len().saturating_sub(value.compressed.len()));
@@ -249,7 +270,7 @@ impl StateMachine {
         if matches!(command, Command::RaiseFormat { .. }) {
             self.store.note_old_format(index);
         }
-        Ok(envelope)
+        Ok((envelope, decoded_len))
     }
 
     /// Reports an error as the node's failure, and returns it.
@@ -346,7 +367,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         };
         self.applier.replace(store);
         self.last_applied = meta.last_log_id;
-        self.membership = meta.last_membership.clone();
+        self.set_membership(meta.last_membership.clone());
         self.store.replace_removed(removed);
         if let Some(last) = &self.last_applied {
             self.store.read(|store| self.store.hashes().record(last.index, store, 0));

@@ -44,6 +44,11 @@ pub enum RequestRejection {
     /// This node is not in a cluster.
     #[error("this node is not a member of a cluster yet")]
     NotReady,
+    /// This node has not received the data of its cluster yet, or is in none.
+    #[error(
+        "this node does not have the data of its cluster yet; nothing was done: ask another node"
+    )]
+    NoData,
     /// Too many proposals are waiting.
     #[error("too many writes wait; retry after {} ms", retry_after.as_millis())]
     Overloaded {

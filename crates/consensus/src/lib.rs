@@ -78,6 +78,7 @@ pub use mainstay_replica::{
     damage::{Damage, DamageReports, FileDamage, LostWrites},
     feed::{AppliedBatch, ApplyFeed, FeedSubscription},
     histogram::{DurationCounts, DurationHistogram},
+    memory_limit::MemoryLimit,
     pinned_history::{HistoryError, PinnedKeyHistory},
     proposed_options::{LeadObstacle, ProposedOptions, VoterOptions},
     revision_authors::RevisionAuthor,

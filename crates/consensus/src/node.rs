@@ -40,8 +40,9 @@ use mainstay_peer::{
     handshake::LocalIdentity, member_record::MemberRecord, message::ClusterAssignment,
 };
 use mainstay_replica::{
-    damage::DamageReports, feed::FeedSubscription, pinned_history::PinnedKeyHistory,
-    revision_authors::RevisionAuthor, shared_store::AppliedPosition, value_cache::rewrite_garbage,
+    damage::DamageReports, feed::FeedSubscription, memory_limit::MemoryLimit,
+    pinned_history::PinnedKeyHistory, revision_authors::RevisionAuthor,
+    shared_store::AppliedPosition, value_cache::rewrite_garbage,
     values::snapshots::own_snapshot_bytes, versions::Versions,
 };
 use mainstay_storage::Storage;
@@ -206,6 +207,12 @@ impl Consensus {
     #[must_use]
     pub fn follow_changes(&self) -> FeedSubscription {
         self.read(|store| self.core.store.feed().follow_changes(store))
+    }
+
+    /// The limit of this node's memory at its start.
+    #[must_use]
+    pub fn memory_limit(&self) -> MemoryLimit {
+        self.core.store.memory_limit()
     }
 
     /// The current term alone: cheap enough to call for every response.

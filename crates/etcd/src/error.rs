@@ -251,7 +251,7 @@ fn from_not_taken(rejection: &RequestRejection) -> Status {
         RequestRejection::TooLarge { .. } => request_too_large(),
         RequestRejection::ReadOnly { reason } => from_read_only(*reason),
         RequestRejection::Unencodable { .. } => Status::internal(rejection.to_string()),
-        RequestRejection::NotReady => unhealthy(),
+        RequestRejection::NotReady | RequestRejection::NoData => unhealthy(),
         RequestRejection::ShuttingDown => server_stopped(),
         RequestRejection::Damaged(_) => Status::unavailable(format!("etcdserver: {rejection}")),
     }

@@ -422,7 +422,9 @@ fn rejection_problem(rejection: &RequestRejection, detail: String) -> Problem {
         RequestRejection::NoLeader => {
             Problem::unavailable("no_leader", detail).retry_after(Duration::from_millis(200))
         }
-        RequestRejection::NotReady => Problem::unavailable("not_ready", detail),
+        RequestRejection::NotReady | RequestRejection::NoData => {
+            Problem::unavailable("not_ready", detail)
+        }
         // At this code, every released client goes to another node at once.
         RequestRejection::Damaged(_) => {
             let mut problem = Problem::unavailable("not_ready", detail);

@@ -54,7 +54,7 @@ use self::{
     start::Start,
 };
 use crate::{
-    config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind, value_cache::default_cache_bytes},
+    config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
     default_quota::default_quota_bytes,
     enforced_settings, etcd_readiness,
     join::{JoinError, claim::claim, join, scale_down},
@@ -234,8 +234,7 @@ async fn open_and_run(
             systemd::notify(systemd::SystemdState::Ready);
         }
     });
-    let mut storage = StorageOptions::default();
-    storage.values.cache_bytes = default_cache_bytes(mainstay_world::memory_bytes_max());
+    let storage = StorageOptions::default();
     let setup = NodeSetup { config, tls, faults, storage, observe, shutdown };
     let ended = Box::pin(restarts::run(world, listeners, setup)).await;
     history.close().await;
@@ -590,7 +589,9 @@ fn consensus_options(
     } else {
         config.advertise_client_urls.clone()
     };
-    let cache_bytes = config.value_cache_bytes.unwrap_or(storage.values.cache_bytes);
+    let memory = config.protection.memory_limit();
+    let default_cache_bytes = storage.values.cache_bytes.min(memory.value_cache_bytes());
+    let cache_bytes = config.value_cache_bytes.unwrap_or(default_cache_bytes);
     let compress_len_min = storage.values.compress_len_min.filter(|_len| config.compression);
     let values = ValueOptions { cache_bytes, compress_len_min, ..storage.values };
     let probe_interval_max = storage.probe_interval_max.filter(|_max| config.disk_probe);
@@ -606,11 +607,13 @@ fn consensus_options(
         bootstrap: config.birth.clone(),
         settings: config.settings(),
         storage: StorageOptions {
+            cache_bytes: storage.cache_bytes.min(memory.log_cache_bytes()),
             probe_interval_max,
             values,
             revision_compaction_interval: config.revision_compaction_interval,
             ..storage
         },
+        memory,
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
         gate: mainstay_consensus::WriteGate::new(
             proposed_options::of(config, world),

@@ -166,7 +166,13 @@ impl Applier {
         let changes_before = store.version_work_count();
         let changes = |store: &Store| store.version_work_count().saturating_sub(changes_before);
         let mut prepared = 0;
-        while changes(&store) < self.limits.changes && !batch.has_replaced {
+        // A standby's entries show the size of their values only when they are applied.
+        let cached_max =
+            store.cached_value_bytes() + self.store.memory_limit().decoded_entry_bytes() as u64;
+        while changes(&store) < self.limits.changes
+            && store.cached_value_bytes() <= cached_max
+            && !batch.has_replaced
+        {
             if let Some(missing) = missing_values(&mut store, commands, batch.last.is_some()) {
                 ((batch.missing, batch.missing_ahead), batch.preparation) = (missing, preparation);
                 break;

@@ -18,11 +18,10 @@ use mainstay_kv::{KeyRange, PartlyReadRevision, Store, StoredRevision};
 use mainstay_world::BoxFuture;
 use tokio::sync::Notify;
 
+use crate::memory_limit::MemoryLimit;
+
 /// Batches that wait for one subscriber at most.
 const QUEUED_BATCHES_MAX: usize = 4_096;
-
-/// Logical bytes of changes that wait for one subscriber at most; a single batch may exceed it.
-const WAITING_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
 /// Bytes of changes that are collected under one hold of the store's lock: up to a thousand keys.
 const SLICE_BYTES: usize = 64 * 1024;
@@ -82,6 +81,7 @@ pub struct ApplyFeed(Mutex<FeedState>);
 
 #[derive(Default)]
 struct FeedState {
+    memory: MemoryLimit,
     newest: AppliedBatch,
     subscribers: Vec<FeedSubscriber>,
     /// The changes since the last published batch: all from `collected_from` to before
@@ -114,13 +114,17 @@ impl FeedState {
     }
 
     fn subscribe(&mut self, wants_changes: bool) -> FeedSubscription {
-        let queue = Arc::new(SubscriberQueue::default());
+        let queue = Arc::new(SubscriberQueue { memory: self.memory, ..SubscriberQueue::default() });
         self.subscribers.push(FeedSubscriber { wants_changes, queue: Arc::downgrade(&queue) });
         FeedSubscription { queue, changes_from: self.next_revision }
     }
 }
 
 impl ApplyFeed {
+    pub(crate) fn new(memory: MemoryLimit) -> Self {
+        Self(Mutex::new(FeedState { memory, ..FeedState::default() }))
+    }
+
     /// Subscribes to applied positions, starting with the current one if anything was applied.
     pub fn follow(&self) -> FeedSubscription {
         let mut state = self.state();
@@ -246,6 +250,8 @@ impl FeedSubscription {
 
 #[derive(Debug, Default)]
 struct SubscriberQueue {
+    /// Limits the logical bytes of the waiting changes; a single batch may exceed it.
+    memory: MemoryLimit,
     waiting: Mutex<QueuedAppliedBatches>,
     filled: Notify,
 }
@@ -264,7 +270,7 @@ impl SubscriberQueue {
         waiting.batches.push_back(batch);
         while waiting.batches.len() > 1
             && (waiting.batches.len() > QUEUED_BATCHES_MAX
-                || waiting.changes_bytes > WAITING_BYTES_MAX)
+                || waiting.changes_bytes > self.memory.feed_backlog_bytes())
         {
             let _missed = waiting.take();
         }

@@ -21,6 +21,7 @@ pub mod damage;
 pub mod feed;
 pub mod hash_history;
 pub mod histogram;
+pub mod memory_limit;
 pub mod memory_scrub;
 pub mod pinned_history;
 pub mod proposed_options;

@@ -14,11 +14,7 @@ use crate::{
     values::load::{ValueError, load_values},
 };
 
-/// The minimum limit on the logical bytes kept for readers; for a large store the limit is
-/// [half](RETAINED_PART) its size.
-const RETAINED_BYTES_MIN: u64 = 256 * 1024 * 1024;
-
-/// See [`RETAINED_BYTES_MIN`].
+/// Readers of a large store may keep this part of it, even beyond their share of the memory limit.
 const RETAINED_PART: u64 = 2;
 
 /// The store's history as of one moment; pinned until this value is dropped.
@@ -112,7 +108,7 @@ impl PinnedKeyHistory {
             }
         };
         let bytes = store.read(Store::retained_bytes);
-        if bytes > RETAINED_BYTES_MIN.max(walk.bytes() / RETAINED_PART) {
+        if bytes > store.memory_limit().retained_history_bytes().max(walk.bytes() / RETAINED_PART) {
             return Err(HistoryError::TooSlow { bytes });
         }
         self.throttle.pause().await;

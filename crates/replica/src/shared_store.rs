@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -23,6 +23,7 @@ use crate::{
     feed::{AppliedBatch, ApplyFeed},
     hash_history::HashHistory,
     histogram::{DurationCounts, DurationHistogram},
+    memory_limit::MemoryLimit,
     revision_authors::RevisionAuthors,
     versions::ActiveFormatVersion,
     write_gate::WriteGate,
@@ -56,6 +57,9 @@ struct SharedStoreState {
     applied_index: watch::Sender<u64>,
     /// Term of the newest applied entry; a leader stamps only after an entry of its own term.
     applied_term: AtomicU64,
+    /// The applied index from which on the store has the data of its cluster.
+    has_data_from: OnceLock<u64>,
+    memory: MemoryLimit,
     slow_applies: AtomicU64,
     apply_times: DurationHistogram,
     saved_log_bytes: AtomicU64,
@@ -86,6 +90,11 @@ struct SharedStoreState {
 impl SharedStore {
     /// An empty store, whose rules `gate` follows.
     pub fn new(gate: WriteGate) -> Self {
+        Self::with_memory_limit(gate, MemoryLimit::default())
+    }
+
+    /// The same on a node with this limit, from which its backlogs get their sizes.
+    pub fn with_memory_limit(gate: WriteGate, memory: MemoryLimit) -> Self {
         let store = Store::new();
         // An empty store has a revision already, and responses may contain it.
         let position = AppliedPosition { revision: store.revision(), ..AppliedPosition::default() };
@@ -95,6 +104,8 @@ impl SharedStore {
                 store,
                 position,
                 gate,
+                memory,
+                feed: ApplyFeed::new(memory),
                 ..SharedStoreState::default()
             }),
         }
@@ -236,6 +247,25 @@ impl SharedStore {
     /// See [`Agreement::confirm`].
     pub async fn confirm(&self, index: u64) -> Result<(), UntrustedState> {
         self.agreement().confirm(index, self.damage()).await
+    }
+
+    /// The limit of the node's memory at its start.
+    pub fn memory_limit(&self) -> MemoryLimit {
+        self.inner.memory
+    }
+
+    /// Notes that this node is a member as of the entry `index`. Only the first call counts.
+    pub fn note_member_from(&self, index: u64) {
+        self.inner.has_data_from.get_or_init(|| index);
+    }
+
+    /// Whether the store has all that its cluster had when this node became a member. Until then it
+    /// is empty or partly filled, which is no earlier state that a stale read may show.
+    pub fn has_cluster_data(&self) -> bool {
+        self.inner
+            .has_data_from
+            .get()
+            .is_some_and(|from| *self.inner.applied_index.borrow() >= *from)
     }
 
     /// Whether a leader may act on this store: it is neither damaged nor disputed.

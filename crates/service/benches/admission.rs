@@ -121,6 +121,7 @@ async fn open(directory: &Path) -> Outcome<Service> {
         bootstrap: BootstrapMode::Bootstrap(vec![own]),
         settings: Settings::default(),
         storage: Default::default(),
+        memory: mainstay_consensus::MemoryLimit::default(),
         archive_floor: ArchiveFloor::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),

@@ -354,7 +354,7 @@ impl AdmissionController {
 
     /// Puts checked settings in force. Requests that run or wait keep their slots.
     pub(crate) fn set_protection(&self, protection: Protection) {
-        let memory_bytes_max = protection.memory_bytes.or_else(world::memory_bytes_max);
+        let memory_bytes_max = protection.memory_limit().0;
         let mut state = self.state();
         self.in_flight.set_memory_limit(
             memory_bytes_max.filter(|_| protection.is_on(ProtectionMechanism::Memory)),

@@ -79,11 +79,11 @@ impl Service {
             applied: pipeline.consensus.applied(),
             contact: ContactMonitor::start(pipeline.consensus.clone()),
             locks: SharedQueues::new(pipeline.consensus.clone(), Arc::clone(&hub)),
+            body_budget: BodyBudget::new(pipeline.consensus.memory_limit()),
             lock_waits: WaitDurations::default(),
             pipeline,
             keep_alives,
             hub,
-            body_budget: BodyBudget::default(),
         }))
     }
 

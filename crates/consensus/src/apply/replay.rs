@@ -164,7 +164,7 @@ mod tests {
             (SharedStore::new(crate::WriteGate::default()), watch::Sender::new(None));
         let versions = Versions::default();
         let mut machine =
-            StateMachine::new(store.clone(), storage, Buggify::none(), versions, failure);
+            StateMachine::new(1, store.clone(), storage, Buggify::none(), versions, failure);
         machine.replay().await.expect("it can be applied");
         let (applied, _members) = machine.applied_state().await.expect("it is known");
         assert_eq!(applied.map(|last| last.index), Some(committed));

@@ -32,6 +32,16 @@ impl Consensus {
         self.damage().of_store().map_or(Ok(()), |damage| Err(RequestRejection::Damaged(damage)))
     }
 
+    /// As [`Self::check_store`], for a read that does not wait for the leader: an empty store would
+    /// say that no key exists.
+    ///
+    /// # Errors
+    /// [`RequestRejection::Damaged`] or [`RequestRejection::NoData`].
+    pub fn check_local_read(&self) -> Result<(), RequestRejection> {
+        self.check_store()?;
+        self.core.store.has_cluster_data().then_some(()).ok_or(RequestRejection::NoData)
+    }
+
     /// Returns when the state after the entry `index` may be passed on: another voter has the same
     /// hash there or later, or none responds that could tell.
     ///

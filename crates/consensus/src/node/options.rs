@@ -8,6 +8,7 @@ use mainstay_peer::{
     secret::ClusterSecret,
 };
 use mainstay_replica::{
+    memory_limit::MemoryLimit,
     versions::{ActiveFormatVersion, Versions},
     write_gate::WriteGate,
 };
@@ -40,6 +41,8 @@ pub struct Options {
     pub settings: Settings,
     /// Limits of the log's size.
     pub storage: StorageOptions,
+    /// Sizes the backlogs of entries and changes.
+    pub memory: MemoryLimit,
     /// What the archive needs of the log.
     pub archive_floor: ArchiveFloor,
     /// Decides whether the site may write; it has the options that propose replicated rules.

@@ -22,14 +22,12 @@ use crate::{
     node::{claim, state::NodeState},
     raft::{
         append_encoding::{put_append_outcome, take_append},
+        log_store::REPLICATION_BYTES_MAX,
         messages::Convert,
         type_config::TypeConfig,
     },
     repair_queue::RepairInput,
 };
-
-/// The number of appends of one stream that openraft may process at the same time.
-const APPENDS_MAX: usize = 64;
 
 /// Why a node that has proven a loss refuses Raft's calls.
 pub(super) const KEEPS_LOST_WRITES: &str = "this node keeps writes that its cluster has lost";
@@ -139,7 +137,8 @@ async fn serve_log(
     mut writer: FrameWriter,
 ) -> Result<(), FrameError> {
     let Some(running) = core.running() else { return Ok(()) };
-    let (requests, appends) = mpsc::channel::<AppendEntriesRequest<TypeConfig>>(APPENDS_MAX);
+    let appends_max = core.store.memory_limit().received_entry_bytes() / REPLICATION_BYTES_MAX;
+    let (requests, appends) = mpsc::channel::<AppendEntriesRequest<TypeConfig>>(appends_max);
     let input = stream::unfold(appends, |mut appends| async move {
         appends.recv().await.map(|request| (request, appends))
     });

@@ -193,6 +193,7 @@ impl<'a> TaskSpawner<'a> {
             cause: Arc::clone(&cause),
         };
         let mut machine = StateMachine::new(
+            node_id,
             store.clone(),
             storage.clone(),
             world.buggify.clone(),

@@ -72,7 +72,7 @@ impl NodeState {
             }
             None => new_directory(&options, &world).await?,
         };
-        let store = SharedStore::new(options.gate.clone());
+        let store = SharedStore::with_memory_limit(options.gate.clone(), options.memory);
         let local_identity = options.local_identity(&directory, store.format());
         Ok(Arc::new(Self {
             options,

@@ -32,7 +32,7 @@ use crate::{
 };
 
 /// Bytes of entries in one replication request; at least one entry goes whatever its size.
-const REPLICATION_BYTES_MAX: usize = 1024 * 1024;
+pub(crate) const REPLICATION_BYTES_MAX: usize = 1024 * 1024;
 
 /// Bytes of entries read at once where the caller takes them as a stream.
 const STREAM_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -74,6 +74,7 @@ impl Node {
             bootstrap: mode,
             settings: wan_settings(),
             storage: small_logs(),
+            memory: mainstay_consensus::MemoryLimit::default(),
             archive_floor: ArchiveFloor::default(),
             gate: WriteGate::default(),
             versions,

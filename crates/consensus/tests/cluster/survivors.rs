@@ -49,6 +49,7 @@ fn options(name: &str) -> Options {
         bootstrap: BootstrapMode::Resume,
         settings: wan_settings(),
         storage: StorageOptions::default(),
+        memory: mainstay_consensus::MemoryLimit::default(),
         archive_floor: ArchiveFloor::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),

@@ -8,7 +8,7 @@ use std::{collections::VecDeque, panic::resume_unwind};
 
 use bytes::Bytes;
 use mainstay_kv::Envelope;
-use mainstay_storage::LogPosition;
+use mainstay_storage::{LogEntry, LogPosition};
 use mainstay_world::{self as world, JoinHandle};
 
 use crate::{
@@ -30,12 +30,56 @@ const DECODED_MAX: usize = 2;
 
 type FetchTask = JoinHandle<Result<Option<Bytes>, ArchiveError>>;
 
-/// A segment with decoded entries.
+/// The decoded bytes of one segment at a time. Its compressed values may take a thousand times its
+/// size.
+const DECODED_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// A segment whose first entries are decoded.
 pub(super) struct DecodedSegment {
     pub(super) number: u64,
     pub(super) from: RestorePoint,
     pub(super) to: RestorePoint,
-    pub(super) entries: Vec<DecodedEntry>,
+    decoded: VecDeque<DecodedEntry>,
+    /// The entries after those.
+    encoded: VecDeque<LogEntry>,
+}
+
+impl DecodedSegment {
+    /// Drops the entries up to `index`; returns whether any is left.
+    pub(super) fn skip_through(&mut self, index: u64) -> bool {
+        self.decoded.retain(|entry| entry.position.index > index);
+        self.encoded.retain(|entry| entry.index > index);
+        !(self.decoded.is_empty() && self.encoded.is_empty())
+    }
+
+    /// Takes up to `count` of the next entries; `None` after the last.
+    pub(super) fn next_entries(
+        &mut self,
+        count: usize,
+    ) -> Result<Option<Vec<DecodedEntry>>, RestoreFailureCause> {
+        if self.decoded.is_empty() {
+            self.decode_more()?;
+        }
+        let count = count.min(self.decoded.len());
+        Ok((count > 0).then(|| self.decoded.drain(..count).collect()))
+    }
+
+    fn decode_more(&mut self) -> Result<(), RestoreFailureCause> {
+        let mut bytes = 0;
+        while bytes < DECODED_BYTES_MAX
+            && let Some(entry) = self.encoded.pop_front()
+        {
+            let mut envelope = None;
+            if !entry.payload.is_empty() {
+                let failed = |source| RestoreFailureCause::Entry { segment: self.number, source };
+                let (decoded, compressed) = Envelope::decode(&entry.payload).map_err(failed)?;
+                bytes += Envelope::decoded_len(entry.payload.len(), &compressed);
+                envelope = Some(decoded);
+            }
+            self.decoded.push_back(DecodedEntry { position: entry.position(), envelope });
+        }
+        Ok(())
+    }
 }
 
 /// An entry; `None` for one of Raft's own.
@@ -125,24 +169,17 @@ async fn decode(
 ) -> Result<FetchedSegment, RestoreFailureCause> {
     let stored =
         joined(fetch).await?.ok_or(RestoreFailureCause::MissingSegment { segment: number })?;
-    let (bytes, (segment, digest)) = (stored.len(), archive.open_segment(number, &stored)?);
-    let entries = segment.entries().iter().map(|entry| {
-        let envelope = if entry.payload.is_empty() {
-            None
-        } else {
-            let decoded = Envelope::from_bytes(&entry.payload);
-            Some(decoded.map_err(|source| RestoreFailureCause::Entry { segment: number, source })?)
-        };
-        Ok(DecodedEntry { position: entry.position(), envelope })
-    });
-    let entries = entries.collect::<Result<_, RestoreFailureCause>>()?;
-    let (from, to, previous) = (segment.from, segment.to, segment.previous);
-    Ok(FetchedSegment {
-        segment: DecodedSegment { number, from, to, entries },
-        previous,
-        digest,
-        bytes,
-    })
+    let (opened, digest) = archive.open_segment(number, &stored)?;
+    let encoded = opened.entries().iter().cloned().collect();
+    let mut segment = DecodedSegment {
+        number,
+        from: opened.from,
+        to: opened.to,
+        decoded: VecDeque::new(),
+        encoded,
+    };
+    segment.decode_more()?;
+    Ok(FetchedSegment { segment, previous: opened.previous, digest, bytes: stored.len() })
 }
 
 #[cfg(test)]

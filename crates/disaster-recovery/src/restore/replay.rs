@@ -173,20 +173,17 @@ impl<'a> SegmentReplay<'a> {
     }
 
     /// Applies the entries of a segment up to the target; returns whether that is reached.
-    async fn segment(&mut self, segment: DecodedSegment) -> Result<bool, RestoreFailureCause> {
-        let DecodedSegment { number, from, to, entries } = segment;
+    async fn segment(&mut self, mut segment: DecodedSegment) -> Result<bool, RestoreFailureCause> {
+        let DecodedSegment { number, from, to, .. } = segment;
         if from.position.index > self.state.last.index {
             return Err(RestoreFailureCause::Gap { segment: number, last: self.state.last });
         }
         // The first segment may begin before the base.
-        let known = entries.partition_point(|entry| entry.position.index <= self.state.last.index);
-        let mut entries = entries.into_iter().skip(known).peekable();
-        if entries.peek().is_none() {
+        if !segment.skip_through(self.state.last.index) {
             return Ok(false);
         }
         let whole = self.target.includes(&to);
-        while entries.peek().is_some() {
-            let batch: Vec<DecodedEntry> = entries.by_ref().take(LOOK_AHEAD).collect();
+        while let Some(batch) = segment.next_entries(LOOK_AHEAD)? {
             let commands = batch.iter().filter_map(|entry| entry.envelope.as_ref());
             self.state.store.read_ahead(commands.map(|envelope| &envelope.proposal.command));
             for entry in batch {

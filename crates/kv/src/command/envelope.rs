@@ -221,6 +221,12 @@ impl Envelope {
         Self::decode(bytes).map(|(envelope, _compressed)| envelope)
     }
 
+    /// About the bytes that an envelope of `encoded_len` takes once its `compressed` values are decoded.
+    #[must_use]
+    pub fn decoded_len(encoded_len: usize, compressed: &[CompressedValue]) -> usize {
+        encoded_len + compressed.iter().map(|value| value.plain.len()).sum::<usize>()
+    }
+
     /// As [`Self::from_bytes`]; also returns the values that were compressed, in both forms.
     ///
     /// # Errors

@@ -69,7 +69,7 @@ impl StartRepair {
             Err(failure) => return Err(failure.into()),
         };
         self.has_cut_torn_tail |= directory.has_torn_tail();
-        let repair = LogRepair::new(&self.world, &self.options, &directory, self.contacts(&own));
+        let repair = LogRepair::new(self, &directory, self.contacts(&own));
         let log = StartingLog::Damaged(Arc::clone(&directory));
         let repaired = self.while_serving(&own, log, Box::pin(repair.run())).await;
         self.options.waiting.send_replace(None);
@@ -147,6 +147,8 @@ struct LogRepair<'a> {
     /// Payloads by term and index, and their size.
     fetched: BTreeMap<(u64, u64), Bytes>,
     fetched_bytes: usize,
+    /// A node that lacks more waits for a snapshot.
+    fetched_bytes_max: usize,
     /// By index: when the archive was asked for it, and whether it responded.
     archive_calls: BTreeMap<u64, (Instant, bool)>,
     /// By address: when a snapshot from there last failed.
@@ -155,16 +157,15 @@ struct LogRepair<'a> {
 
 impl<'a> LogRepair<'a> {
     fn new(
-        world: &'a World,
-        options: &'a StartRepairOptions,
+        start: &'a StartRepair,
         directory: &'a DamagedDirectory,
         mut contacts: Contacts,
     ) -> Self {
         let own = damaged_outline(contacts.identity.node_id, directory);
         own.members.iter().for_each(|members| contacts.add_members(members));
         Self {
-            world,
-            options,
+            world: &start.world,
+            options: &start.options,
             directory,
             contacts,
             terms: own.terms.clone(),
@@ -176,6 +177,7 @@ impl<'a> LogRepair<'a> {
             rounds: 0,
             fetched: BTreeMap::new(),
             fetched_bytes: 0,
+            fetched_bytes_max: start.node.memory.fetched_entry_bytes(),
             archive_calls: BTreeMap::new(),
             failed_snapshots: BTreeMap::new(),
         }

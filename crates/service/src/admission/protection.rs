@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive};
 
+use mainstay_consensus::MemoryLimit;
 use mainstay_resilience::{
     Rollout,
     rollout::{Action, Step},
@@ -214,10 +215,16 @@ impl Protection {
         self.rollouts[mechanism as usize].action(ClientApi::NAMES[listener as usize], client)
     }
 
+    /// The setting `memory_bytes`, or else the limit of the container or machine.
+    #[must_use]
+    pub fn memory_limit(&self) -> MemoryLimit {
+        MemoryLimit(self.memory_bytes.or_else(mainstay_world::memory_bytes_max))
+    }
+
     /// The fixed memory of the store above which writes that add to it are refused, if any.
     #[must_use]
     pub fn fixed_memory_bytes_max(&self) -> Option<u64> {
-        let limit = self.memory_bytes.or_else(mainstay_world::memory_bytes_max)?;
+        let limit = self.memory_limit().0?;
         self.is_on(ProtectionMechanism::Memory).then_some(limit / 100 * super::FIXED_MEMORY_PERCENT)
     }
 

@@ -47,6 +47,9 @@ impl Pipeline {
                 Freshness::Linearizable
             }
         };
+        if freshness != Freshness::Linearizable {
+            consensus.check_local_read()?;
+        }
         // Only now does this node know every revocation that preceded the request.
         if !self.is_still_authorized(&permit, access, freshness)? {
             self.authorize(context, operation, access).await?;

@@ -25,7 +25,7 @@ impl HistoryReader {
         consensus: &Consensus,
         in_flight: Arc<InFlightCounters>,
     ) -> Result<Self, ServiceError> {
-        consensus.check_store()?;
+        consensus.check_local_read()?;
         in_flight.history_started()?;
         let permit = HistoryReaderPermit(in_flight);
         let pinned = consensus.pin_history();

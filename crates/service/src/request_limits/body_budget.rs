@@ -8,6 +8,8 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
+use mainstay_consensus::MemoryLimit;
+
 const MIB: usize = 1024 * 1024;
 
 /// The memory for incomplete request bodies; clones share it.
@@ -32,17 +34,13 @@ pub struct BudgetExceeded {
     bytes_max: usize,
 }
 
-impl Default for BodyBudget {
-    /// An eighth of what the process may use, within 32 and 512 MiB.
-    fn default() -> Self {
-        let share =
-            mainstay_world::memory_bytes_max().and_then(|all| usize::try_from(all / 8).ok());
-        let bytes_max = share.unwrap_or(usize::MAX).clamp(32 * MIB, 512 * MIB);
-        Self { used: Arc::default(), bytes_max }
-    }
-}
-
 impl BodyBudget {
+    /// The budget of a node with this limit.
+    #[must_use]
+    pub fn new(memory: MemoryLimit) -> Self {
+        Self { used: Arc::default(), bytes_max: memory.request_body_bytes() }
+    }
+
     /// Starts to count the buffer of a request.
     #[must_use]
     pub fn reservation(&self) -> BodyReservation {
@@ -89,7 +87,7 @@ mod tests {
 
     #[test]
     fn reservations_have_a_common_limit_and_are_released_on_drop() {
-        let budget = BodyBudget::default();
+        let budget = BodyBudget::new(MemoryLimit::default());
         let mut first = budget.reservation();
         first.resize(budget.bytes_max).expect("fits");
         let mut second = budget.reservation();

@@ -56,7 +56,7 @@ impl Service {
         mut request: WatchRequest,
     ) -> Result<u64, ServiceError> {
         let (pipeline, access) = (&self.0.pipeline, Access::Read(&request.range));
-        pipeline.consensus.check_store()?;
+        pipeline.consensus.check_local_read()?;
         pipeline.authorizer.check_freshness()?;
         let caller = pipeline.authorize_now(context, "watch", access)?;
         let admission = AdmissionRequest::new(context, Some(&caller), access, RequestCost::Local);

@@ -125,6 +125,7 @@ impl Node {
             bootstrap: BootstrapMode::Resume,
             settings: Settings::default(),
             storage: Default::default(),
+            memory: mainstay_consensus::MemoryLimit::default(),
             archive_floor: Default::default(),
             gate: Default::default(),
             versions: Default::default(),

@@ -12,9 +12,6 @@ use crate::{
     start::{contacts::Reply, gap::Gap, log_repair::LogRepair},
 };
 
-/// The entries that are held in memory, in bytes. A node that lacks more waits for a snapshot.
-const FETCHED_BYTES_MAX: usize = 256 * 1024 * 1024;
-
 /// The time limit for the archive, and the pause before it is asked for the same entry again.
 const ARCHIVE_DEADLINE: Duration = Duration::from_secs(60);
 const ARCHIVE_PAUSE: Duration = Duration::from_secs(2);
@@ -60,7 +57,7 @@ impl LogRepair<'_> {
         let peers = self.replies.iter().filter(|(_address, reply)| reply.outline().is_some());
         let peers: Vec<String> = peers.map(|(address, _reply)| address.clone()).collect();
         for address in peers {
-            let has_room = self.fetched_bytes <= FETCHED_BYTES_MAX;
+            let has_room = self.fetched_bytes <= self.fetched_bytes_max;
             let entries =
                 if has_room { self.contacts.entries(&address, wanted).await } else { None };
             match entries {
@@ -85,7 +82,8 @@ impl LogRepair<'_> {
         });
         // Without a snapshot the log is needed from its first membership on, which is not archived.
         let is_of_use = self.directory.covered().is_some() || self.directory.purged().is_none();
-        if self.rounds == 0 || !is_due || !is_of_use || self.fetched_bytes > FETCHED_BYTES_MAX {
+        if self.rounds == 0 || !is_due || !is_of_use || self.fetched_bytes > self.fetched_bytes_max
+        {
             return false;
         }
         let asking = archive.entries_around(self.contacts.identity.cluster_id, index);
