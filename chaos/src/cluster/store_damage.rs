@@ -111,7 +111,7 @@ impl Cluster {
 
     fn has_cause(&self, node: u32, damage: &Damage) -> bool {
         let record = self.record.lock();
-        if matches!(damage, Damage::LostWrites(_)) {
+        if matches!(damage, Damage::Forked(_) | Damage::LostWrites(_)) {
             // Only where a member was made to forget, and Raft's rules are suspended.
             return record.raft_checkers.is_empty();
         }

@@ -4,6 +4,7 @@
 //! A log's last second is recorded nowhere else, so a stopped node's log is damaged only once it is
 //! older than that (`docs/guides/integrity.md` has the limits).
 
+use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, frequent_snapshots, three_nodes};
@@ -12,6 +13,7 @@ use crate::{
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
     simulated::disk::{DiskImage, FileDamage},
+    timeline::FaultKind,
 };
 
 pub(super) const HOLDER: Scenario = Scenario {
@@ -43,6 +45,9 @@ pub(super) const END_RECORDED_MS: u64 = 2_500;
 
 /// The time for a whole scrub and the repair of what it finds.
 const SCRUB_AND_REPAIR_MS: u64 = 12_000;
+
+/// Longer than a node with failed storage runs on, if its store is not the only copy.
+const BEYOND_STORAGE_FAILED_MS: u64 = 65_000;
 
 /// The time limit for a start, or for an alarm.
 const WAIT_MS: u64 = 30_000;
@@ -161,6 +166,9 @@ fn sole_member(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.run_ms(2_500);
     let older = driver.snapshot_disk(node);
     driver.wait_for_writes(20)?;
+    if driver.rng().percent(20) {
+        return lose_storage_and_files(driver, node);
+    }
     let is_running = driver.rng().percent(50);
     if !is_running {
         driver.request_stop(node);
@@ -192,6 +200,29 @@ fn sole_member(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         );
         driver.undo_damage(node, &sound);
     }
+    Ok(())
+}
+
+/// The memory of the node becomes the only copy, so the node must outlast its failed storage.
+fn lose_storage_and_files(driver: &mut ScenarioDriver, node: u32) -> Result<(), WaitTimeout> {
+    let kind = FaultKind::Step(Fault::FailedSync);
+    let syncs =
+        driver.inject_disk_fault(node, kind, "all syncs", |disk| disk.failing_syncs = u32::MAX);
+    driver.wait("failure of the storage", WAIT_MS, |driver| {
+        driver
+            .consensus(node)
+            .is_some_and(|consensus| consensus.storage_failure().borrow().is_some())
+    })?;
+    let sound = driver.snapshot_disk(node);
+    delete(driver, node, &[""]);
+    let rest = driver.rest_clients();
+    driver.run_ms(BEYOND_STORAGE_FAILED_MS);
+    let ended = driver.ended(node);
+    driver.require(ended.is_none(), Rule::RepairEnds, || format!("the only copy ends: {ended:?}"));
+    driver.undo_damage(node, &sound);
+    driver.end(syncs);
+    driver.end(rest);
+    driver.restart(node);
     Ok(())
 }
 

@@ -12,10 +12,10 @@
 //!
 //! `mainstay_repair` asks the leaders that this module suspects, and finds out what is lost.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use mainstay_peer::entry::is_envelope;
-use mainstay_replica::{damage::LostWrites, shared_store::SharedStore};
+use mainstay_replica::{damage::Fork, shared_store::SharedStore};
 use mainstay_storage::{LogEntry, LogPosition, Storage};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::watch;
@@ -33,16 +33,28 @@ pub struct AppendGuard {
     suspect: watch::Sender<u64>,
     /// The newest term whose leader has shown that it has this node's committed entries.
     verified_term: AtomicU64,
+    has_second_leader: AtomicBool,
 }
 
 impl AppendGuard {
     pub(crate) fn new(storage: Storage, store: SharedStore) -> Self {
-        Self { storage, store, suspect: watch::Sender::new(0), verified_term: AtomicU64::new(0) }
+        Self {
+            storage,
+            store,
+            suspect: watch::Sender::new(0),
+            verified_term: AtomicU64::new(0),
+            has_second_leader: AtomicBool::new(false),
+        }
     }
 
     /// Changes to a leader that lacks committed entries of this node, or may.
     pub fn suspects(&self) -> watch::Receiver<u64> {
         self.suspect.subscribe()
+    }
+
+    /// Whether the term of this node's vote is led by another node than the one that it followed.
+    pub fn has_second_leader(&self) -> bool {
+        self.has_second_leader.load(Relaxed)
     }
 
     /// Notes that the leader of `term` need not be suspected again.
@@ -52,7 +64,8 @@ impl AppendGuard {
 
     /// Whether openraft may see this append.
     pub(crate) async fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
-        let (term, leader) = (request.vote.leader_id.term, request.vote.leader_id.voted_for);
+        let term = request.vote.leader_id.term;
+        let leader = request.vote.leader_id.voted_for;
         let ids = request.entries.iter().map(|entry| &entry.log_id);
         let ids = request.leader_commit.iter().chain(&request.prev_log_id).chain(ids);
         if !self.admits_positions(term, leader, ids.map(position)) {
@@ -71,7 +84,7 @@ impl AppendGuard {
             return false;
         }
         // The log of a new leader that has not written much may simply be shorter.
-        let is_behind = request.leader_commit.map(|it| it.index) < Some(committed.index);
+        let is_behind = request.leader_commit.map(|id| id.index) < Some(committed.index);
         if is_behind && self.verified_term.load(Relaxed) < term {
             self.suspect.send_replace(leader);
         }
@@ -85,7 +98,7 @@ impl AppendGuard {
         leader: u64,
         mut theirs: impl Iterator<Item = LogPosition>,
     ) -> bool {
-        if self.store.damage().loss().is_some() {
+        if self.store.damage().is_forked() {
             self.suspect.send_replace(leader);
             return false;
         }
@@ -99,6 +112,7 @@ impl AppendGuard {
             .storage
             .vote()
             .is_some_and(|own| own.committed && own.term == term && own.node_id != leader);
+        self.has_second_leader.fetch_or(is_second_leader, Relaxed);
         let is_proven =
             is_second_leader || theirs.any(|theirs| contradicts(committed, theirs, own));
         if is_proven {
@@ -109,16 +123,10 @@ impl AppendGuard {
 
     /// Admits nothing from now on: `leader` lacks committed entries of this node.
     pub fn report(&self, leader: u64) {
-        if self.store.damage().loss().is_none() {
-            self.store.damage().report_loss(self.unbounded_loss());
+        if !self.store.damage().is_forked() {
+            self.store.damage().report_fork(Fork::Unexamined);
         }
         self.suspect.send_replace(leader);
-    }
-
-    /// A loss of which nothing is known yet.
-    pub fn unbounded_loss(&self) -> LostWrites {
-        let last_revision = self.store.read(mainstay_kv::Store::revision);
-        LostWrites { shared_index: None, first_revision: None, last_revision }
     }
 
     /// The last entry that the leader of `term` must have; `None` for a leader that was deposed.
@@ -129,7 +137,11 @@ impl AppendGuard {
 
     /// The last entry that this node knows to be committed.
     pub fn committed(&self) -> Option<LogPosition> {
-        self.storage.committed().into_iter().chain(self.storage.purged()).max_by_key(|it| it.index)
+        self.storage
+            .committed()
+            .into_iter()
+            .chain(self.storage.purged())
+            .max_by_key(|position| position.index)
     }
 
     /// A term in which `committed` was committed already. Read the entry before calling this.
@@ -138,7 +150,7 @@ impl AppendGuard {
     }
 
     /// The entry at `index`, if it has an envelope. Other entries are alike in two logs that differ.
-    pub async fn own_envelope(&self, index: u64) -> Option<LogEntry> {
+    async fn own_envelope(&self, index: u64) -> Option<LogEntry> {
         self.storage.try_read(index..index + 1, 0).await.ok()?.pop().filter(is_envelope)
     }
 }

@@ -172,12 +172,12 @@ impl StateMachine {
         let members = self.membership.clone().into_message();
         let header =
             SnapshotHeader::new(self.last_applied.into_message(), members, self.store.removed());
-        Ok(PendingSnapshot::begin(
+        PendingSnapshot::begin(
             self.store.clone(),
             self.storage.clone(),
             self.buggify.clone(),
             header,
-        ))
+        )
     }
 
     /// Applies a membership entry. Nodes that were members before it and are not after it are

@@ -172,7 +172,7 @@ pub enum StartError {
     },
     /// The node was removed from its cluster.
     #[error(
-        "the node of this data directory was removed from its cluster; start it with an empty directory to join again as a new node"
+        "the node of this data directory was removed from its cluster; start it with an empty directory to join again as a new node, or make a new cluster from this one with mainstay recover"
     )]
     Removed,
     /// The data directory is empty, and neither a cluster to create nor one to join was given.
@@ -194,13 +194,10 @@ pub enum StartError {
         #[source]
         source: std::io::Error,
     },
-    /// Neither this node, its peers nor the archive have an entry that may be committed.
-    #[error(
-        "{report}. Nothing was truncated or deleted, and this node has not voted; see \
-         docs/runbook/damaged-data.md"
-    )]
-    NoSoundCopy {
-        /// The damage, the entries, and the revisions that are affected.
+    /// The files are damaged or foreign, and were not repaired.
+    #[error("{report}")]
+    Unrepaired {
+        /// The damage, why it stays, and what an operator can do.
         report: String,
     },
     /// This program cannot apply what is in the log or the snapshot.

@@ -75,7 +75,7 @@ pub use mainstay_peer::{
 };
 pub use mainstay_replica::{
     agreement::{Confirmation, MemberIntegrity, UntrustedState},
-    damage::{Damage, DamageReports, FileDamage, LostWrites},
+    damage::{Damage, DamageReports, FileDamage, Fork, LostWrites},
     feed::{AppliedBatch, ApplyFeed, FeedSubscription},
     histogram::{DurationCounts, DurationHistogram},
     memory_limit::MemoryLimit,
@@ -86,7 +86,7 @@ pub use mainstay_replica::{
     values::{
         load::{ValueError, apply_loading, load_pairs, load_values},
         mover::{MovableValues, ValueMover},
-        snapshots::PortableSnapshot,
+        snapshots::{MemorySnapshot, PortableSnapshot},
     },
     versions::{PeerVersions, UnsupportedFormat, Versions},
     write_gate::{ARCHIVE_LAG_MAX, RulesInForce, WriteGate, WriteGateConfig, WriteGateState},

@@ -40,12 +40,17 @@ use mainstay_peer::{
     handshake::LocalIdentity, member_record::MemberRecord, message::ClusterAssignment,
 };
 use mainstay_replica::{
-    damage::DamageReports, feed::FeedSubscription, memory_limit::MemoryLimit,
-    pinned_history::PinnedKeyHistory, revision_authors::RevisionAuthor,
-    shared_store::AppliedPosition, value_cache::rewrite_garbage,
-    values::snapshots::own_snapshot_bytes, versions::Versions,
+    damage::DamageReports,
+    feed::FeedSubscription,
+    memory_limit::MemoryLimit,
+    pinned_history::PinnedKeyHistory,
+    revision_authors::RevisionAuthor,
+    shared_store::AppliedPosition,
+    value_cache::rewrite_garbage,
+    values::snapshots::{MemorySnapshot, own_snapshot_bytes},
+    versions::Versions,
 };
-use mainstay_storage::Storage;
+use mainstay_storage::{LogPosition, Storage};
 use mainstay_world::{self as world, BoxFuture, Instant, Listener, World};
 use tokio::sync::watch;
 use tracing::warn;
@@ -341,6 +346,20 @@ impl Consensus {
                 .running()
                 .ok_or_else(|| std::io::Error::other(RequestRejection::NotReady))?;
             running.retention.take_snapshot().await
+        })
+    }
+
+    /// The store from memory, and its last entry, if the storage has failed. Nothing is applied then,
+    /// so the two fit.
+    #[must_use]
+    pub fn snapshot_of_failed_node(
+        &self,
+    ) -> Option<std::io::Result<(LogPosition, MemorySnapshot)>> {
+        let store = &self.core.store;
+        self.core.is_storage_failed().then(|| {
+            let last =
+                LogPosition { index: *store.applied_index().borrow(), term: store.applied_term() };
+            Ok((last, MemorySnapshot::begin(store.clone())?))
         })
     }
 

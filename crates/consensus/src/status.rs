@@ -45,7 +45,7 @@ pub enum ReadOnlyReason {
     Quota,
     /// The disks of too many voters are nearly full. Requests that free space are still accepted.
     DiskReserve,
-    /// A write or sync failed, or an entry cannot be applied; only a restart helps.
+    /// A write or sync failed, or an entry cannot be applied; it lasts until a restart.
     StorageFailed,
     /// An operator refuses writes with the setting `read_only`.
     Operator,
@@ -124,7 +124,9 @@ impl ReadOnlyReason {
             Self::DiskReserve => {
                 "delete what is not needed, then compact, or make room on the disks of the data directories"
             }
-            Self::StorageFailed => "restart this node, others may take writes meanwhile",
+            Self::StorageFailed => {
+                "other nodes may take writes; mainstay status says whether to restart this one"
+            }
             Self::Operator => "mainstay read-only off lets writes in again",
             Self::Import => "it ends with the import: repeat mainstay import-etcd to go on with it",
             Self::DisasterRecovery => "use the primary site, which mainstay dr status names",

@@ -17,6 +17,7 @@ pub mod relocation;
 mod report;
 
 use std::{
+    cmp::Reverse,
     collections::BTreeSet,
     io,
     path::{Path, PathBuf},
@@ -24,11 +25,13 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use mainstay_consensus::{
     ClusterSeed, MemberRecord, NewCluster, OfflineState, PeerProbe, log_order_key, probe_peer,
 };
 use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
+use mainstay_repair::Salvage;
 use mainstay_storage::OfflineReader;
 use mainstay_world::{DataDirLock, Net, timeout};
 
@@ -52,27 +55,78 @@ pub struct QuorumRecovery {
     directories: Vec<OpenDirectory>,
     best: usize,
     survivor: OfflineState,
+    /// The keys of `survivor` whose values cannot be read.
+    lost_keys: Vec<Bytes>,
 }
 
 #[derive(Debug)]
 struct OpenDirectory {
     path: PathBuf,
     reading: OfflineReader,
+    /// What is wrong with it, as clauses. If anything is, only its intact prefix is read.
+    damage: Vec<String>,
     /// Held until the survey is dropped; `None` if the directory has no lock file, or the caller
     /// holds the lock.
     _lock: Option<DataDirLock>,
 }
 
 impl QuorumRecovery {
-    /// Reads the directories of stopped nodes and picks the one with the most complete log.
+    /// Reads the directories of stopped nodes and picks the one with the most complete log. If one
+    /// turns out to be damaged, this is [`Self::of_intact_prefixes`].
     ///
     /// # Errors
-    /// [`RecoveryError`]: a directory is in use or damaged, or the directories do not belong
+    /// [`RecoveryError`]: a directory is in use or has nothing intact, or the directories do not belong
     /// together.
     ///
     /// # Panics
     /// If `directories` is empty.
     pub async fn of(
+        directories: &[PathBuf],
+        progress: &Arc<dyn ProgressReporter>,
+    ) -> Result<Self, RecoveryError> {
+        match Self::of_sound(directories, progress).await {
+            Err(error) if error.is_of_files() => {
+                Self::of_intact_prefixes(directories, progress).await
+            }
+            surveyed => surveyed,
+        }
+    }
+
+    /// As [`Self::of`], but verifies every file, and takes the longest intact prefix of any directory.
+    /// [`RecoveryReport::directories`] says what is damaged.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    ///
+    /// # Panics
+    /// If `directories` is empty.
+    pub async fn of_intact_prefixes(
+        directories: &[PathBuf],
+        progress: &Arc<dyn ProgressReporter>,
+    ) -> Result<Self, RecoveryError> {
+        let mut surveyed: Vec<OpenDirectory> = Vec::new();
+        let mut best = None;
+        for path in directories {
+            let lock = DataDirLock::take_existing(path)?;
+            let Salvage { reader, state, damage, lost_keys } =
+                salvage_directory(path, progress).await?;
+            let directory =
+                OpenDirectory { path: path.clone(), reading: reader, damage, _lock: lock };
+            for other in &surveyed {
+                check_same_cluster(other, &directory)?;
+            }
+            let rank = (log_order_key(Some(state.last)), Reverse(lost_keys.len()));
+            if best.as_ref().is_none_or(|(best_rank, _best)| rank >= *best_rank) {
+                best = Some((rank, (surveyed.len(), state, lost_keys)));
+            }
+            surveyed.push(directory);
+        }
+        let (_rank, (best, survivor, lost_keys)) =
+            best.expect("a survey is of at least one directory");
+        Ok(Self { directories: surveyed, best, survivor, lost_keys })
+    }
+
+    async fn of_sound(
         directories: &[PathBuf],
         progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, RecoveryError> {
@@ -100,7 +154,7 @@ impl QuorumRecovery {
         progress.end();
         let survivor =
             survivor.map_err(|source| RecoveryError::Unusable { path: path.clone(), source })?;
-        Ok(Self { directories: surveyed, best, survivor })
+        Ok(Self { directories: surveyed, best, survivor, lost_keys: Vec::new() })
     }
 
     /// The result of the survey.
@@ -109,13 +163,21 @@ impl QuorumRecovery {
         let directories: Vec<_> = self
             .directories
             .iter()
-            .map(|directory| finding_of(&directory.path, &directory.reading))
+            .map(|directory| DirectoryReport {
+                damage: directory.damage.clone(),
+                ..finding_of(&directory.path, &directory.reading)
+            })
             .collect();
         let given: BTreeSet<u64> = directories
             .iter()
             .filter(|directory| !directory.removed)
             .map(|directory| directory.node_id)
             .collect();
+        // A damaged directory may lack what its node has acknowledged.
+        let sound = directories
+            .iter()
+            .filter(|directory| !directory.removed && directory.damage.is_empty());
+        let sound: BTreeSet<u64> = sound.map(|directory| directory.node_id).collect();
         let survivor = &self.survivor;
         let members = survivor.members.iter().map(|(id, record)| MemberReport {
             id: *id,
@@ -131,9 +193,10 @@ impl QuorumRecovery {
             epoch: directory.epoch,
             best: self.best,
             members: members.collect(),
-            is_quorum: survivor.is_quorum(&given),
+            is_quorum: survivor.is_quorum(&sound) && self.lost_keys.is_empty(),
             undecided: survivor.last.index.saturating_sub(committed),
-            keys: survivor.store.key_count(),
+            keys: survivor.store.key_count() - self.lost_keys.len() as u64,
+            lost_keys: self.lost_keys.clone(),
             revision,
             revision_new: reachable(&survivor.store).revision + EPOCH_JUMP,
             wall_ms: survivor.store.wall_ms(),
@@ -193,6 +256,9 @@ impl QuorumRecovery {
         let directory = best.reading.directory();
         let term = best.reading.vote().map_or(0, |vote| vote.term);
         let OfflineState { mut store, last, members, .. } = self.survivor;
+        if !best.damage.is_empty() {
+            store.drop_keys_and_history(&self.lost_keys);
+        }
         store.record_origin(directory.cluster_id);
         let record = members.get(&directory.node_id).cloned().unwrap_or_default();
         let name = name.unwrap_or_else(|| directory.name.clone());
@@ -231,6 +297,7 @@ pub(crate) fn finding_of(path: &Path, reading: &OfflineReader) -> DirectoryRepor
         committed: reading.committed(),
         torn: reading.torn_tail().is_some(),
         removed: directory.removed,
+        damage: Vec::new(),
     }
 }
 
@@ -244,7 +311,19 @@ async fn read_directory(
     if reading.directory().cluster_id == 0 {
         return Err(RecoveryError::NoCluster { path: path.to_path_buf() });
     }
-    Ok(OpenDirectory { path: path.to_path_buf(), reading, _lock: lock })
+    Ok(OpenDirectory { path: path.to_path_buf(), reading, damage: Vec::new(), _lock: lock })
+}
+
+async fn salvage_directory(
+    path: &Path,
+    progress: &Arc<dyn ProgressReporter>,
+) -> Result<Salvage, RecoveryError> {
+    let disk = read_only(path, progress)
+        .map_err(|source| RecoveryError::Thread { path: path.to_path_buf(), source })?;
+    progress.begin(format!("verifying {}", path.display()), readable_bytes(path));
+    let salvage = Salvage::of(disk).await;
+    progress.end();
+    salvage.map_err(|source| RecoveryError::NotSalvaged { path: path.to_path_buf(), source })
 }
 
 fn check_same_cluster(first: &OpenDirectory, other: &OpenDirectory) -> Result<(), RecoveryError> {

@@ -5,9 +5,12 @@ use mainstay_kv::{
     Command, Envelope, KeyRange, Operation, Proposal, Put, RangeEnd, SiteCommand, Txn,
 };
 
-/// The line for an envelope; `None` for commands that a user would not need to redo.
+/// The line for an envelope; `None` unless it [is a client's write](Proposal::is_client_write).
 pub(crate) fn line(envelope: &Envelope) -> Option<String> {
     let Proposal { principal, command, .. } = &envelope.proposal;
+    if !envelope.proposal.is_client_write() {
+        return None;
+    }
     let what = match command {
         Command::Put(written) => put(written),
         Command::Delete(delete) => format!("delete {}", range(&delete.range)),
@@ -21,13 +24,7 @@ pub(crate) fn line(envelope: &Envelope) -> Option<String> {
             format!("configure {values:?}")
         }
         Command::Import(_) => "import".to_owned(),
-        Command::Tick
-        | Command::Compact { .. }
-        | Command::LeaseKeepAlive { .. }
-        | Command::SessionOpen
-        | Command::Replicated { .. }
-        | Command::RaiseFormat { .. }
-        | Command::Site(_) => return None,
+        other => format!("{other:?}"),
     };
     let time = DateTime::from_timestamp_millis(envelope.wall_ms.cast_signed()).unwrap_or_default();
     Some(format!("{} user={principal:?} {what}", time.to_rfc3339_opts(SecondsFormat::Millis, true)))

@@ -25,7 +25,7 @@ use std::{
 
 use mainstay_consensus::{AppliedPosition, BootstrapMode, Consensus};
 use mainstay_console::Console;
-use mainstay_disaster_recovery::{Archiver, PairHandle};
+use mainstay_disaster_recovery::{Archiver, PairHandle, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_etcd_migration::data_dir::DataDirKind;
 use mainstay_fault_injection::FaultInjector;
@@ -35,7 +35,7 @@ use mainstay_http::{
 use mainstay_monitoring::{
     Metrics, MonitoredNode, Reliability, SledHistory, VERSION, monitor, record_last_run,
 };
-use mainstay_repair::StartRepairOptions;
+use mainstay_repair::{Repairs, StartRepairOptions};
 use mainstay_service::{InFlightLimits, Service};
 use mainstay_storage::{StorageOptions, ValueOptions};
 use mainstay_world::{
@@ -269,7 +269,8 @@ pub fn run_observed<'a>(
     observe: impl FnMut(Option<&StartedNode>) + Send + 'a,
     shutdown: impl Future<Output = ()> + Send + 'a,
 ) -> NodeFuture<'a> {
-    let (observe, shutdown) = (Box::new(observe), Box::pin(shutdown));
+    let observe = Box::new(observe);
+    let shutdown = Box::pin(shutdown);
     observed(
         world,
         listeners,
@@ -345,6 +346,7 @@ async fn start_and_serve(
         let world = tls.world_of_peers(&world);
         let store = etcd_data::convert_if_due(config, &options, &world, &mut peer).await?;
         let start = Start {
+            data_dir: config.data_dir.clone(),
             options,
             repair_options,
             scrub_options: config.scrub,
@@ -363,12 +365,58 @@ async fn start_and_serve(
         never = &mut probing => match never {},
     };
     observe(Some(&started_node));
-    let StartedNode { consensus, repairs } = started_node;
+    let consensus = started_node.consensus.clone();
     let archiver = archive::start(config, &world, &consensus, floor);
     let sites = archiver
         .clone()
         .map(|archiver| sites::start(config, &world, &consensus, archiver, witness_user));
-    let service = start_service(config, &world, &consensus)?;
+    let (node, connections) =
+        start_apis(config, &world, started_node, sites, reliability, tls, started)?;
+    let administers = config.security.console_administers;
+    let name = config.cluster_name.clone();
+    let console = Console::new(Arc::clone(&node), administers, name, faults.clone());
+    let pages = config.origin_policy();
+    let ports = config.port_policy();
+    let dispatcher = Dispatcher::new(Arc::clone(&node), console.pages(), pages, ports);
+    let server =
+        Server::start(Box::new(client), Arc::clone(&dispatcher), connections, consensus.clone());
+    probes.attach(dispatcher);
+    log_start(config, &consensus, &client_addr, &peer_addr);
+    let tasks = &node.reliability.tasks;
+    let reason = tokio::select! {
+        biased;
+        failure = tasks.critical_failure() => Err(RunError::Task(failure)),
+        reason = wait_for_exit(&consensus, &node.repairs, shutdown) => Ok(RunEnd::Exit(reason)),
+        () = node.repairs.restart_needed() => Ok(RunEnd::Restart(consensus.applied())),
+        Err(error) = join_if_needed(&consensus, &world, config), if !node.repairs.is_rejoining() => Err(RunError::Join(error)),
+        never = run_loops(&node, &consensus, &console, config) => match never {},
+        never = &mut probing => match never {},
+    };
+    log_stop(&reason);
+    let is_restart = matches!(reason, Ok(RunEnd::Restart(_)));
+    if !is_restart {
+        drop(kept.release());
+    }
+    tokio::select! {
+        biased;
+        () = stop(&node, &consensus, &server, archiver, is_restart) => {}
+        () = mainstay_world::sleep(RESTART_STOP_MAX), if is_restart => {}
+        never = probing => match never {},
+    }
+    reason
+}
+
+/// Starts what serves clients on top of consensus. Also returns the table of their connections.
+fn start_apis(
+    config: &Config,
+    world: &World,
+    StartedNode { consensus, repairs }: StartedNode,
+    sites: Option<Sites>,
+    reliability: Arc<Reliability>,
+    tls: &NodeTls,
+    started: Instant,
+) -> Result<(Arc<AppState>, Arc<Connections>), RunError> {
+    let service = start_service(config, world, &consensus)?;
     let connections = Arc::new(Connections::new(world.net.connections_max()));
     let etcd = EtcdApi::new(
         service.clone(),
@@ -389,7 +437,8 @@ async fn start_and_serve(
         etcd: &etcd,
         sites: sites.as_ref(),
     };
-    let (counted, tls) = (Arc::clone(&connections), tls.clone());
+    let counted = Arc::clone(&connections);
+    let tls = tls.clone();
     let metrics = Metrics::new(observed, started, move || counted.counts(), move || tls.reports());
     let node = Arc::new(AppState {
         port: ClientPortState::new(consensus.clone(), service.body_budget().clone()),
@@ -405,36 +454,7 @@ async fn start_and_serve(
         pair: PairHandle::start(consensus.clone(), sites.clone()),
         sites,
     });
-    let (administers, name) = (config.security.console_administers, config.cluster_name.clone());
-    let console = Console::new(Arc::clone(&node), administers, name, faults.clone());
-    let (pages, ports) = (config.origin_policy(), config.port_policy());
-    let dispatcher = Dispatcher::new(Arc::clone(&node), console.pages(), pages, ports);
-    let server =
-        Server::start(Box::new(client), Arc::clone(&dispatcher), connections, consensus.clone());
-    probes.attach(dispatcher);
-    log_start(config, &consensus, &client_addr, &peer_addr);
-    let tasks = &node.reliability.tasks;
-    let reason = tokio::select! {
-        biased;
-        failure = tasks.critical_failure() => Err(RunError::Task(failure)),
-        reason = wait_for_exit(&consensus, shutdown) => Ok(RunEnd::Exit(reason)),
-        () = node.repairs.restart_needed() => Ok(RunEnd::Restart(consensus.applied())),
-        Err(error) = join_if_needed(&consensus, &world, config), if !node.repairs.is_rejoining() => Err(RunError::Join(error)),
-        never = run_loops(&node, &consensus, &console, config) => match never {},
-        never = &mut probing => match never {},
-    };
-    log_stop(&reason);
-    let is_restart = matches!(reason, Ok(RunEnd::Restart(_)));
-    if !is_restart {
-        drop(kept.release());
-    }
-    tokio::select! {
-        biased;
-        () = stop(&node, &consensus, &server, archiver, is_restart) => {}
-        () = mainstay_world::sleep(RESTART_STOP_MAX), if is_restart => {}
-        never = probing => match never {},
-    }
-    reason
+    Ok((node, connections))
 }
 
 fn start_service(
@@ -541,8 +561,12 @@ async fn stop(
 }
 
 /// Waits until the node is told to stop, is removed from the cluster, or has served reads from
-/// memory for the time limit after a storage failure.
-async fn wait_for_exit(consensus: &Consensus, shutdown: &mut ShutdownSignal<'_>) -> ExitReason {
+/// memory for the time limit after a storage failure. The only copy of the store has no such limit.
+async fn wait_for_exit(
+    consensus: &Consensus,
+    repairs: &Repairs,
+    shutdown: &mut ShutdownSignal<'_>,
+) -> ExitReason {
     let mut failure = consensus.storage_failure();
     let failed = async {
         loop {
@@ -566,10 +590,18 @@ async fn wait_for_exit(consensus: &Consensus, shutdown: &mut ShutdownSignal<'_>)
             return ExitReason::Removed;
         }
     };
-    error!(%why, "the storage failed; reads go on from memory for a while, then the node exits");
+    error!(%why, "the storage failed; reads go on from memory for a while, then the node exits unless it has the only copy");
     // Whether the time limit or `shutdown` comes first, the exit code makes the supervisor restart
     // the node.
-    let _either = mainstay_world::timeout(STORAGE_FAILED_MAX, shutdown).await;
+    let may_end = async {
+        mainstay_world::sleep(STORAGE_FAILED_MAX).await;
+        repairs.may_end().await;
+    };
+    tokio::select! {
+        biased;
+        () = shutdown.as_mut() => {}
+        () = may_end => {}
+    }
     ExitReason::StorageFailed { why }
 }
 

@@ -303,7 +303,8 @@ impl RpcChannelTask {
     }
 
     async fn connect(&mut self) -> Result<(Connection, Duration), Arc<str>> {
-        let (route, began) = (self.route.clone(), Instant::now());
+        let route = self.route.clone();
+        let began = Instant::now();
         let deadline = began + route.times.timeouts().dial().max(self.dial_min);
         let mut dial: Dial =
             Box::pin(async move { Ok((route.dial(RESPONSE_MAX).await?, began.elapsed())) });

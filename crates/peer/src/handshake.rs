@@ -337,7 +337,8 @@ pub(crate) fn negotiate(ours: &LocalIdentity, theirs: &Hello) -> Result<u16, Han
 /// Each node must support the format that the other's store follows. If both stores are empty, the
 /// nodes must have a format in common.
 fn check_formats(ours: &LocalIdentity, theirs: &Hello) -> Result<(), HandshakeRefusal> {
-    let (known, ours_now) = (ours.versions.formats, ours.format.now());
+    let known = ours.versions.formats;
+    let ours_now = ours.format.now();
     let applies = |range, now| now == 0 || holds(range, now);
     let overlap = known.0 <= theirs.formats.1 && theirs.formats.0 <= known.1;
     if overlap && applies(theirs.formats, ours_now) && applies(known, theirs.format) {

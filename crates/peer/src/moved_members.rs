@@ -25,7 +25,8 @@ impl MovedMembers {
     /// Where the member is, if it has left the `recorded` address.
     pub fn new_address(&self, node_id: u64, recorded: &str) -> Option<String> {
         let changes = self.lock();
-        let change = changes.iter().find(|it| it.node_id == node_id && it.from == recorded);
+        let change =
+            changes.iter().find(|change| change.node_id == node_id && change.from == recorded);
         change.map(|change| change.to.clone())
     }
 

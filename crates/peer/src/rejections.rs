@@ -30,7 +30,8 @@ pub(crate) fn log_rejection(
 
 /// Logs that a peer could not prove that it knows the secret of the cluster.
 pub(crate) fn log_missing_proof(throttle: &LogThrottle, from: &SocketAddr, theirs: &Hello) {
-    let (node, name) = (theirs.node_id, &theirs.name);
+    let node = theirs.node_id;
+    let name = &theirs.name;
     let why = "it does not know the secret of the cluster";
     // The leader supplies new members within a second.
     if throttle.should_log(node, why.to_owned()) {

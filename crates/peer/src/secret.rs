@@ -97,7 +97,9 @@ impl ClusterSecret {
         // One failed read is no damage.
         for _attempt in 0..3 {
             match PeerSecret::load(disk, identity).await {
-                Ok(stored) => return stored.is_none_or(|it| it.accepted != record.accepted),
+                Ok(stored) => {
+                    return stored.is_none_or(|stored| stored.accepted != record.accepted);
+                }
                 Err(error) if ErrorClass::of(&error) != ErrorClass::Permanent => return false,
                 Err(_unreadable) => {}
             }

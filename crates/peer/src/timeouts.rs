@@ -108,7 +108,7 @@ impl Timeouts {
             times.truncate(quorum);
             times.pop().unwrap_or_default().max(time(&self)).max(time(&leader.unwrap_or(self)))
         };
-        self.measured(needed(|it| it.round_trip), needed(|it| it.sync))
+        self.measured(needed(|times| times.round_trip), needed(|times| times.sync))
     }
 
     fn after(&self, floor: Duration, round_trips: u32, syncs: u32) -> Duration {

@@ -101,7 +101,8 @@ pub(crate) async fn entries(
 
 /// The first of `entries` that fit into one response.
 pub(crate) fn response(entries: Vec<LogEntry>) -> CopyResponse {
-    let (first, mut bytes) = (entries.first().map_or(0, |entry| entry.index), 0);
+    let first = entries.first().map_or(0, |entry| entry.index);
+    let mut bytes = 0;
     let fits = |entry: &LogEntry| {
         bytes += entry.payload.len();
         entry.index == first || bytes <= RESPONSE_BYTES_MAX

@@ -90,7 +90,9 @@ pub(crate) fn record_repair_event(history: &dyn History, step: RepairStep, text:
 /// The newest events of `history`, at most `limit`, newest first.
 pub(crate) fn repair_events(history: &dyn History, limit: usize) -> Vec<RepairEvent> {
     let records = history.newest(KIND, limit).into_iter();
-    records.filter_map(|it| mainstay_codec::decode(&it.bytes, RECORD_BYTES_MAX).ok()).collect()
+    records
+        .filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX).ok())
+        .collect()
 }
 
 /// The number of events since `history` began, including those that it no longer has.

@@ -4,6 +4,7 @@
 //! start        the remedies for a start that has failed; `start::remedy` chooses among them
 //! running      what finds damage while Raft runs, and repairs it; `running::policy` chooses the steps
 //! repairs      [`Repairs`], which starts those tasks and reports on them
+//! salvage      what is intact in a directory that cannot be repaired
 //! copies       describes this node's log to a peer, and gives it entries
 //! record       what outlasts a restart; `limit` says how often a repair may be tried
 //! state        what the tasks of one run share; `events` are for people
@@ -23,6 +24,7 @@ mod mode;
 mod record;
 mod repairs;
 mod running;
+mod salvage;
 mod scrub_state;
 mod start;
 mod state;
@@ -32,6 +34,8 @@ pub use events::RepairEvent;
 pub use mode::RepairMode;
 pub use record::recorded_loss;
 pub use repairs::Repairs;
+pub use running::only_copy::ONLY_COPY;
+pub use salvage::{Salvage, SalvageError};
 pub use scrub_state::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass, ScrubResults};
 pub use start::{
     StartRepair, StartRepairOptions,

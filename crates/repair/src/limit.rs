@@ -26,8 +26,9 @@ pub(crate) fn exhausted(
         }
     };
     let tried = recent(attempts, now_ms).filter(counts);
-    let tried: Vec<String> =
-        tried.map(|it| format!("to {} ({})", it.action.description(), it.damage)).collect();
+    let tried: Vec<String> = tried
+        .map(|attempt| format!("to {} ({})", attempt.action.description(), attempt.damage))
+        .collect();
     (tried.len() >= ATTEMPTS_MAX)
         .then(|| format!("within an hour this node has tried {}", tried.join(", ")))
 }

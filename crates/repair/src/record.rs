@@ -54,6 +54,8 @@ pub(crate) enum Action {
     Rebuild,
     /// Fetches damaged values from another member.
     FetchValues,
+    /// Sets log and snapshot aside, and gets them from the other members.
+    ReplaceLog,
 }
 
 /// What is left to do of a repair that takes the node away.
@@ -69,6 +71,9 @@ pub(crate) enum Pending {
     Rejoin(FormerMember),
     /// Nothing, ever: the files have writes that the cluster has lost.
     KeepLostWrites(LostWrites),
+    /// To set log and snapshot aside, and then to catch up. A node cannot follow a second leader of
+    /// the term of its vote, so it then leaves that term.
+    SetLogAside { leaves_term: bool },
 }
 
 /// The member whose directory is given up.
@@ -94,6 +99,7 @@ impl Action {
             Self::Restart => "start again and fetch what is damaged",
             Self::Reload => "load the store again from its disk",
             Self::ReplaceState => "set its snapshot aside and get the state from a peer",
+            Self::ReplaceLog => "set its log aside and get that of the leader",
             Self::Rebuild => "set its files aside and join again as a new member",
             Self::FetchValues => "fetch the damaged values from another member",
         }
@@ -166,7 +172,9 @@ mod tests {
         assert_golden(&record, &[1, 9, 6, 1, b'a', 1, 0]);
         let actions = [RewriteSnapshot, PurgeLog, RewriteSmallFile, Restart, Reload, ReplaceState];
         assert_golden(&actions, &[0, 1, 2, 3, 4, 5]);
+        assert_golden(&[FetchValues, ReplaceLog], &[7, 8]);
         assert_golden(&Pending::SetSnapshotAside, &[1]);
+        assert_golden(&Pending::SetLogAside { leaves_term: true }, &[5, 1]);
         let peers = vec!["p".to_owned()];
         let former = FormerMember { cluster_id: 7, epoch: 1, node_id: 3, peers };
         assert_golden(&Pending::SetDirectoryAside(former.clone()), &[2, 7, 1, 3, 1, 1, b'p']);

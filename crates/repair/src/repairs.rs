@@ -49,7 +49,9 @@ impl Repairs {
             world::spawn_critical_job("rejoin", rejoining);
         }
         let Self { mode, state, scrub } = repairs.clone();
-        let (consensus, disk, buggify) = (consensus.clone(), Arc::clone(disk), buggify.clone());
+        let consensus = consensus.clone();
+        let disk = Arc::clone(disk);
+        let buggify = buggify.clone();
         world::spawn_critical_job("repair-start", async move {
             let member = consensus.member().await;
             let node = RunningNode {
@@ -112,6 +114,20 @@ impl Repairs {
             if restart.wait_for(|is_needed| *is_needed).await.is_err() {
                 pending().await
             }
+        })
+    }
+
+    /// Whether the storage has failed, and memory may be the only copy of the store.
+    #[must_use]
+    pub fn is_only_copy(&self) -> bool {
+        *self.state.is_only_copy.borrow() == Some(true)
+    }
+
+    /// Returns when a node whose storage has failed is known to lose nothing by ending.
+    pub fn may_end(&self) -> BoxFuture<'_, ()> {
+        let mut is_only_copy = self.state.is_only_copy.subscribe();
+        Box::pin(async move {
+            drop(is_only_copy.wait_for(|is_only_copy| *is_only_copy == Some(false)).await);
         })
     }
 

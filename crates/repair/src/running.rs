@@ -3,7 +3,8 @@
 //! `scrub` and `file_watch` find it on this node, `comparison` and `lost_writes` with the help of
 //! the other members. `policy` chooses the next step, `task` carries it out, and `files` and
 //! `values` are the steps that need no restart. A step that takes the node away needs a `grant`.
-//! `copy_requests` and `value_copies` serve the repairs of others.
+//! `only_copy` keeps a node up whose memory is all that is left. `copy_requests` and `value_copies`
+//! serve the repairs of others.
 
 mod comparison;
 mod copy_requests;
@@ -12,6 +13,7 @@ mod files;
 mod grant;
 mod grant_rules;
 mod lost_writes;
+pub(crate) mod only_copy;
 mod policy;
 mod scrub;
 mod task;
@@ -66,6 +68,7 @@ impl RunningNode {
         );
         world::spawn_critical_job("comparison", comparison.run());
         world::spawn_critical_job("loss-detector", lost_writes::run(self.clone()));
+        world::spawn_critical_job("only-copy", only_copy::run(self.clone()));
         let node = self.clone();
         node.scrub.is_running.store(true, Relaxed);
         world::spawn_critical_job("scrub", async move { scrub::run(&node, requests).await });

@@ -4,11 +4,11 @@
 //! ```text
 //! remedy         what the damage is, and what to do about it; pure
 //! node_record    writes the record of the directory again
-//! log_repair     gets entries or a snapshot from peers or the archive; `proof` says which, and `gap`
-//!                what is lost if nobody has them
+//! log_repair     gets entries or a snapshot from peers or the archive; `proof` says which
 //! rebuild        gives the directory up, and joins as a new member
+//! refusal        the way out when no remedy is left
 //! torn_tail      the short question to peers after what looks like a torn write
-//! resume         the step that an earlier run has left to this start
+//! recorded_step  the step that an earlier run has left to this start
 //! contacts       the calls to peers; `starting_node` responds to theirs
 //! ```
 
@@ -18,8 +18,9 @@ mod log_repair;
 mod node_record;
 mod proof;
 pub(crate) mod rebuild;
+mod recorded_step;
+mod refusal;
 pub(crate) mod remedy;
-mod resume;
 mod starting_node;
 mod torn_tail;
 
@@ -60,7 +61,7 @@ pub struct StartRepair {
     pub(crate) options: StartRepairOptions,
     pub(crate) world: World,
     peer_listener: SharedListener,
-    /// As [`Self::resume`] has left it.
+    /// As [`Self::take_recorded_step`] has left it.
     pub(crate) record: RepairRecord,
     /// Whether a repair has cut what may be a torn write.
     has_cut_torn_tail: bool,

@@ -73,6 +73,8 @@ pub(crate) struct RepairState {
     pub(crate) restart: watch::Sender<bool>,
     /// The number of damaged files that are kept in the data directory.
     pub(crate) kept_files: AtomicUsize,
+    /// Whether memory may be the only copy of the store; `None` until a failed storage was looked at.
+    pub(crate) is_only_copy: watch::Sender<Option<bool>>,
     started: Instant,
     current: Mutex<Current>,
 }
@@ -92,8 +94,15 @@ impl RepairState {
         let is_away = at_start.pending.is_some() && at_start.loss().is_none();
         let grant_since = is_away.then_some(started);
         let current = Mutex::new(Current { grant_since, ..Current::default() });
-        let (restart, kept_files) = (watch::Sender::new(false), AtomicUsize::new(0));
-        Self { history, at_start, restart, kept_files, started, current }
+        Self {
+            history,
+            at_start,
+            restart: watch::Sender::new(false),
+            kept_files: AtomicUsize::new(0),
+            is_only_copy: watch::Sender::new(None),
+            started,
+            current,
+        }
     }
 
     pub(crate) fn status(&self) -> RepairStatus {
@@ -148,8 +157,8 @@ impl RepairState {
     pub(crate) fn applicants_within(&self, period: Duration) -> Vec<u64> {
         let mut current = self.lock();
         current.applications.retain(|_application, at| at.elapsed() < GRANT_TTL);
-        let recent = current.applications.iter().filter(|(_it, at)| at.elapsed() < period);
-        let mut members: Vec<u64> = recent.map(|(it, _at)| it.member).collect();
+        let recent = current.applications.iter().filter(|(_application, at)| at.elapsed() < period);
+        let mut members: Vec<u64> = recent.map(|(application, _at)| application.member).collect();
         members.dedup();
         members
     }

@@ -37,8 +37,19 @@ pub enum Damage {
     Value(FileDamage),
     /// The next committed entry needs such a value, so the store stays behind.
     NeededValue(FileDamage),
-    /// This node has committed entries that its leader lacks. It is never repaired.
+    /// This node has committed entries that its leader lacks, and none is known to be a client's write.
+    Forked(Fork),
+    /// Some of those entries are clients' writes. It is never repaired.
     LostWrites(LostWrites),
+}
+
+/// What is known of the committed entries that only this node has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fork {
+    /// Nothing yet.
+    Unexamined,
+    /// They are the cluster's own, such as ticks of its clock, so the log can be replaced.
+    WithoutClientWrites,
 }
 
 /// The committed part of a node's log that its cluster has lost.
@@ -70,6 +81,7 @@ impl Damage {
             Self::Diverged { .. }
                 | Self::Memory { .. }
                 | Self::NeededValue(_)
+                | Self::Forked(_)
                 | Self::LostWrites(_)
         )
     }
@@ -88,7 +100,9 @@ impl Damage {
             | Self::SmallFile(place)
             | Self::Value(place)
             | Self::NeededValue(place) => Some(&place.file),
-            Self::Diverged { .. } | Self::Memory { .. } | Self::LostWrites(_) => None,
+            Self::Diverged { .. } | Self::Memory { .. } | Self::Forked(_) | Self::LostWrites(_) => {
+                None
+            }
         }
     }
 
@@ -100,7 +114,7 @@ impl Damage {
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::Diverged { .. } => "diverged",
+            Self::Diverged { .. } | Self::Forked(_) => "diverged",
             Self::Memory { .. } => "memory",
             Self::Snapshot(_) => "snapshot",
             Self::Log(_) => "log",
@@ -116,6 +130,16 @@ impl fmt::Display for Damage {
         match self {
             Self::Diverged { sequence } => {
                 write!(formatter, "the store differs from the majority's at sequence {sequence}")
+            }
+            Self::Forked(fork) => {
+                let known = match fork {
+                    Fork::Unexamined => "is being compared",
+                    Fork::WithoutClientWrites => "no client's write among them",
+                };
+                write!(
+                    formatter,
+                    "the log has committed entries that the leader lacks, and {known}"
+                )
             }
             Self::Memory { location } => write!(formatter, "memory is damaged in {location}"),
             Self::LostWrites(LostWrites { first_revision, last_revision, .. }) => {
@@ -182,15 +206,36 @@ impl DamageReports {
 
     /// Reports lost writes, or what has become known about them. They come first in the list.
     pub fn report_loss(&self, lost: LostWrites) {
-        let damage = Damage::LostWrites(lost);
+        self.report_first(Damage::LostWrites(lost));
+    }
+
+    /// The same for a log that contradicts the leader's, unless it is known to have lost writes.
+    pub fn report_fork(&self, fork: Fork) {
+        if self.loss().is_none() {
+            self.report_first(Damage::Forked(fork));
+        }
+    }
+
+    /// Replaces what was known about the fork, and the divergence that it explains.
+    fn report_first(&self, damage: Damage) {
         error!(%damage, serves = false, "this node has found damage");
         self.0.send_modify(|reports| {
-            reports.retain(|known| !known.is_same_item(&damage));
+            reports.retain(|known| {
+                !matches!(
+                    known,
+                    Damage::Diverged { .. } | Damage::Forked(_) | Damage::LostWrites(_)
+                )
+            });
             reports.insert(0, damage);
         });
     }
 
-    /// The lost writes that this node has. It then takes no part in Raft.
+    /// Whether the log has committed entries that a leader lacks. The node then takes no part in Raft.
+    pub fn is_forked(&self) -> bool {
+        matches!(self.0.borrow().first(), Some(Damage::Forked(_) | Damage::LostWrites(_)))
+    }
+
+    /// The lost writes that this node has.
     pub fn loss(&self) -> Option<LostWrites> {
         match self.0.borrow().first() {
             Some(Damage::LostWrites(lost)) => Some(*lost),

@@ -6,6 +6,7 @@
 
 use std::{
     collections::BTreeSet,
+    io,
     sync::{
         Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
         atomic::{AtomicU64, Ordering},
@@ -13,7 +14,9 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{HistoryIterator, Settings, Site, Store, StoredValue, ValueBatch};
+use mainstay_kv::{
+    HistoryIterator, Settings, Site, SnapshotIterator, Store, StoredValue, ValueBatch,
+};
 use tokio::sync::watch;
 
 use crate::{
@@ -266,6 +269,15 @@ impl SharedStore {
             .has_data_from
             .get()
             .is_some_and(|from| *self.inner.applied_index.borrow() >= *from)
+    }
+
+    /// Begins a snapshot of the present state.
+    ///
+    /// # Errors
+    /// Another one is being taken.
+    pub fn begin_snapshot(&self) -> io::Result<SnapshotIterator> {
+        let walk = self.lock_mut().try_snapshot_begin();
+        walk.ok_or_else(|| io::Error::other("another snapshot is being taken; try again"))
     }
 
     /// Whether a leader may act on this store: it is neither damaged nor disputed.

@@ -7,8 +7,8 @@
 //! has announced support (`propose::format_upgrade`), which is when the last one was upgraded; from
 //! then on an older program can neither join nor return.
 //!
-//! A release supports the protocol and the format of the release before it, so a cluster is
-//! upgraded one node at a time and one release at a time. The program's version number is not used.
+//! A release supports every protocol and format that was released. A running cluster is upgraded one
+//! node at a time and one release at a time. The program's version number is not used.
 
 use std::{
     collections::BTreeMap,

@@ -100,7 +100,7 @@ impl Service {
         access: Access<'_>,
     ) -> Result<Authorized<'a>, ServiceError> {
         if !matches!(access, Access::Status | Access::Administer) {
-            self.consensus().check_store()?;
+            self.consensus().check_local_read()?;
         }
         let caller = self.0.pipeline.authorize(context, operation, access).await?;
         Ok(Authorized { service: self, caller })

@@ -46,7 +46,7 @@ pub use data_dir::damaged::{DamagedDirectory, SurveyOptions};
 pub use data_dir::evidence::set_aside;
 pub use data_dir::evidence::{count_kept_files, keep_copy, keep_first_copy, trim_kept_files};
 pub use data_dir::inventory::{is_node_file, remove_unrecorded_files};
-pub use data_dir::inventory::{is_snapshot_file, is_state_file};
+pub use data_dir::inventory::{is_segment_file, is_snapshot_file, is_state_file};
 pub use data_dir::node_record::FILE_NAME as NODE_RECORD_FILE;
 pub use data_dir::node_record::{NODE_NAME_BYTES_MAX, NodeRecord, NodeRecordError};
 pub use data_dir::offline_reader::{OfflineReadError, OfflineReader};

@@ -97,6 +97,11 @@ impl SnapshotFile {
         Ok(())
     }
 
+    /// As [`Self::open_value_files`], whether or not they are there.
+    pub(crate) fn assume_value_files(&mut self, files: &ValueFiles) {
+        self.value_files = self.listed.iter().map(|&(id, len)| files.assume(id, len)).collect();
+    }
+
     /// The value file with this id, if the snapshot refers to it.
     pub(crate) fn value_file(&self, id: u64) -> Option<&Arc<ValueFile>> {
         let at = self.value_files.binary_search_by_key(&id, |file| file.id()).ok()?;

@@ -190,12 +190,25 @@ impl ValueFiles {
         Ok(file)
     }
 
+    /// As [`Self::open`] without a look at the file. What is not in it fails when it is read.
+    pub(crate) fn assume(&self, id: u64, len: u64) -> Arc<ValueFile> {
+        let file = self.register_closed(id, 1);
+        file.bytes.store(len, Relaxed);
+        file
+    }
+
     fn register(
         &self,
         id: u64,
         handle: FileId,
         snapshots: u64,
     ) -> (Arc<ValueFile>, Arc<Descriptor>) {
+        let file = self.register_closed(id, snapshots);
+        let descriptor = file.keep_open(handle);
+        (file, descriptor)
+    }
+
+    fn register_closed(&self, id: u64, snapshots: u64) -> Arc<ValueFile> {
         let file = Arc::new(ValueFile {
             shared: Arc::clone(&self.0),
             id,
@@ -210,8 +223,7 @@ impl ValueFiles {
             lost_keys: Mutex::default(),
         });
         self.0.files().insert(id, Arc::downgrade(&file));
-        let descriptor = file.keep_open(handle);
-        (file, descriptor)
+        file
     }
 
     /// Sets how many files stay open; the default follows the limit of the process.

@@ -137,3 +137,30 @@ async fn the_stored_example_with_compressed_files_opens_and_its_archive_is_resto
         assert_eq!(cluster[0].ended().await, 0);
     }
 }
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_backlog_of_compressed_entries_is_applied_within_the_memory_limit() {
+    let mut cluster = Cluster::planned(PROGRAM, 3).await;
+    cluster[2].plan.extra.extend(["--protection", "memory_bytes=128MiB"].map(str::to_owned));
+    cluster.start_all();
+    cluster.serves().await;
+    let client = cluster[0].client().clone();
+    client.wait_for_newest_format().await;
+    cluster[2].kill().await;
+    for number in 0..250 {
+        let put = client.put(&key(number), value(number, 0).repeat(100));
+        put.until_available().await.expect_status(200);
+    }
+    cluster.start(2);
+    cluster[2].client().get(&key(249)).until_available().await.expect_status(200);
+    let status =
+        fs::read_to_string(format!("/proc/{}/status", cluster[2].process().id())).expect("reads");
+    let mib = |name: &str| -> u64 {
+        let kib =
+            status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next());
+        kib.and_then(|kib| kib.parse::<u64>().ok()).expect("is listed") / 1024
+    };
+    let peak = mib("VmHWM:") - mib("RssFile:");
+    assert!(peak <= 128, "{peak} MiB");
+}

@@ -365,6 +365,7 @@ const NOT_IN_ENVIRONMENT: &[&str] = &[
     "recover --dry-run",
     "recover --yes",
     "recover --force",
+    "recover --accept-loss",
     "switchover --dry-run",
     "failover --dry-run",
     "failover --force",

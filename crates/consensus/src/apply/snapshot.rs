@@ -72,9 +72,9 @@ impl PendingSnapshot {
         storage: Storage,
         buggify: Buggify,
         header: SnapshotHeader,
-    ) -> Self {
-        let walk = Some(store.lock_mut().snapshot_begin());
-        Self { store, storage, buggify, walk, header }
+    ) -> io::Result<Self> {
+        let walk = Some(store.begin_snapshot()?);
+        Ok(Self { store, storage, buggify, walk, header })
     }
 
     /// Writes the snapshot file; its last log index.

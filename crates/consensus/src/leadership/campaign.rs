@@ -307,7 +307,7 @@ impl CampaignLoop {
 
     /// Campaigns if there is reason to; returns the time until the next check.
     async fn decide(&mut self, now: Instant) -> Duration {
-        if self.task.node.store.damage().loss().is_some() {
+        if self.task.node.store.damage().is_forked() {
             self.set_timer(false);
             return ALIGNMENT;
         }

@@ -110,7 +110,7 @@ impl LogRetention {
         let (mut largest, mut earlier_end) = (0, 0);
         loop {
             world::sleep_aligned(INTERVAL).await;
-            if self.task.node.store.damage().loss().is_some() {
+            if self.task.node.store.damage().is_forked() {
                 continue;
             }
             let bytes = self.task.node.store.read(|store| store.space().bytes);

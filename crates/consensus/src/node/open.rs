@@ -73,6 +73,11 @@ impl OpenedNode {
     ) -> BoxFuture<'static, Result<(Consensus, mpsc::Receiver<RepairInput>), StartError>> {
         let Self { core, repair_inputs, storage, .. } = self;
         Box::pin(async move {
+            assert_eq!(
+                storage.is_some(),
+                core.is_in_cluster(),
+                "exactly the members have a storage"
+            );
             core.store.preload(store);
             if let Some(storage) = storage
                 && let Err(error) = core.start_raft_on(storage.clone()).await

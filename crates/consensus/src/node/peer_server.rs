@@ -29,8 +29,8 @@ use crate::{
     repair_queue::RepairInput,
 };
 
-/// Why a node that has proven a loss refuses Raft's calls.
-pub(super) const KEEPS_LOST_WRITES: &str = "this node keeps writes that its cluster has lost";
+/// Why a node whose log is forked refuses Raft's calls.
+pub(super) const LOG_IS_FORKED: &str = "this node has committed entries that its leader lacks";
 
 /// Accepts peers until the future is dropped; their connections outlast it.
 pub(super) async fn accept(core: &Arc<NodeState>, listener: &mut dyn Listener) -> Infallible {
@@ -109,9 +109,9 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
         | PeerRequest::TransferLeader(..)
         | PeerRequest::Copies(_)
         | PeerRequest::Repair(_)
-            if core.store.damage().loss().is_some() =>
+            if core.store.damage().is_forked() =>
         {
-            return PeerResponse::Refused(KEEPS_LOST_WRITES.to_owned());
+            return PeerResponse::Refused(LOG_IS_FORKED.to_owned());
         }
         PeerRequest::TransferLeader(..) => {
             core.world().buggify.pause(CrashPoint::BeforeTakeover).await
@@ -194,7 +194,7 @@ async fn serve_snapshot(
     let received = async {
         let last = header.last_position().into_iter();
         if !running.append_guard.admits_positions(leader.term, leader.node_id, last) {
-            return Err(std::io::Error::other(KEEPS_LOST_WRITES));
+            return Err(std::io::Error::other(LOG_IS_FORKED));
         }
         let target = running.storage.snapshot_target();
         let receiving = snapshot_stream::receive(&mut reader, &mut writer, target, &header);

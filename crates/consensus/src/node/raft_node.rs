@@ -179,7 +179,8 @@ impl<'a> TaskSpawner<'a> {
         local_identity: Arc<LocalIdentity>,
     ) -> Result<Self, StartError> {
         let node_id = local_identity.node_id;
-        let (net, own) = (Arc::clone(&world.net), Arc::clone(&local_identity));
+        let net = Arc::clone(&world.net);
+        let own = Arc::clone(&local_identity);
         let links = Arc::new(PeerLinks::new(net, own));
         let cause: TransferCause = Arc::new(Mutex::new(ElectionCause::Operator));
         let network = PeerNetworkFactory {
@@ -220,7 +221,8 @@ impl<'a> TaskSpawner<'a> {
             Arc::clone(&links),
             detector.clone(),
         );
-        let (ended, failure) = (raft.clone(), signals.storage_failure.clone());
+        let ended = raft.clone();
+        let failure = signals.storage_failure.clone();
         let stopping = signals.stopping.subscribe();
         world::spawn_critical_job("raft-observer", async move {
             following.await;
@@ -386,7 +388,8 @@ impl<'a> TaskSpawner<'a> {
     }
 
     fn format(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {
-        let (record, options) = (FormatUpgradeStatus::default(), self.known_options.clone());
+        let record = FormatUpgradeStatus::default();
+        let options = self.known_options.clone();
         let task = FormatUpgradeTask {
             node: self.node.clone(),
             own: self.options.versions,

@@ -308,7 +308,8 @@ impl NodeState {
         self: &Arc<Self>,
         storage: Storage,
     ) -> Result<(), StartError> {
-        let (world, local_identity) = (&self.world, self.local_identity());
+        let world = &self.world;
+        let local_identity = self.local_identity();
         let running = RaftNode::start(
             &self.options,
             world,
@@ -367,7 +368,8 @@ impl NodeState {
     fn watch_new_addresses(&self, running: &RaftNode) {
         let moved = self.local_identity().moved.clone();
         if !moved.all().is_empty() {
-            let (peers, store) = (running.peers.clone(), self.store.clone());
+            let peers = running.peers.clone();
+            let store = self.store.clone();
             let disk = Arc::clone(&self.world.log_disk);
             let identity = self.local_identity().owner();
             let task = relocation::forget_when_stored(moved, peers, store, disk, identity);

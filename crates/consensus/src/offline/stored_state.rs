@@ -39,7 +39,7 @@ const VERIFIED_BYTES: usize = 4 * 1024 * 1024;
 pub struct OfflineState {
     /// The store, with every entry of the log applied. Its cold values stay in the directory.
     pub store: Store,
-    /// The last entry.
+    /// The last entry that was applied.
     pub last: LogPosition,
     /// Members of the cluster, by id.
     pub members: BTreeMap<u64, MemberRecord>,
@@ -104,6 +104,21 @@ pub enum OfflineStateError {
     },
 }
 
+impl OfflineStateError {
+    /// Whether a file is damaged, so that an earlier state may still be intact.
+    #[must_use]
+    pub const fn is_damage(&self) -> bool {
+        matches!(
+            self,
+            Self::Snapshot(_)
+                | Self::SnapshotContent(_)
+                | Self::Value(_)
+                | Self::Log(_)
+                | Self::Gap { .. }
+        )
+    }
+}
+
 impl OfflineState {
     /// Applies everything in the directory.
     ///
@@ -111,45 +126,65 @@ impl OfflineState {
     /// [`OfflineStateError`]: then nothing in the directory may be used.
     pub fn of(reading: &OfflineReader) -> BoxFuture<'_, Result<Self, OfflineStateError>> {
         Box::pin(async move {
-            let last = reading.last().ok_or(OfflineStateError::Nothing)?;
-            let mut state = Self {
-                store: Store::new(),
-                last,
-                members: BTreeMap::new(),
-                entries: 0,
-                voters: Vec::new(),
-            };
-            let reader = reading.snapshot_reader().await.map_err(OfflineStateError::Snapshot)?;
-            let mut applied: Option<LogPosition> = None;
-            if let Some(reader) = reader {
-                let header = SnapshotHeader::from_bytes(&reader.info().meta);
-                let header = header.map_err(OfflineStateError::SnapshotContent)?;
-                state.store = restore_store(reader, Versions::default(), None)
-                    .await
-                    .map_err(OfflineStateError::SnapshotContent)?;
-                state.note_membership(&header.members);
-                applied = header.last_position();
+            let mut state = Self::of_snapshot(reading).await?;
+            state.apply_log(reading).await.map(|()| state)
+        })
+    }
+
+    /// As [`Self::of`], up to the first entry that needs a value which cannot be read.
+    ///
+    /// # Errors
+    /// As [`Self::of`].
+    pub fn up_to_lost_value(
+        reading: &OfflineReader,
+    ) -> BoxFuture<'_, Result<Self, OfflineStateError>> {
+        Box::pin(async move {
+            let mut state = Self::of_snapshot(reading).await?;
+            match state.apply_log(reading).await {
+                Ok(()) | Err(OfflineStateError::Value(_)) => Ok(state),
+                Err(error) => Err(error),
             }
-            let mut next = match applied {
-                Some(applied) => applied.index + 1,
-                // A log begins at index 0 with the membership of the founders.
-                None => 0,
-            };
-            while next <= last.index {
-                let entries = reading.entries(next).await.map_err(OfflineStateError::Log)?;
-                if entries.is_empty() {
+        })
+    }
+
+    async fn of_snapshot(reading: &OfflineReader) -> Result<Self, OfflineStateError> {
+        let last = reading.last().ok_or(OfflineStateError::Nothing)?;
+        let mut state = Self {
+            store: Store::new(),
+            last,
+            members: BTreeMap::new(),
+            entries: 0,
+            voters: Vec::new(),
+        };
+        let reader = reading.snapshot_reader().await.map_err(OfflineStateError::Snapshot)?;
+        let Some(reader) = reader else { return Ok(state) };
+        let header = SnapshotHeader::from_bytes(&reader.info().meta)
+            .map_err(OfflineStateError::SnapshotContent)?;
+        let restored = restore_store(reader, Versions::default(), None).await;
+        state.store = restored.map_err(OfflineStateError::SnapshotContent)?;
+        state.note_membership(&header.members);
+        state.last = header.last_position().unwrap_or(last);
+        Ok(state)
+    }
+
+    async fn apply_log(&mut self, reading: &OfflineReader) -> Result<(), OfflineStateError> {
+        // A log begins at index 0 with the membership of the founders.
+        let covered = reading.snapshot().and_then(|snapshot| snapshot.last);
+        let mut next = covered.map_or(0, |covered| covered.index + 1);
+        while reading.last().is_some_and(|last| next <= last.index) {
+            let entries = reading.entries(next).await.map_err(OfflineStateError::Log)?;
+            if entries.is_empty() {
+                return Err(OfflineStateError::Gap { index: next });
+            }
+            for entry in entries {
+                if entry.index != next {
                     return Err(OfflineStateError::Gap { index: next });
                 }
-                for entry in entries {
-                    if entry.index != next {
-                        return Err(OfflineStateError::Gap { index: next });
-                    }
-                    next += 1;
-                    state.apply(entry).await?;
-                }
+                next += 1;
+                self.apply(entry).await?;
             }
-            Ok(state)
-        })
+        }
+        Ok(())
     }
 
     /// Reads and verifies every cold value.
@@ -198,6 +233,7 @@ impl OfflineState {
             }
             Payload::Membership(membership) => self.note_membership(&membership),
         }
+        self.last = LogPosition { index, term };
         self.entries += 1;
         Ok(())
     }

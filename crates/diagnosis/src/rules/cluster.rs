@@ -10,6 +10,7 @@ use crate::{
     text::{age, agree, count, list},
 };
 
+const DAMAGED_DATA: &str = "runbook/damaged-data.md";
 const LOST_NODE: &str = "runbook/lost-node.md";
 const WIPED_NODE: &str = "runbook/wiped-node.md";
 
@@ -288,7 +289,24 @@ fn replacing(site: &Site, old: &Member, new: &Member) -> Condition {
         )
 }
 
+fn only_copy(member: &Member) -> Condition {
+    let headline = format!("The memory of {} may be the only copy of the store", member.name);
+    let endpoint = member.client_urls.first().map_or("URL", String::as_str);
+    Condition::new(State::StorageFailed, Severity::Critical, headline)
+        .about(&member.name)
+        .with("Its storage has failed, its files are damaged or gone, and no other voter works.")
+        .with("It stays up, and serves only stale reads and watches.")
+        .advise(
+            "Do not stop or restart it. Save its store, and restore the cluster from that file.",
+            &format!("mainstay snapshot save FILE --consistency stale --endpoints {endpoint}"),
+            DAMAGED_DATA,
+        )
+}
+
 fn storage_failed(member: &Member) -> Option<Condition> {
+    if member.facts.iter().any(|fact| fact.code == FactKind::OnlyCopy.code()) {
+        return Some(only_copy(member));
+    }
     (member.read_only == Some(ReadOnly::StorageFailed)).then(|| {
         let headline = format!("The storage of {} has failed", member.name);
         Condition::new(State::StorageFailed, Severity::Warning, headline)

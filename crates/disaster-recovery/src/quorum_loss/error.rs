@@ -3,6 +3,7 @@
 use std::{io, path::PathBuf};
 
 use mainstay_consensus::OfflineStateError;
+use mainstay_repair::SalvageError;
 use mainstay_storage::OfflineReadError;
 use mainstay_world::DataDirError;
 
@@ -40,6 +41,15 @@ pub enum RecoveryError {
         /// The reason.
         #[source]
         source: OfflineStateError,
+    },
+    /// Nothing of a damaged directory can be used.
+    #[error("{} cannot be recovered from; nothing was changed", path.display())]
+    NotSalvaged {
+        /// The directory.
+        path: PathBuf,
+        /// The reason.
+        #[source]
+        source: SalvageError,
     },
     /// The node of a directory was never in a cluster.
     #[error(
@@ -87,4 +97,15 @@ pub enum RecoveryError {
     /// The new cluster cannot be written.
     #[error(transparent)]
     NewDirectory(#[from] NewDirectoryError),
+}
+
+impl RecoveryError {
+    /// Whether a directory has files that a start would refuse.
+    pub(super) const fn is_of_files(&self) -> bool {
+        match self {
+            Self::Unreadable { source, .. } => !matches!(source, OfflineReadError::Empty),
+            Self::Unusable { source, .. } => source.is_damage(),
+            _ => false,
+        }
+    }
 }

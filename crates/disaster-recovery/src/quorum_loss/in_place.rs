@@ -65,7 +65,10 @@ pub enum ForceError {
         wanted: String,
     },
     /// The directory cannot be read, or the new cluster cannot be written.
-    #[error("force_new_cluster has failed, and the node's data is unchanged")]
+    #[error(
+        "force_new_cluster has failed, and the node's data is unchanged; if its files are damaged, \
+         mainstay recover --accept-loss takes what is intact"
+    )]
     Recovery(#[from] RecoveryError),
     /// A file cannot be moved, written or deleted.
     #[error(
@@ -174,7 +177,8 @@ async fn survey(
     if record.cluster_id == 0 || reading.last().is_none() {
         return Ok(None);
     }
-    let directory = OpenDirectory { path: data_dir.to_path_buf(), reading, _lock: None };
+    let directory =
+        OpenDirectory { path: data_dir.to_path_buf(), reading, damage: Vec::new(), _lock: None };
     let recovery = QuorumRecovery::of_open(vec![directory], progress).await?;
     let is_alone = recovery.survivor.members.keys().eq([&record.node_id]);
     Ok((!is_alone).then_some(recovery))

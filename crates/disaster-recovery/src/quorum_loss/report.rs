@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use bytes::Bytes;
 use mainstay_consensus::MemberRecord;
 use mainstay_storage::LogPosition;
 
@@ -18,14 +19,16 @@ pub struct RecoveryReport {
     pub best: usize,
     /// The members of the old cluster.
     pub members: Vec<MemberReport>,
-    /// Whether the given directories are those of a quorum of the voters. Then no acknowledged
-    /// write is missing, and the nodes can simply be started.
+    /// Whether the given directories are sound, and those of a quorum of the voters. Then no
+    /// acknowledged write is missing, and the nodes can simply be started.
     pub is_quorum: bool,
     /// The number of entries after the saved commit index of the best directory. The recovery keeps
     /// them, whether they were acknowledged or not.
     pub undecided: u64,
-    /// The number of keys in the store.
+    /// The number of keys that the new cluster gets.
     pub keys: u64,
+    /// The keys that it does not get, because their values cannot be read.
+    pub lost_keys: Vec<Bytes>,
     /// The store's revision.
     pub revision: u64,
     /// The minimum revision at which the new cluster starts.
@@ -51,6 +54,8 @@ pub struct DirectoryReport {
     pub torn: bool,
     /// Whether the node was removed from its cluster.
     pub removed: bool,
+    /// What is wrong with it, as clauses. If anything is, [`Self::last`] is its last intact entry.
+    pub damage: Vec<String>,
 }
 
 /// A member of the old cluster.

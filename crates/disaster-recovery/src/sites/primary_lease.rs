@@ -185,9 +185,9 @@ impl LeaseRenewalLoop {
     }
 
     fn forget_witness(&self) {
-        self.sites.observations.send_modify(|findings| {
-            (findings.witness, findings.witness_error) = (WitnessState::default(), None);
-            findings.compaction_error = None;
+        self.sites.observations.send_modify(|observations| {
+            (observations.witness, observations.witness_error) = (WitnessState::default(), None);
+            observations.compaction_error = None;
         });
         let inputs = &self.sites.options.archiver.shared.inputs;
         inputs.send_if_modified(|inputs| std::mem::take(&mut inputs.is_other_store));
@@ -315,12 +315,12 @@ impl LeaseRenewalLoop {
         witness: &WitnessClient,
     ) -> Result<(), WitnessError> {
         let (own, home) = (view.identity.cluster_id, view.chain.home);
-        let findings = self.sites.observations();
+        let observations = self.sites.observations();
         let fresh =
             self.sites.with_store_calls(POLL_FRESH, 4) + self.sites.consensus().commit_time();
-        let follows =
-            findings.error.is_none() && findings.followed_at.is_some_and(|at| at.elapsed() < fresh);
-        if let Some(token) = findings.proof.filter(|_token| view.is_leader && follows)
+        let follows = observations.error.is_none()
+            && observations.followed_at.is_some_and(|at| at.elapsed() < fresh);
+        if let Some(token) = observations.proof.filter(|_token| view.is_leader && follows)
             && self.is_confirmed(view).await
         {
             let proof = SharedBucketProof {
@@ -331,7 +331,7 @@ impl LeaseRenewalLoop {
             };
             let failover =
                 self.sites.consensus().voter_options().most_common(|it| &it.pair.failover);
-            let (proof, lags) = (Some(proof), !findings.keeps_up);
+            let (proof, lags) = (Some(proof), !observations.keeps_up);
             let report =
                 SiteReport { proof, lags, failover, can_pause: true, ..self.sites.report(view) };
             witness.report_standby(home, report).await?;
@@ -344,7 +344,10 @@ impl LeaseRenewalLoop {
         let consensus = self.sites.consensus();
         if view.site.role != SiteRole::Standby {
             self.unreached = None;
-            return self.sites.observations.send_modify(|findings| findings.keeps_up = false);
+            return self
+                .sites
+                .observations
+                .send_modify(|observations| observations.keeps_up = false);
         }
         if let Some(primary) = &state.primary
             && primary.epoch == view.chain.epoch
@@ -365,19 +368,19 @@ impl LeaseRenewalLoop {
             self.unreached.get_or_insert((reported, Instant::now()));
         }
         let lags = self.unreached.is_some_and(|(_number, since)| since.elapsed() > reach_max);
-        self.sites.observations.send_modify(|findings| {
-            findings.keeps_up = has_reached || findings.keeps_up && !lags;
+        self.sites.observations.send_modify(|observations| {
+            observations.keeps_up = has_reached || observations.keeps_up && !lags;
         });
     }
 
     fn set_witness_error(&self, error: Option<WitnessError>) {
-        self.sites.observations.send_modify(|findings| {
-            match (&findings.witness_error, &error) {
+        self.sites.observations.send_modify(|observations| {
+            match (&observations.witness_error, &error) {
                 (None, Some(error)) => warn!(%error, "there is no automatic failover for now"),
                 (Some(_before), None) => info!("the witness can be used again"),
                 _ => {}
             }
-            findings.witness_error = error.map(|error| error.to_string());
+            observations.witness_error = error.map(|error| error.to_string());
         });
     }
 }

@@ -6,7 +6,7 @@
 mod key_hash;
 pub(crate) mod snapshot;
 
-use mainstay_consensus::{HandOverError, Role};
+use mainstay_consensus::{HandOverError, RequestRejection, Role};
 use mainstay_etcd_protocol::{
     convert::signed,
     etcdserverpb::{
@@ -17,7 +17,7 @@ use mainstay_etcd_protocol::{
     },
 };
 use mainstay_kv::{LEASE_TTL_MS_MAX, Refusal};
-use mainstay_service::{Access, RequestContext, ServiceError};
+use mainstay_service::{Access, Authorized, RequestContext, ServiceError};
 use tonic::Status;
 
 use self::key_hash::key_hash;
@@ -129,6 +129,7 @@ pub(crate) async fn hash(
     _request: HashRequest,
 ) -> Result<HashResponse, Status> {
     let authorized = api.authorize(context, "hash", Access::Administer).await?;
+    check_data(&authorized)?;
     let (hash, revision) = authorized.store(|store| (store.hash(), store.revision()));
     let folded = hash
         .to_le_bytes()
@@ -139,6 +140,14 @@ pub(crate) async fn hash(
     Ok(HashResponse { header: Some(api.header_at(revision)), hash: folded })
 }
 
+/// A damaged store still has a hash, by which its operator compares it; an empty one has none.
+fn check_data(authorized: &Authorized<'_>) -> Result<(), Status> {
+    match authorized.consensus().check_local_read() {
+        Err(missing @ RequestRejection::NoData) => Err(error::from_service(missing.into())),
+        Ok(()) | Err(_) => Ok(()),
+    }
+}
+
 pub(crate) async fn hash_kv(
     api: &ApiState,
     context: &RequestContext,
@@ -146,6 +155,7 @@ pub(crate) async fn hash_kv(
 ) -> Result<HashKvResponse, Status> {
     let HashKvRequest { revision } = request;
     let authorized = api.authorize(context, "hash_kv", Access::Administer).await?;
+    check_data(&authorized)?;
     let revision = u64::try_from(revision).unwrap_or_default();
     let found = key_hash(&authorized, revision).await?;
     Ok(HashKvResponse {

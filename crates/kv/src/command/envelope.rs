@@ -21,6 +21,7 @@ use mainstay_codec::{DecodeError, DecompressError, EncodeError};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    SiteCommand,
     command::{
         Command,
         compressed_values::{self, CompressedValue},
@@ -139,6 +140,32 @@ impl Proposal {
     #[must_use]
     pub fn by_system(command: Command) -> Self {
         Self { principal: Self::SYSTEM.to_owned(), ..Self::unattributed(command) }
+    }
+
+    /// Whether a client has asked for a lasting change, which it would have to repeat if the entry were
+    /// lost. The cluster's own entries, keep-alives, compactions and new sessions are none.
+    #[must_use]
+    pub fn is_client_write(&self) -> bool {
+        match &self.command {
+            Command::Put(_)
+            | Command::Delete(_)
+            | Command::Txn(_)
+            | Command::LeaseGrant { .. }
+            | Command::LeaseRevoke { .. }
+            | Command::Auth(_)
+            | Command::Import(_) => true,
+            Command::Configure(_) => self.principal != Self::SYSTEM,
+            Command::Site(command) => {
+                matches!(**command, SiteCommand::ChangeSettings(_))
+                    && self.principal != Self::SYSTEM
+            }
+            Command::Tick
+            | Command::Compact { .. }
+            | Command::LeaseKeepAlive { .. }
+            | Command::SessionOpen
+            | Command::Replicated { .. }
+            | Command::RaiseFormat { .. } => false,
+        }
     }
 
     /// A command of a client that did not authenticate, without identity or trace.

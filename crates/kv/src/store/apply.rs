@@ -318,7 +318,7 @@ impl Store {
         }
     }
 
-    const fn executor(&mut self) -> TxnExecutor<'_> {
+    pub(super) const fn executor(&mut self) -> TxnExecutor<'_> {
         let Self { keyspace, leases, deletions, provided, .. } = self;
         TxnExecutor { keyspace, leases, deletions, values: ValueAccess::strict(provided) }
     }

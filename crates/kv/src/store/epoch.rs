@@ -19,6 +19,7 @@
 use std::sync::Arc;
 
 use crate::{
+    Delete, KeyRange,
     command::envelope::Envelope,
     site::{Chain, SITE_FORMAT, Site, high_water_marks::HighWaterMarks},
     store::{ENDED_LEASES_MAX, Store},
@@ -68,6 +69,25 @@ impl Store {
         self.set_pair(None);
         self.set_losses(Vec::new());
         self.jump_above(high_water_marks);
+    }
+
+    /// Deletes `keys` and frees all history, whatever the settings say. That leaves no trace of
+    /// values that cannot be read any more, in a store that is about to [begin an epoch](Self::begin_epoch).
+    pub fn drop_keys_and_history(&mut self, keys: &[bytes::Bytes]) {
+        while self.has_deferred_cleanup() {
+            self.clean_up(usize::MAX);
+        }
+        let mut write_txn = self.keyspace.begin();
+        for key in keys {
+            let delete = Delete { range: KeyRange::key(key.clone()), want_previous: false };
+            self.executor().delete(&mut write_txn, &delete);
+        }
+        self.keyspace.end(write_txn);
+        // Only a compaction after a deletion frees what that has deleted.
+        self.keyspace.revision += 1;
+        let revision = self.keyspace.revision;
+        self.keyspace.compact(revision).expect("a revision that was just made is not compacted");
+        self.keyspace.sweep(u64::MAX);
     }
 
     /// Does to a restored store what opening `chain` did to the store of its primary, with the jump

@@ -159,6 +159,12 @@ impl SnapshotIterator {
 }
 
 impl Store {
+    /// As [`Self::snapshot_begin`]; `None` while another walk is running.
+    pub fn try_snapshot_begin(&mut self) -> Option<SnapshotIterator> {
+        self.release_abandoned_walk();
+        self.pin.is_none().then(|| self.snapshot_begin())
+    }
+
     /// Begins a snapshot of the present state. Versions that compaction frees are retained until
     /// the walk is ended or dropped.
     ///

@@ -8,7 +8,7 @@ use mainstay_consensus::{Consensus, Damage, LostWrites};
 use mainstay_diagnosis::{FactKind, NodeHealth, text::duration, thresholds::CERTIFICATE_ALERT_MS};
 use mainstay_disaster_recovery::Sites;
 use mainstay_kv::{RecordedLoss, Store};
-use mainstay_repair::Repairs;
+use mainstay_repair::{ONLY_COPY, Repairs};
 use mainstay_world::{TaskReport, wall_clock_ms};
 
 use super::{archive_status, site_status};
@@ -57,6 +57,7 @@ pub(super) fn all(
     let reliability = node.reliability;
     let mut facts = of_checks(node.etcd, reliability, node.sites, site_alarms);
     facts.extend(of_members(node.consensus, node.repairs));
+    facts.extend(node.repairs.is_only_copy().then(|| FactKind::OnlyCopy.fact(ONLY_COPY)));
     // All members have the same history, so the leader speaks for them.
     let status = node.consensus.status();
     if status.leader == Some(status.node_id) {

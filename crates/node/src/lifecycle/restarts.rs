@@ -42,7 +42,8 @@ pub(super) async fn run(
     mut setup: NodeSetup<'_>,
 ) -> Result<ExitReason, RunError> {
     let probes = bind_probes(world.net.as_ref(), &setup.config, &setup.tls).await?;
-    let (client, peer) = (SharedListener::new(client), SharedListener::new(peer));
+    let client = SharedListener::new(client);
+    let peer = SharedListener::new(peer);
     let mut sockets = Sockets { client, peer, probes: probes.map(SharedListener::new) };
     loop {
         let tasks = TaskGroup::default();

@@ -95,7 +95,7 @@ pub(crate) fn respond(
     let history = store.hashes();
     let newest = history.newest();
     let hash_at = |index: &u64| {
-        planted!(buggify, CompareUnequalSequences, return newest.map(|it| it.hash));
+        planted!(buggify, CompareUnequalSequences, return newest.map(|checkpoint| checkpoint.hash));
         history.hash_at(*index)
     };
     let hashes = request.indexes.iter().take(CHECKPOINTS_MAX).map(hash_at).collect();
@@ -124,7 +124,8 @@ impl ComparisonTask {
     /// Compares until the node stops.
     pub(crate) async fn run(mut self) {
         let store = self.store.clone();
-        let (mut applied, mut damage) = (store.applied_index(), store.damage().subscribe());
+        let mut applied = store.applied_index();
+        let mut damage = store.damage().subscribe();
         let mut membership = self.peers.membership.clone();
         let hurry = &store.agreement().hurry;
         let mut is_hurried = false;
@@ -182,7 +183,8 @@ impl ComparisonTask {
         let membership = Arc::clone(&self.peers.membership.borrow());
         let voters = membership.voter_sets();
         let versions = self.peers.links.peer_versions().all();
-        let takes_part = |id| versions.get(&id).is_none_or(|it| it.protocol >= COMPARISONS_SINCE);
+        let takes_part =
+            |id| versions.get(&id).is_none_or(|peer| peer.protocol >= COMPARISONS_SINCE);
         let members = membership.records().map(|(id, _record)| *id);
         let others: BTreeSet<u64> =
             members.filter(|id| *id != self.peers.node_id && takes_part(*id)).collect();
@@ -195,7 +197,8 @@ impl ComparisonTask {
         }
         let asked_at = Instant::now();
         let mut responses = self.ask(&others, voters, &question.checkpoints).await;
-        responses.retain(|id, it| is_voter(voters, *id) && !it.integrity.is_store_damaged);
+        responses
+            .retain(|id, response| is_voter(voters, *id) && !response.integrity.is_store_damaged);
         let is_of_this_store = store.hashes().generation() == question.generation;
         if is_of_this_store {
             self.conclude(&question.checkpoints, &responses, voters).await;
@@ -217,7 +220,11 @@ impl ComparisonTask {
         let own = store.agreement().own_integrity(store.damage());
         if may_judge && store.hashes().newest() != self.agreed {
             Some(UNCONFIRMED_PAUSE)
-        } else if self.told.iter().any(|(id, it)| *it != own && self.peers.links.is_healthy(*id)) {
+        } else if self
+            .told
+            .iter()
+            .any(|(id, told)| *told != own && self.peers.links.is_healthy(*id))
+        {
             Some(Duration::ZERO)
         } else {
             others.iter().any(|id| self.told.get(id) != Some(&own)).then_some(UNTOLD_PAUSE)
@@ -231,7 +238,8 @@ impl ComparisonTask {
         voters: &[BTreeSet<u64>],
         checkpoints: &[HashCheckpoint],
     ) -> BTreeMap<u64, HashResponse> {
-        let (store, links) = (&self.store, &self.peers.links);
+        let store = &self.store;
+        let links = &self.peers.links;
         let integrity = store.agreement().own_integrity(store.damage());
         let indexes = checkpoints.iter().map(|checkpoint| checkpoint.index).collect();
         let request = &PeerRequest::Hashes(HashRequest { indexes, integrity: integrity.clone() });
@@ -268,10 +276,13 @@ impl ComparisonTask {
         let Some(newest) = checkpoints.first() else { return };
         let positions = responses.values().map(|response| response.applied_index);
         self.lagging = positions.filter(|position| *position < newest.index).collect();
-        let (mut verdicts, mut seconded) = (Vec::new(), None);
+        let mut verdicts = Vec::new();
+        let mut seconded = None;
         let mut dissenters = BTreeSet::<u64>::new();
         for (at, checkpoint) in checkpoints.iter().enumerate() {
-            let given = responses.iter().filter_map(|(id, it)| Some((*id, (*it.hashes.get(at)?)?)));
+            let given = responses
+                .iter()
+                .filter_map(|(id, response)| Some((*id, (*response.hashes.get(at)?)?)));
             let mut hashes: BTreeMap<u64, u128> = given.collect();
             let is_seconded = hashes.values().any(|hash| *hash == checkpoint.hash);
             dissenters.extend(hashes.keys().filter(|id| hashes[*id] != checkpoint.hash));
@@ -291,7 +302,7 @@ impl ComparisonTask {
             }
             Some((at, Verdict::Disputed)) => self.contest(at, dissenters),
             Some((at, Verdict::Agreed))
-                if self.contested.as_ref().is_none_or(|it| it.index <= at.index) =>
+                if self.contested.as_ref().is_none_or(|contest| contest.index <= at.index) =>
             {
                 self.agreed = Some(at);
                 self.end_dispute();
@@ -328,7 +339,8 @@ impl ComparisonTask {
         if contest.since.elapsed() >= DISPUTE_AFTER.max(self.peers.timeouts().catch_up())
             && !agreement.is_disputed()
         {
-            let (why, remedy) = (ReadOnlyReason::Disputed.why(), ReadOnlyReason::Disputed.remedy());
+            let why = ReadOnlyReason::Disputed.why();
+            let remedy = ReadOnlyReason::Disputed.remedy();
             error!(sequence = at.sequence, "writes are refused: {why}; {remedy}");
             agreement.state.send_modify(|state| state.disputed_sequence = Some(at.sequence));
         }

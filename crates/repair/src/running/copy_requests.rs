@@ -77,7 +77,8 @@ impl RunningNode {
     /// Refuses to spread a state that may be wrong.
     fn check_state_is_sound(&self) -> Result<(), CopyRefusal> {
         let reports = self.store.damage().all();
-        let affects = |it: &Damage| it.affects_store() || matches!(it, Damage::Snapshot(_));
+        let affects =
+            |damage: &Damage| damage.affects_store() || matches!(damage, Damage::Snapshot(_));
         reports.into_iter().find(affects).map_or(Ok(()), |damage| Err(CopyRefusal::Damaged(damage)))
     }
 }

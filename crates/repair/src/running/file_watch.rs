@@ -17,7 +17,7 @@ const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) async fn missing_files(node: &RunningNode) -> std::io::Result<Vec<Damage>> {
     let place = |file| FileDamage { file, offset: 0 };
     let mut missing = node.storage.missing_files().await?;
-    let segments = missing.partition_point(|it| matches!(it, MissingFile::Segment(_)));
+    let segments = missing.partition_point(|file| matches!(file, MissingFile::Segment(_)));
     missing[..segments].reverse();
     let damage = missing.into_iter().map(|missing| match missing {
         MissingFile::Segment(file) => Damage::Log(place(file)),
@@ -54,7 +54,8 @@ pub(crate) async fn follow_removals(node: &RunningNode) {
 
 /// Reports the damage that ordinary reads meet: replication, downloads and the archive.
 pub(crate) async fn follow_reads(node: &RunningNode) {
-    let (mut failure, mut snapshots) = (node.storage.failure(), node.storage.snapshot_damage());
+    let mut failure = node.storage.failure();
+    let mut snapshots = node.storage.snapshot_damage();
     let reports = node.store.damage();
     loop {
         if let Some(StorageFailure::Damaged { file, offset, .. }) = failure.borrow().clone() {

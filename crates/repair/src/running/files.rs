@@ -58,7 +58,7 @@ impl FileRepair<'_> {
                 .value_files()
                 .all()
                 .iter()
-                .all(|it| value_file_name(it.id()) != *file),
+                .all(|values| value_file_name(values.id()) != *file),
             _ => false,
         }
     }
@@ -92,10 +92,15 @@ impl FileRepair<'_> {
     /// Moves the values that are left in `file`, whose damaged ones were fetched before. A file that
     /// was deleted can still be read, because it is open.
     async fn empty_value_file(&self, file: &str) -> io::Result<String> {
-        let (files, id) = (self.node.storage.value_files(), value_file_id(file));
-        files.all().iter().filter(|it| Some(it.id()) == id).for_each(|it| it.retire());
+        let files = self.node.storage.value_files();
+        let id = value_file_id(file);
+        files
+            .all()
+            .iter()
+            .filter(|values| Some(values.id()) == id)
+            .for_each(|values| values.retire());
         let mut mover = ValueMover::new(files.clone(), self.node.storage.value_options());
-        mover.rewrite(&mut self.node.store.clone(), |it| Some(it.id()) == id, 0).await?;
+        mover.rewrite(&mut self.node.store.clone(), |values| Some(values.id()) == id, 0).await?;
         let index = self.node.member.take_snapshot().await?;
         self.verify(ScrubbedFiles::Snapshot, None).await?;
         Ok(format!("the snapshot of entry {index} needs no value of {file}"))
@@ -168,7 +173,8 @@ impl FileRepair<'_> {
 
     /// Reads `files` from the device, or only those whose names begin with `prefix`.
     async fn verify(&self, files: ScrubbedFiles, prefix: Option<&str>) -> io::Result<()> {
-        let (mut scrub, mut may_repeat) = (self.node.storage.scrub(files), true);
+        let mut scrub = self.node.storage.scrub(files);
+        let mut may_repeat = true;
         loop {
             match scrub.step().await {
                 Ok(None) => return Ok(()),

@@ -55,7 +55,9 @@ pub(super) fn decide(
         return Err(Denial::NoSoundQuorum);
     }
     let has_not_applied = |silent: u64| {
-        quorum_of(&|_id, report| report.applicants.as_ref().is_some_and(|it| !it.contains(&silent)))
+        quorum_of(&|_id, report| {
+            report.applicants.as_ref().is_some_and(|applicants| !applicants.contains(&silent))
+        })
     };
     let all = voters.iter().flatten().copied();
     let mut silent = all.filter(|id| *id != member && !reports.contains_key(id));

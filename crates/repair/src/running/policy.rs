@@ -1,7 +1,7 @@
 //! Chooses the next step of a repair from the damage and the earlier attempts. Pure.
 
 use mainstay_peer::message::RepairGrantKind;
-use mainstay_replica::damage::Damage;
+use mainstay_replica::damage::{Damage, Fork};
 
 use crate::{
     limit::{exhausted, recent},
@@ -15,6 +15,8 @@ pub(crate) struct Facts<'a> {
     pub(crate) now_ms: u64,
     /// Whether the storage or Raft has ended, so that the node casts no vote any more.
     pub(crate) has_failed: bool,
+    /// Whether it has failed while no other voter works, so that a restart may end the only copy.
+    pub(crate) may_be_only_copy: bool,
     /// How many voters there are besides this node.
     pub(crate) other_voters: usize,
     /// Whether another voter has had the same state as the snapshot, or as a later entry.
@@ -30,6 +32,8 @@ pub(crate) struct Facts<'a> {
 pub(crate) enum Step {
     /// This, once a grant of this kind is given, if any.
     Do(Action, Option<RepairGrantKind>),
+    /// Nothing until more is known, or until another voter responds.
+    Wait,
     /// Nothing any more; the text says what was tried.
     GiveUp(String),
 }
@@ -39,17 +43,15 @@ pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
         Damage::LostWrites(_) => {
             return Step::GiveUp("its files are kept for `mainstay lost-writes`".to_owned());
         }
+        Damage::Forked(Fork::Unexamined) => return Step::Wait,
+        Damage::Forked(Fork::WithoutClientWrites) => Action::ReplaceLog,
         // The others are past the entry that needs the value, so only their state helps.
         Damage::NeededValue(_) if facts.is_value_compacted && !facts.has_failed => {
             if facts.other_voters < 2 { Action::Restart } else { Action::ReplaceState }
         }
         Damage::Value(_) | Damage::NeededValue(_) if !facts.has_failed => Action::FetchValues,
         _ if damage.affects_store() => of_store(damage, facts),
-        _ if facts.has_failed && facts.other_voters == 0 => {
-            return Step::GiveUp(
-                "its storage has failed, and no other voter has a copy".to_owned(),
-            );
-        }
+        _ if facts.may_be_only_copy => return Step::Wait,
         _ if facts.has_failed => Action::Restart,
         Damage::Snapshot(_) => Action::RewriteSnapshot,
         // Without peers, memory is the only sound copy, and a restart would lose it.
@@ -62,6 +64,8 @@ pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
     }
     let grant = match action {
         Action::ReplaceState => Some(RepairGrantKind::ReplaceState),
+        // The node casts no vote any more, so nobody loses one.
+        Action::ReplaceLog => None,
         _ if action.stops_the_node() && !facts.has_failed => Some(RepairGrantKind::Restart),
         _ => None,
     };
@@ -70,7 +74,8 @@ pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
 
 /// The own disk comes first, unless it has been tried or probably holds the same wrong state.
 fn of_store(damage: &Damage, facts: Facts<'_>) -> Action {
-    let was_reloaded = recent(facts.attempts, facts.now_ms).any(|it| it.action == Action::Reload);
+    let was_reloaded =
+        recent(facts.attempts, facts.now_ms).any(|attempt| attempt.action == Action::Reload);
     let is_on_disk = matches!(damage, Damage::Diverged { .. }) && !facts.is_snapshot_confirmed;
     // A single other voter is no quorum, and a node that has failed cannot ask for a grant.
     let can_replace = facts.other_voters >= 2 && !facts.has_failed;
@@ -92,6 +97,7 @@ mod tests {
         attempts: &[],
         now_ms: NOW_MS,
         has_failed: false,
+        may_be_only_copy: false,
         other_voters: 2,
         is_snapshot_confirmed: true,
         is_segment_needed: false,
@@ -156,6 +162,22 @@ mod tests {
     }
 
     #[test]
+    fn a_failed_node_with_damaged_files_waits_until_another_voter_works() {
+        let last = Facts { has_failed: true, may_be_only_copy: true, ..OF_THREE };
+        for kind in [Damage::Snapshot, Damage::Log, Damage::SmallFile, Damage::Value] {
+            assert_eq!(next_step(&kind(FILE), last), Step::Wait);
+        }
+        assert_eq!(next_step(&MEMORY, last), Step::Do(Reload, None), "that copy is wrong");
+    }
+
+    #[test]
+    fn a_forked_log_is_replaced_only_once_it_is_known_to_have_no_write_of_a_client() {
+        assert_eq!(next_step(&Damage::Forked(Fork::Unexamined), OF_THREE), Step::Wait);
+        let harmless = Damage::Forked(Fork::WithoutClientWrites);
+        assert_eq!(next_step(&harmless, OF_THREE), Step::Do(ReplaceLog, None));
+    }
+
+    #[test]
     fn the_fourth_attempt_within_an_hour_is_not_made() {
         let step = |damage: &Damage, actions: &[Action], wall_ms| {
             next_step(damage, Facts { attempts: &tried(actions, wall_ms), ..OF_THREE })
@@ -192,6 +214,7 @@ mod tests {
                     attempts: &histories[number / 64],
                     now_ms: NOW_MS,
                     has_failed: number & 1 != 0,
+                    may_be_only_copy: number & 1 != 0 && number / 16 % 4 == 0,
                     is_snapshot_confirmed: number & 2 != 0,
                     is_segment_needed: number & 4 != 0,
                     is_value_compacted: number & 8 != 0,

@@ -73,7 +73,8 @@ impl Cursor {
                 let values: MissingValues =
                     batch.values().filter_map(StoredValue::as_cold).collect();
                 let verified = verify_on_device(&values).await;
-                let places = verified.map_err(|it| ScrubFailure::Interrupted(it.to_string()))?;
+                let places =
+                    verified.map_err(|error| ScrubFailure::Interrupted(error.to_string()))?;
                 found.extend(places.into_iter().map(Damage::Value));
                 Ok(Some(batch.bytes() as u64))
             }
@@ -91,7 +92,8 @@ impl Cursor {
 
 /// Runs the passes, and watches the files between them, until the node stops.
 pub(crate) async fn run(node: &RunningNode, requests: ScrubRequests) {
-    let (scrubber, options) = (Scrubber(node), node.scrub_options);
+    let scrubber = Scrubber(node);
+    let options = node.scrub_options;
     let parts = if options.bytes_per_second > 0 { ScrubPart::ALL } else { &[] };
     let passes = join_all(parts.iter().map(|part| scrubber.repeat(*part, options)));
     join4(passes, follow_reads(node), follow_removals(node), scrubber.serve(requests)).await;
@@ -160,7 +162,9 @@ impl Scrubber<'_> {
         found.retain(is_of_part);
         let mut cursor = Cursor::begin(part, self.0);
         let begun = Instant::now();
-        let (mut bytes, mut due, mut first) = (0, begun, None);
+        let mut bytes = 0;
+        let mut due = begun;
+        let mut first = None;
         loop {
             let step = cursor.step(&mut found).await;
             for damage in found.drain(..) {

@@ -17,6 +17,7 @@ use crate::{
         RunningNode,
         files::FileRepair,
         lost_writes::LeaderLog,
+        only_copy::another_voter_works,
         policy::{Facts, Step, next_step},
         values::fetch_damaged,
     },
@@ -37,6 +38,9 @@ const PAUSE_AFTER_GIVING_UP: Duration = Duration::from_secs(5 * 60);
 
 /// The pause before a value that an entry needs is asked for again.
 const NEEDED_VALUE_PAUSE: Duration = Duration::from_secs(1);
+
+/// The pause before the policy is asked again, after it has chosen to wait.
+const WAIT_PAUSE: Duration = Duration::from_millis(250);
 
 /// The pause between two attempts to catch up after a restart.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(250);
@@ -95,7 +99,8 @@ impl RepairTask {
         let peers = known_peers::keep_current(Arc::clone(&state.history), self.node.peers.clone());
         let record = state.at_start.clone();
         let mut leaving = self.node.member.leaving.clone();
-        let (node, mut reports) = (self.node.clone(), self.node.store.damage().subscribe());
+        let node = self.node.clone();
+        let mut reports = self.node.store.damage().subscribe();
         let files = FileRepair { node: &node };
         let repairs =
             RepairLoop { task: self, state, record, known: Vec::new(), is_value_compacted: false };
@@ -103,7 +108,7 @@ impl RepairTask {
             // A loss ends the repair that is in progress, too.
             tokio::select! {
                 biased;
-                () = async { drop(reports.wait_for(|it| matches!(it.first(), Some(Damage::LostWrites(_)))).await) } => {}
+                () = async { drop(reports.wait_for(|reports| matches!(reports.first(), Some(Damage::LostWrites(_)))).await) } => {}
                 () = repairs.run() => {}
             }
             keep_lost_writes(&node).await;
@@ -151,7 +156,8 @@ impl RepairTask {
 /// Records the loss that this node has proven, so that no later start gives up its files.
 async fn keep_lost_writes(RunningNode { store, state, disk, .. }: &RunningNode) {
     state.release_grant();
-    let (mut record, mut reports) = (state.at_start.clone(), store.damage().subscribe());
+    let mut record = state.at_start.clone();
+    let mut reports = store.damage().subscribe();
     while let Some(lost) = store.damage().loss() {
         let text = format!(
             "{}; it serves nothing and keeps its files, see docs/runbook/lost-writes.md",
@@ -253,7 +259,7 @@ impl RepairLoop {
     /// Once the node has failed, a restart may be left where other steps were not.
     fn note_failure(&mut self, had_failed: bool) {
         if !had_failed && self.task.node.member.failure.borrow().is_some() {
-            self.known.iter_mut().for_each(|it| it.1 = Progress::due_in(Duration::ZERO));
+            self.known.iter_mut().for_each(|item| item.1 = Progress::due_in(Duration::ZERO));
         }
     }
 
@@ -300,9 +306,24 @@ impl RepairLoop {
         if let (Damage::Diverged { .. }, Some(leader)) = (damage, leader) {
             // The majority may be the side that has lost writes.
             Box::pin(LeaderLog { node: &self.task.node, leader }.examine()).await;
-            tokio::task::yield_now().await;
+            if self.task.node.store.damage().is_forked() {
+                return Progress::due_in(WAIT_PAUSE);
+            }
         }
-        match next_step(damage, self.facts(has_failed, is_segment_needed)) {
+        let may_be_only_copy = has_failed && !Box::pin(another_voter_works(&self.task.node)).await;
+        match next_step(
+            damage,
+            Facts { has_failed, may_be_only_copy, is_segment_needed, ..self.facts() },
+        ) {
+            Step::Wait => {
+                let awaited =
+                    if may_be_only_copy { "another voter that works" } else { "the leader" };
+                self.state.set_status(
+                    RepairPhase::Waiting,
+                    &format!("{damage}; this node waits for {awaited}"),
+                );
+                Progress::due_in(WAIT_PAUSE)
+            }
             Step::GiveUp(tried) => {
                 let serves = if damage.affects_store() { "serves nothing" } else { "runs on" };
                 let why = format!("{damage}, and {tried}; it {serves}, see {RUNBOOK}");
@@ -318,7 +339,8 @@ impl RepairLoop {
                 let attempt = self.attempt(damage, action, grant).await;
                 Progress::due_in(attempt.unwrap_or_else(|error| {
                     self.task.node.grants().release();
-                    let (what, why) = (action.description(), with_causes(&error));
+                    let what = action.description();
+                    let why = with_causes(&error);
                     let text = format!("{damage}, and this node cannot {what}: {why}");
                     self.state.enter(RepairPhase::Waiting, RepairStep::Failed, &text);
                     PAUSE_AFTER_FAILURE
@@ -327,7 +349,8 @@ impl RepairLoop {
         }
     }
 
-    fn facts(&self, has_failed: bool, is_segment_needed: bool) -> Facts<'_> {
+    /// The facts that are known without waiting, for a node that has not failed.
+    fn facts(&self) -> Facts<'_> {
         let files = self.task.files();
         let snapshot =
             files.node.storage.snapshot().and_then(|info| info.last).map(|last| last.index);
@@ -335,7 +358,8 @@ impl RepairLoop {
         Facts {
             attempts: &self.record.attempts,
             now_ms: world::wall_clock_ms(),
-            has_failed,
+            has_failed: false,
+            may_be_only_copy: false,
             other_voters: peers
                 .membership
                 .borrow()
@@ -344,7 +368,7 @@ impl RepairLoop {
                 .count(),
             is_snapshot_confirmed: snapshot
                 <= files.node.store.agreement().state.borrow().matching_index,
-            is_segment_needed,
+            is_segment_needed: false,
             is_value_compacted: self.is_value_compacted,
         }
     }
@@ -403,10 +427,18 @@ impl RepairLoop {
             }
             _ => {}
         }
+        assert!(self.record.loss().is_none(), "files with lost writes are never repaired");
+        assert!(
+            self.record.pending.is_none(),
+            "a repair begins only after the one before is complete"
+        );
         let mut record = self.record.clone();
         record.add(action, &damage.to_string());
         record.pending = match action {
             Action::ReplaceState => Some(Pending::SetSnapshotAside),
+            Action::ReplaceLog => Some(Pending::SetLogAside {
+                leaves_term: files.node.member.append_guard.has_second_leader(),
+            }),
             _ => action.stops_the_node().then_some(Pending::CatchUp),
         };
         record.save(&files.node.disk).await?;

@@ -32,10 +32,12 @@ pub(super) async fn fetch(
     let request = PeerRequest::Copies(CopyRequest::Value { revision, sub_revision });
     let membership = Arc::clone(&peers.membership.borrow());
     let members: Vec<u64> = membership.records().map(|(id, _record)| *id).collect();
-    let (mut is_compacted, mut unasked) = (false, membership.voter_ids().collect::<Vec<_>>());
+    let mut is_compacted = false;
+    let mut unasked = membership.voter_ids().collect::<Vec<_>>();
     unasked.retain(|voter| *voter != peers.node_id);
     // The protocol carries a refusal as its text.
-    let temporary = [CopyRefusal::Starting, CopyRefusal::NotApplied].map(|it| it.to_string());
+    let temporary =
+        [CopyRefusal::Starting, CopyRefusal::NotApplied].map(|refusal| refusal.to_string());
     for id in members {
         let can_send = id != peers.node_id
             && peers.links.is_healthy(id)
@@ -45,7 +47,7 @@ pub(super) async fn fetch(
             Ok(PeerResponse::Copies(CopyResponse::Value(value))) => {
                 is_compacted |= value.is_none();
                 if let Some(bytes) =
-                    value.filter(|it| LoadedValues::new().insert(&reference, it.clone()))
+                    value.filter(|copy| LoadedValues::new().insert(&reference, copy.clone()))
                 {
                     return Ok(bytes);
                 }

@@ -37,7 +37,8 @@ pub(crate) async fn fetch_damaged(node: &RunningNode, file: &str) -> Result<(), 
     let store = &node.store;
     let id = value_file_id(file);
     let is_in_file = |cold: &ColdValue| Some(cold.reference().file) == id;
-    let (mut batch, mut result) = (ValueBatch::default(), Ok(()));
+    let mut batch = ValueBatch::default();
+    let mut result = Ok(());
     while !batch.is_at_end() {
         batch.clear();
         while store.read(|store| store.collect_cold(&mut batch, SLICE_BYTES, is_in_file)) {

@@ -162,7 +162,8 @@ impl Contacts {
         let (mut reader, mut writer) = dialled.map_err(|why| io::Error::other(why.to_string()))?;
         let begin = snapshot_stream::receive_begin(&mut reader).await?;
         let begin = begin.ok_or_else(|| io::Error::other("the peer has no sound snapshot"))?;
-        let (done, target) = (SnapshotReply::Done(begin.vote), directory.snapshot_target());
+        let done = SnapshotReply::Done(begin.vote);
+        let target = directory.snapshot_target();
         snapshot_stream::receive(&mut reader, &mut writer, target, &begin.header).await?;
         // The snapshot is here, whether or not the sender learns that.
         let _ = snapshot_stream::reply(&mut writer, &done).await;

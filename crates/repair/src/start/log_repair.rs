@@ -1,10 +1,11 @@
 //! Gets what a damaged log or snapshot lacks from peers or the archive, before Raft runs (Alagappan
 //! et al., "Protocol-Aware Recovery for Consensus-Based Storage", 2018).
 //!
-//! In rounds it asks all peers for the outlines of their logs, and tries each end that `proof`
-//! allows, its own first. The entries that lead to that end are known by index and term, so each may
-//! come from another peer, or from the archive. A peer's snapshot takes the place of those that
-//! nobody has. It waits while somebody who may have a copy does not respond.
+//! In rounds it asks all peers for the *outlines* of their logs: their terms and their last entries.
+//! From those, `proof` derives how far the repaired log must reach at least. It tries each log's end
+//! that reaches so far, its own first. The entries that lead to that end are known by index and term,
+//! so each may come from another peer, or from the archive. A peer's snapshot takes the place of those
+//! that nobody has. It waits while somebody who may have a copy does not respond.
 
 mod sources;
 
@@ -31,7 +32,7 @@ use crate::{
     start::{
         StartRepair, StartRepairOptions,
         contacts::{Contacts, Reply},
-        gap::{Gap, affected_revisions, describe_damage},
+        gap::Gap,
         proof::{LogOrder, least_end},
         remedy::Outcome,
         starting_node::StartingLog,
@@ -71,7 +72,7 @@ impl StartRepair {
         self.has_cut_torn_tail |= directory.has_torn_tail();
         let repair = LogRepair::new(self, &directory, self.contacts(&own));
         let log = StartingLog::Damaged(Arc::clone(&directory));
-        let repaired = self.while_serving(&own, log, Box::pin(repair.run())).await;
+        let repaired = self.while_answering_peers(&own, log, Box::pin(repair.run())).await;
         self.options.waiting.send_replace(None);
         if matches!(repaired, Err(StartError::Removed)) {
             self.record_removal().await?;
@@ -81,7 +82,7 @@ impl StartRepair {
 
     /// Reads what is left. A member that has lost its vote cannot know what it has promised, unless it
     /// is the only one: it has then voted for nobody else.
-    async fn survey(
+    pub(super) async fn survey(
         &self,
         own: &LocalIdentity,
         unusable_snapshot: Option<String>,
@@ -139,6 +140,7 @@ struct LogRepair<'a> {
     /// What all responses so far say.
     terms: KnownTerms,
     members: Option<KnownMembers>,
+    /// How far the repaired log must reach, so that it has all that this node may have acknowledged.
     least_end: LogOrder,
     /// The newest round by address, and those who were silent in the one before.
     replies: BTreeMap<String, Reply>,
@@ -188,7 +190,7 @@ impl<'a> LogRepair<'a> {
     /// # Errors
     /// [`StartError`]: an entry has no sound copy, this node was removed, or the disk fails.
     async fn run(mut self) -> Result<(), StartError> {
-        let damage = describe_damage(self.directory);
+        let damage = self.directory.describe_damage().join("; ");
         self.record(RepairStep::Found, &format!("at the start, {damage}"));
         self.options.waiting.send_replace(Some(format!("{damage}; this node repairs that")));
         let log = self.find_log(&damage).await?;
@@ -203,8 +205,10 @@ impl<'a> LogRepair<'a> {
 
     /// The log to write; `None` if the one on disk can stay.
     async fn find_log(&mut self, damage: &str) -> Result<Option<RepairedLog>, StartError> {
-        let (mut pause, mut hopeless) = (PAUSE_MIN, None::<(u64, Instant)>);
+        let mut pause = PAUSE_MIN;
+        let mut hopeless = None::<(u64, Instant)>;
         loop {
+            // Purged entries are only in a snapshot, so one is fetched if the own is lost.
             if let Some(purged) = self.directory.purged() {
                 self.fetch_snapshot(purged, purged).await;
             }
@@ -220,7 +224,7 @@ impl<'a> LogRepair<'a> {
             {
                 continue;
             }
-            // A proof takes two rounds.
+            // `proof` compares two rounds of outlines, so the first one shows no gap to be final.
             if self.rounds >= 2 {
                 let awaited = self.awaited(&gap);
                 hopeless = hopeless.filter(|(first, _since)| *first == gap.first);
@@ -230,7 +234,7 @@ impl<'a> LogRepair<'a> {
                 let is_alone = self.other_members().is_empty();
                 match hopeless {
                     Some((_first, since)) if is_alone || since.elapsed() >= LINGER => {
-                        return Err(self.give_up(damage, &gap).await);
+                        return Err(self.give_up(damage, &gap));
                     }
                     Some(_) => {}
                     None => self.report_waiting(damage, &gap, &awaited),
@@ -253,7 +257,7 @@ impl<'a> LogRepair<'a> {
         (self.replies, self.rounds) = (replies, self.rounds + 1);
         let round: Vec<_> = self.outlines().cloned().collect();
         round.iter().for_each(|outline| self.terms.merge(&outline.terms));
-        let known = round.iter().chain([&self.own]).filter_map(|it| it.members.clone());
+        let known = round.iter().chain([&self.own]).filter_map(|outline| outline.members.clone());
         self.members = KnownMembers::newest(known);
         self.members.iter().for_each(|members| self.contacts.add_members(members));
         let voters = self.members.as_ref().map_or(&[][..], |known| known.membership.voter_sets());
@@ -300,7 +304,7 @@ impl<'a> LogRepair<'a> {
         }
         let before = self.complete(self.own.last).await?;
         let first = before.last().map_or(0, |span| span.last + 1);
-        Err(Gap { first, last: None, log_end: first, before })
+        Err(Gap { first, last: None })
     }
 
     /// Gets the entries from the snapshot to `end`; returns them, with all known ones before.
@@ -320,14 +324,13 @@ impl<'a> LogRepair<'a> {
                 let sound = sound.filter(|after| (next..known_from).contains(&after.index));
                 let sound = sound.min_by_key(|after| self.terms.trace(*after)[0].first.max(next));
                 let before = sound.map(|after| self.terms.trace(after)).unwrap_or_default();
-                self.fetch_entries(&before, next, end.index).await?;
+                self.fetch_entries(&before, next).await?;
                 let last = next.max(known_from - 1);
                 let first = sound.map_or(next, |after| after.index + 1).min(last);
-                return Err(Gap { first, last: Some(last), log_end: end.index, before });
+                return Err(Gap { first, last: Some(last) });
             }
         };
-        let log_end = spans.last().map_or(0, |span| span.last);
-        self.fetch_entries(&spans, next, log_end).await?;
+        self.fetch_entries(&spans, next).await?;
         Ok(spans)
     }
 
@@ -371,6 +374,14 @@ impl<'a> LogRepair<'a> {
         let mut fetched = std::mem::take(&mut self.fetched);
         let is_used = |at| spans.iter().any(|span| span.contains(at));
         fetched.retain(|&(term, index), _payload| is_used(LogPosition { index, term }));
+        let are_adjacent = spans
+            .windows(2)
+            .all(|pair| pair[0].last + 1 == pair[1].first && pair[0].term < pair[1].term);
+        assert!(are_adjacent, "a repaired log has no gap, and its terms grow: {spans:?}");
+        assert!(
+            spans.first().is_none_or(|span| span.first <= next),
+            "it begins within the snapshot or right after it"
+        );
         RepairedLog { purged, spans, fetched }
     }
 
@@ -385,7 +396,8 @@ impl<'a> LogRepair<'a> {
     /// Who may still have a copy of the first entry of `gap`, or a proof that it is not needed.
     fn awaited(&self, gap: &Gap) -> Vec<String> {
         let may_help = |address: &&String| {
-            let phase = self.replies.get(*address).and_then(Reply::outline).map(|it| it.phase);
+            let phase =
+                self.replies.get(*address).and_then(Reply::outline).map(|outline| outline.phase);
             let covered = match phase {
                 Some(NodePhase::Starting { covered }) => covered,
                 other => other.and_then(NodePhase::applied),
@@ -413,7 +425,7 @@ impl<'a> LogRepair<'a> {
         }
     }
 
-    async fn give_up(&self, damage: &str, gap: &Gap) -> StartError {
+    fn give_up(&self, damage: &str, gap: &Gap) -> StartError {
         let is_unable = |address: &&String| matches!(self.replies[*address], Reply::Unable);
         let unable: Vec<_> = self.replies.keys().filter(is_unable).cloned().collect();
         let members = match (self.other_members().is_empty(), unable.is_empty()) {
@@ -429,13 +441,9 @@ impl<'a> LogRepair<'a> {
             Some(_) => "the archive cannot supply one",
             None => "there is no archive",
         };
-        let versions = self.contacts.identity.versions;
-        let revisions = affected_revisions(self.directory, &self.fetched, gap, versions).await;
-        let report = format!(
-            "{damage}. There is no sound copy of {gap}: {members}, and {archive}. {revisions}"
-        );
+        let report = format!("{damage}. There is no sound copy of {gap}: {members}, and {archive}");
         self.record(RepairStep::GaveUp, &report);
-        StartError::NoSoundCopy { report }
+        StartError::Unrepaired { report }
     }
 
     fn record_kept(&self, names: &[String]) {

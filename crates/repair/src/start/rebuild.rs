@@ -93,6 +93,7 @@ impl StartRepair {
         if peers.is_empty() {
             return Err(RebuildError::NoPeers);
         }
+        assert!(self.record.loss().is_none(), "files with lost writes are never given up");
         let mut record = self.record.clone();
         let now_ms = world::wall_clock_ms();
         if let Some(tried) = exhausted(Action::Rebuild, damage, &record.attempts, now_ms) {
@@ -214,10 +215,10 @@ const REMOVED: &str = "the cluster has removed it";
 async fn owner(disk: &Arc<dyn Disk>) -> Result<Identity, RebuildError> {
     let of_secret = PeerSecret::owner(disk).await.map_err(io::Error::other)?;
     let of_record = NodeRecord::load(disk).await.ok().flatten();
-    let of_record = of_record.map(|it| Identity {
-        cluster_id: it.cluster_id,
-        node_id: it.node_id,
-        epoch: it.epoch,
+    let of_record = of_record.map(|record| Identity {
+        cluster_id: record.cluster_id,
+        node_id: record.node_id,
+        epoch: record.epoch,
     });
     of_secret
         .filter(|identity| of_record.is_none_or(|recorded| recorded == *identity))
@@ -304,7 +305,8 @@ impl FormerCaller {
             kind: ConnectionKind::Forward,
             ..Dialer::for_bootstrap(&self.world.net, address, &self.local_identity)
         };
-        let (versions, removal) = (dialer.peer_versions.clone(), dialer.removal.subscribe());
+        let versions = dialer.peer_versions.clone();
+        let removal = dialer.removal.subscribe();
         let channel = RpcChannel::for_first_contact(dialer);
         match channel.call(&PeerRequest::BootstrapQuery).await {
             Ok(PeerResponse::Bootstrap(BootstrapState { node_id, .. }))

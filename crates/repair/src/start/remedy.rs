@@ -1,12 +1,10 @@
 //! Says what is damaged when a start has failed, and chooses the remedy. Pure.
 //!
-//! The remedy that gives up least comes first: the record is derived from the node's other files,
+//! The remedy that gives up least comes first: the node record (`folder`) is derived from the node's other files,
 //! log and snapshot are completed from the copies of others, and only if that is impossible is the
 //! directory given up. None of them deletes a damaged file.
 
-use mainstay_codec::FileHeaderError;
 use mainstay_consensus::StartError;
-use mainstay_storage::{FileAction, NodeRecordError};
 
 use crate::{mode::RepairMode, record::Action};
 
@@ -17,7 +15,7 @@ const APPLICATIONS_MAX: usize = 5;
 /// What keeps a directory from starting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StartDamage {
-    /// The record of the directory is damaged, unreadable or missing.
+    /// The node record is damaged, unreadable or missing.
     Record,
     /// The vote, the log, a snapshot or a value file is damaged, unreadable or missing.
     Files,
@@ -31,13 +29,7 @@ impl StartDamage {
     #[must_use]
     pub fn of(error: &StartError) -> Option<Self> {
         match error {
-            StartError::Directory(NodeRecordError::Header(
-                FileHeaderError::NewerFormat { .. } | FileHeaderError::Cipher(_),
-            )) => None,
-            StartError::Directory(NodeRecordError::Read { action, .. }) => {
-                (*action == FileAction::Read).then_some(Self::Record)
-            }
-            StartError::Directory(_) => Some(Self::Record),
+            StartError::Directory(error) => error.is_damage().then_some(Self::Record),
             StartError::Storage(error) => error.is_damage().then_some(Self::Files),
             StartError::Snapshot { file, .. } => Some(Self::Snapshot(file.clone())),
             _ => None,
@@ -72,7 +64,7 @@ impl Remedy {
                 "fetch what it has lost from the other members or the archive"
             }
             Self::Rebuild => Action::Rebuild.description(),
-            Self::Observe(_) | Self::Refuse => "not start either",
+            Self::Observe(_) | Self::Refuse => "refuse to start",
         }
     }
 }
@@ -118,6 +110,7 @@ impl StartFacts {
 #[must_use]
 pub fn remedy(damage: &StartDamage, facts: StartFacts, tried: &[Tried]) -> Remedy {
     let fetch_copies = |unusable_snapshot| {
+        // The mode is applied last, so that `observe` names the remedy that `on` would choose.
         let may_fetch = StartFacts { mode: RepairMode::On, ..facts }.may_fetch();
         may_fetch.then_some(Remedy::FetchCopies { unusable_snapshot })
     };
@@ -149,7 +142,7 @@ fn is_used_up(remedy: &Remedy, tried: &[Tried]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_storage::OpenError;
+    use mainstay_storage::{FileAction, NodeRecordError, OpenError};
 
     use super::{Outcome::*, Remedy::*, StartDamage::*, *};
 

@@ -33,7 +33,7 @@ struct StartingNode {
 
 impl StartRepair {
     /// Does `work` while peers can ask for `log`. Their connections end with it.
-    pub(super) async fn while_serving<T>(
+    pub(super) async fn while_answering_peers<T>(
         &self,
         identity: &Arc<LocalIdentity>,
         log: StartingLog,

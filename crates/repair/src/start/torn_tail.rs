@@ -24,14 +24,17 @@ use crate::{
 };
 
 impl StartRepair {
+    /// Whether this start has cut an incomplete last batch off the log. It says so only once.
+    pub fn had_torn_tail(&mut self, opened: &OpenedNode) -> bool {
+        std::mem::take(&mut self.has_cut_torn_tail) || opened.had_torn_tail
+    }
+
     /// Asks the peers for the end of the log of `opened`, if a torn write was cut there.
     ///
     /// # Errors
     /// The record of the directory or the secret cannot be read.
-    pub async fn fetch_torn_tail(&mut self, opened: &OpenedNode) -> Result<(), StartError> {
-        let was_cut = std::mem::take(&mut self.has_cut_torn_tail) || opened.had_torn_tail;
-        let Some(storage) =
-            opened.storage.as_ref().filter(|_storage| was_cut && self.facts().may_fetch())
+    pub async fn fetch_torn_tail(&self, opened: &OpenedNode) -> Result<(), StartError> {
+        let Some(storage) = opened.storage.as_ref().filter(|_storage| self.facts().may_fetch())
         else {
             return Ok(());
         };
@@ -39,7 +42,8 @@ impl StartRepair {
         let within = Duration::from_millis(self.node.settings.election_timeout_ms_max);
         let asking =
             ask_peers(self.contacts(&own), storage, self.node.storage.batch_bytes_max, within);
-        self.while_serving(&own, StartingLog::Opened(storage.clone()), Box::pin(asking)).await;
+        self.while_answering_peers(&own, StartingLog::Opened(storage.clone()), Box::pin(asking))
+            .await;
         Ok(())
     }
 }

@@ -6,7 +6,9 @@
 use std::io;
 
 use bytes::Bytes;
-use mainstay_kv::{ColdValue, MissingValues, Store, StoreRestorer, StoredChunk, ValueReference};
+use mainstay_kv::{
+    ColdValue, MissingValues, SnapshotIterator, Store, StoreRestorer, StoredChunk, ValueReference,
+};
 use mainstay_storage::{
     LogPosition, SnapshotFormat, SnapshotInfo, SnapshotReadError, SnapshotReader, SnapshotTarget,
     SnapshotWriter, ValueFiles, ValueOptions,
@@ -15,6 +17,7 @@ use mainstay_world::with_causes;
 use tracing::warn;
 
 use crate::{
+    shared_store::SharedStore,
     values::{
         cold_value, file_of,
         load::{ValueError, load_values},
@@ -60,6 +63,52 @@ impl PortableSnapshot {
             };
             SnapshotReadError::Read { file, offset, source }
         })
+    }
+}
+
+/// Reads a portable snapshot from memory, for a node that cannot write one. The store's position is
+/// pinned until this is dropped.
+pub struct MemorySnapshot {
+    store: SharedStore,
+    /// `Some` until this value is dropped.
+    walk: Option<SnapshotIterator>,
+}
+
+impl MemorySnapshot {
+    /// Pins `store` as it is.
+    ///
+    /// # Errors
+    /// Another snapshot is being taken.
+    pub fn begin(store: SharedStore) -> io::Result<Self> {
+        let walk = Some(store.begin_snapshot()?);
+        Ok(Self { store, walk })
+    }
+
+    /// The next chunk; `None` after the last one.
+    ///
+    /// # Errors
+    /// A cold value cannot be read, or the store was replaced; the chunks so far must be discarded.
+    pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
+        let Some(walk) = &mut self.walk else { return Ok(None) };
+        tokio::task::yield_now().await;
+        let chunk = self.store.lock().snapshot_next(walk, SNAPSHOT_CHUNK_BYTES);
+        match chunk {
+            Some(chunk) => {
+                let cold = walk.cold_values().to_vec();
+                let find =
+                    |wanted: &_| cold.iter().find(|cold| cold.reference() == wanted).cloned();
+                to_portable(chunk, find).await.map(Some)
+            }
+            None if walk.is_finished() => Ok(None),
+            None => Err(io::Error::other("the store was replaced while its snapshot was read")),
+        }
+    }
+}
+
+impl Drop for MemorySnapshot {
+    fn drop(&mut self) {
+        // Freed outside the lock, because it may be large.
+        let _released = self.walk.take().map(|walk| self.store.lock_mut().snapshot_end(walk));
     }
 }
 

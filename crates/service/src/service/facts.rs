@@ -89,7 +89,8 @@ impl Service {
             facts.push(FactKind::Disputed.fact(format!("ALARM CORRUPT: {why}; {remedy}")));
         }
         facts.extend(self.storage_failure().map(|why| {
-            let effect = "the node serves what it has in memory and must be restarted";
+            let effect =
+                "the node serves what it has in memory, and takes no write until a restart";
             FactKind::StorageFailed.fact(format!("{effect}: {why}"))
         }));
         let mut damage = self.damage();

@@ -9,6 +9,8 @@
 //! 3. write the repaired log, which replaces all segments at once, and remove those
 //! 4. set damaged snapshots and a damaged vote file aside
 
+mod prefix;
+
 use std::{
     collections::BTreeSet,
     io,
@@ -54,6 +56,9 @@ use crate::{
     },
 };
 
+/// The most places of damage that a description lists.
+const LISTED_MAX: usize = 8;
+
 /// What a survey is told.
 #[derive(Debug, Clone)]
 pub struct SurveyOptions {
@@ -69,6 +74,15 @@ pub struct SurveyOptions {
     pub ignores_lost_vote: bool,
     /// Selects the entries for [`DamagedDirectory::notable_entries`].
     pub is_notable: fn(&LogEntry) -> bool,
+}
+
+/// What follows from a value file that is missing or too short.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum LostValues {
+    /// The snapshot that refers to it is of no use: a peer has a whole one.
+    DamageTheSnapshot,
+    /// Its values fail when they are read: there may be no other snapshot.
+    AreLeftToTheCaller,
 }
 
 /// What is left of a damaged directory. Nothing else may use the directory while it exists.
@@ -95,10 +109,27 @@ impl DamagedDirectory {
     /// # Errors
     /// [`OpenError`]: the vote is lost, a file is not this node's, or the disk fails.
     pub async fn survey(disk: Arc<dyn Disk>, options: SurveyOptions) -> Result<Self, OpenError> {
-        let (disk, identity) = (RetryingDisk::over(disk), options.identity);
+        let disk = RetryingDisk::over(disk);
         let names = disk.list().await;
         let names =
             names.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
+        let directory =
+            Self::read_files(disk, names, options, LostValues::DamageTheSnapshot).await?;
+        for name in &directory.inventory.leftovers {
+            // If this fails, the write that needs the name or the space reports it.
+            let _ = directory.disk.remove(name).await;
+        }
+        Ok(directory)
+    }
+
+    /// Reads the files with these `names`, and changes nothing.
+    pub(super) async fn read_files(
+        disk: Arc<dyn Disk>,
+        names: Vec<String>,
+        options: SurveyOptions,
+        lost_values: LostValues,
+    ) -> Result<Self, OpenError> {
+        let identity = options.identity;
         let inventory = FileInventory::of(names.clone());
         let (mut vote, vote_damage) = match survey_vote(&disk, &identity, &inventory).await {
             Err(lost) if lost.is_damage() && options.ignores_lost_vote => {
@@ -109,7 +140,8 @@ impl DamagedDirectory {
             surveyed => surveyed?,
         };
         let mut damaged_files = Vec::from_iter(vote_damage);
-        let (mut newest, mut snapshot_metas) = (None::<Arc<SnapshotFile>>, Vec::new());
+        let mut newest = None::<Arc<SnapshotFile>>;
+        let mut snapshot_metas = Vec::new();
         for name in &names {
             let number = snapshot_number(original_name(name).unwrap_or(name));
             let Some(number) = number else { continue };
@@ -121,7 +153,8 @@ impl DamagedDirectory {
             let offset = match read {
                 Ok((mut file, end)) => {
                     vote.synced_frame = vote.synced_frame.max(end.synced_frame);
-                    let has_values = has_value_files(&disk, identity, &mut file).await?;
+                    let has_values =
+                        has_value_files(&disk, identity, &mut file, lost_values).await?;
                     let file = Arc::new(file);
                     match retried(|| verify(&disk, &identity, &file)).await {
                         Ok(())
@@ -142,14 +175,11 @@ impl DamagedDirectory {
             let bytes = Some(offset..file_len(&disk, name).await?);
             damaged_files.push(DamagedRange { file: name.clone(), bytes, after: None });
         }
-        let (ids, proven) = (&inventory.segments, vote.synced_frame);
+        let ids = &inventory.segments;
+        let proven = vote.synced_frame;
         let covered = newest.as_ref().and_then(|file| Some(file.info.last?.index));
         let log = survey_log(&disk, &identity, ids, proven, covered, options.is_notable).await?;
         let intact_from = intact_from(&disk, &identity, ids, proven).await;
-        for name in &inventory.leftovers {
-            // If this fails, the write that needs the name or the space reports it.
-            let _ = disk.remove(name).await;
-        }
         let next_number = inventory.snapshots.iter().map(|(number, _name)| number + 1).max();
         let next_number = next_number.unwrap_or(1);
         let snapshots = Arc::new(SnapshotStore {
@@ -183,6 +213,24 @@ impl DamagedDirectory {
         self.damaged_files.iter().chain(self.log.damage.iter().filter(counts)).cloned().collect()
     }
 
+    /// What is wrong, as clauses for people; none if the directory [is sound](Self::is_sound).
+    #[must_use]
+    pub fn describe_damage(&self) -> Vec<String> {
+        let damage = self.damage();
+        let mut clauses: Vec<_> = damage.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+        if damage.len() > LISTED_MAX {
+            clauses.push(format!("{} more places are damaged", damage.len() - LISTED_MAX));
+        }
+        let covered = self.covered().map(|covered| covered.index);
+        if let Some(purged) = self.purged().filter(|purged| Some(*purged) > covered) {
+            clauses.push(format!("no sound snapshot covers the log up to index {purged}"));
+        }
+        if clauses.is_empty() && !self.is_sound() {
+            clauses.push("a part of the log is missing".to_owned());
+        }
+        clauses
+    }
+
     /// Whether nothing needs a repair, as after a read error that has passed.
     #[must_use]
     pub fn is_sound(&self) -> bool {
@@ -206,6 +254,10 @@ impl DamagedDirectory {
     #[must_use]
     pub const fn last(&self) -> Option<LogPosition> {
         self.log.last
+    }
+
+    pub(super) const fn committed(&self) -> Option<LogPosition> {
+        self.log.committed
     }
 
     /// Whether the log ended at [`Self::last`], apart from a torn write.
@@ -274,13 +326,16 @@ impl DamagedDirectory {
         self.snapshot()?.last
     }
 
+    pub(super) fn snapshot_file(&self) -> Option<Arc<SnapshotFile>> {
+        self.snapshots.state().current.clone()
+    }
+
     /// Opens it for reading.
     ///
     /// # Errors
     /// [`SnapshotReadError`].
     pub async fn snapshot_reader(&self) -> Result<Option<SnapshotReader>, SnapshotReadError> {
-        let snapshot = self.snapshots.state().current.clone();
-        let Some(snapshot) = snapshot else { return Ok(None) };
+        let Some(snapshot) = self.snapshot_file() else { return Ok(None) };
         let disk = Arc::clone(&self.disk);
         SnapshotReader::open(disk, &self.options.identity, snapshot).await.map(Some)
     }
@@ -303,7 +358,8 @@ impl DamagedDirectory {
     /// [`OpenError`] with the error of the disk. Nothing is lost; survey the directory again.
     pub async fn repair(&self, log: Option<&RepairedLog>) -> Result<Vec<String>, OpenError> {
         let SurveyOptions { identity, storage, buggify, .. } = &self.options;
-        let (disk, mut kept) = (&self.disk, Vec::new());
+        let disk = &self.disk;
+        let mut kept = Vec::new();
         let last = log.map_or(self.last(), RepairedLog::last);
         self.save_vote(last.into_iter().chain(self.covered()).map(|at| at.term).max()).await?;
         if let Some(log) = log {
@@ -344,6 +400,14 @@ impl DamagedDirectory {
         self.rename_damaged_files().await
     }
 
+    /// Ends the node's part in the term of its vote, so that it can follow any leader again.
+    ///
+    /// # Errors
+    /// As [`Self::repair`].
+    pub async fn leave_term(&self) -> Result<(), OpenError> {
+        self.save_vote(self.vote().map(|vote| vote.term.saturating_add(1))).await
+    }
+
     async fn rename_damaged_files(&self) -> Result<Vec<String>, OpenError> {
         let mut kept = Vec::new();
         for DamagedRange { file, .. } in &self.damaged_files {
@@ -359,7 +423,8 @@ impl DamagedDirectory {
     /// Writes the vote to a new file. A node has no entry of a `term` above its own; in a term in
     /// which it has not voted, it may vote for itself.
     async fn save_vote(&self, term: Option<u64>) -> Result<(), OpenError> {
-        let (disk, identity) = (&self.disk, &self.options.identity);
+        let disk = &self.disk;
+        let identity = &self.options.identity;
         let higher = term.filter(|term| *term > self.vote().map_or(0, |vote| vote.term));
         let own = |term| Vote { term, node_id: identity.node_id, committed: false };
         let vote = higher.map(own).or(self.vote());
@@ -414,8 +479,13 @@ async fn has_value_files(
     disk: &Arc<dyn Disk>,
     identity: Identity,
     snapshot: &mut SnapshotFile,
+    lost_values: LostValues,
 ) -> Result<bool, OpenError> {
     let files = ValueFiles::read_only(Arc::clone(disk), identity);
+    if lost_values == LostValues::AreLeftToTheCaller {
+        snapshot.assume_value_files(&files);
+        return Ok(true);
+    }
     let mut attempts = 1;
     loop {
         match snapshot.open_value_files(&files).await {

@@ -85,6 +85,12 @@ pub fn is_state_file(name: &str) -> bool {
         || is_snapshot_file(name)
 }
 
+/// Whether it is the name of a finished segment of the log.
+#[must_use]
+pub fn is_segment_file(name: &str) -> bool {
+    segment_id(name).is_some()
+}
+
 /// Whether it is the name of a finished snapshot.
 #[must_use]
 pub fn is_snapshot_file(name: &str) -> bool {

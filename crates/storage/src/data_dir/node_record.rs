@@ -87,6 +87,20 @@ pub enum NodeRecordError {
     },
 }
 
+impl NodeRecordError {
+    /// Whether the record is damaged, unreadable or missing, as opposed to that of a newer version.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Read { action, .. } => *action == FileAction::Read,
+            Self::Header(header) => {
+                !matches!(header, FileHeaderError::NewerFormat { .. } | FileHeaderError::Cipher(_))
+            }
+            Self::Damaged | Self::Missing { .. } => true,
+        }
+    }
+}
+
 impl NodeRecord {
     /// Reads the record of the directory on `disk`; `None` if the directory is new. The returned
     /// record is durable.

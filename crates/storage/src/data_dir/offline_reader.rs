@@ -1,4 +1,7 @@
-//! Read-only access to the data directory of a stopped node, with the same checks as a start.
+//! Read-only access to the data directory of a stopped node, with the same checks as a start, or
+//! to what is intact in one that fails them.
+
+mod salvage;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -6,13 +9,13 @@ use mainstay_world::Disk;
 
 use crate::{
     data_dir::{
+        damaged::DamagedDirectory,
         inventory::FileInventory,
         node_record::{NodeRecord, NodeRecordError},
         scan::{DiskIoQueues, ScannedFiles, read_files},
     },
     entry::{LogEntry, LogPosition},
-    error::action::FileAction,
-    error::open::OpenError,
+    error::{action::FileAction, open::OpenError},
     identity::Identity,
     snapshot::{
         SnapshotFile, SnapshotInfo,
@@ -22,9 +25,9 @@ use crate::{
     vote::Vote,
     wal::{
         frame_index::FrameIndex,
+        known_terms::TermSpan,
         reader::{FrameRange, READ_BYTES_MAX, ReadError, read_frames},
         recovery::{ReadLimits, ScannedLog, TornTail},
-        term_index::TermIndex,
     },
 };
 
@@ -37,12 +40,20 @@ pub struct OfflineReader {
     disk: Arc<dyn Disk>,
     directory: NodeRecord,
     vote: Option<Vote>,
-    terms: TermIndex,
-    frames: FrameIndex,
-    seeds: BTreeMap<u64, u32>,
+    last: Option<LogPosition>,
+    purged: Option<LogPosition>,
+    entries: EntrySource,
     committed: Option<LogPosition>,
     snapshot: Option<Arc<SnapshotFile>>,
     torn_tail: Option<TornTail>,
+}
+
+/// Where the entries are.
+enum EntrySource {
+    /// A log that a start accepts, with the seeds of its segments.
+    Whole(FrameIndex, BTreeMap<u64, u32>),
+    /// These consecutive entries of a damaged one.
+    Prefix(Box<DamagedDirectory>, Vec<TermSpan>),
 }
 
 /// Why a directory cannot be read.
@@ -96,9 +107,9 @@ impl OfflineReader {
         Ok(Self {
             directory,
             vote: vote.vote,
-            terms,
-            frames,
-            seeds,
+            last: terms.last(),
+            purged: terms.purged(),
+            entries: EntrySource::Whole(frames, seeds),
             committed,
             snapshot: snapshot.map(Arc::new),
             torn_tail: torn,
@@ -121,13 +132,13 @@ impl OfflineReader {
     /// The last entry, or the purge point if none follows it.
     #[must_use]
     pub const fn last(&self) -> Option<LogPosition> {
-        self.terms.last()
+        self.last
     }
 
     /// The purge point: the last position that was purged.
     #[must_use]
     pub const fn purged(&self) -> Option<LogPosition> {
-        self.terms.purged()
+        self.purged
     }
 
     /// The saved commit index; the actual one may be higher.
@@ -156,10 +167,13 @@ impl OfflineReader {
         self.torn_tail.as_ref()
     }
 
-    /// The bytes of log after the purge point, as stored on disk.
+    /// The bytes of log after the purge point, as stored on disk; 0 for a damaged one.
     #[must_use]
     pub const fn log_bytes(&self) -> u64 {
-        self.frames.bytes()
+        match &self.entries {
+            EntrySource::Whole(frames, _seeds) => frames.bytes(),
+            EntrySource::Prefix(..) => 0,
+        }
     }
 
     /// Opens the newest snapshot for reading; `None` if there is none.
@@ -177,15 +191,21 @@ impl OfflineReader {
     /// # Errors
     /// [`ReadError`] if the entries were purged, cannot be read, or changed on disk.
     pub async fn entries(&self, index: u64) -> Result<Vec<LogEntry>, ReadError> {
-        if let Some(purged) = self.terms.purged().filter(|purged| index <= purged.index) {
+        if let Some(purged) = self.purged.filter(|purged| index <= purged.index) {
             return Err(ReadError::Purged { wanted: index, purged });
         }
-        let end = self.terms.last().map_or(0, |last| last.index.saturating_add(1));
+        let end = self.last.map_or(0, |last| last.index.saturating_add(1));
         if index >= end {
             return Ok(Vec::new());
         }
-        let frames = self.frames.contiguous(index..end, READ_BYTES_MAX);
-        let Some(seed) = frames.first().and_then(|span| self.seeds.get(&span.segment)) else {
+        let (frames, seeds) = match &self.entries {
+            EntrySource::Whole(frames, seeds) => (frames, seeds),
+            EntrySource::Prefix(directory, spans) => {
+                return salvage::entries(directory, spans, index).await;
+            }
+        };
+        let frames = frames.contiguous(index..end, READ_BYTES_MAX);
+        let Some(seed) = frames.first().and_then(|span| seeds.get(&span.segment)) else {
             return Ok(Vec::new());
         };
         let read = FrameRange { frames: &frames, seed: *seed, range: index..end };

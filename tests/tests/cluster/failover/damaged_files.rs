@@ -1,6 +1,6 @@
 //! Every kind of damage to every kind of file: no acknowledged write is lost in silence, and a
-//! running node loses nothing that it has in memory. A sole member, and one of the two holders of a
-//! write, are scenarios of the simulator.
+//! running node loses nothing that it has in memory. What no start accepts can be recovered. A running
+//! sole member, and one of the two holders of a write, are scenarios of the simulator.
 //!
 //! The values are compressed. A test runs every eleventh case; with `MAINSTAY_ALL_DAMAGE=1` it runs
 //! all, and prints their verdicts.
@@ -18,7 +18,10 @@ use serde_json::json;
 
 use crate::{
     PROGRAM,
-    cluster::cold_values::{assert_values, key, small_cache, value, wait_for_cold_values},
+    cluster::{
+        cold_values::{assert_values, key, small_cache, value, wait_for_cold_values},
+        failover::copies::{assert_prefix, recover_as_advised},
+    },
 };
 
 /// Only a store that exceeds its cache has these.
@@ -182,7 +185,7 @@ async fn stop(node: &mut Node) {
 }
 
 /// Waits until the node has started, has ended, or waits for other members; true if it has started.
-async fn starts(node: &mut Node) -> bool {
+pub(crate) async fn starts(node: &mut Node) -> bool {
     until("the outcome of the start", async || {
         let version = node.client().request("GET", "/version").send().await;
         if version.is_ok_and(|response| response.status == 200) {
@@ -277,6 +280,32 @@ async fn three_stopped_members_with_the_same_damage_start_with_all_writes_or_not
             assert_values_are_right_or_errors(cluster[0].client(), case).await;
         } else {
             assert_keys(&mut cluster, 0, case).await;
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_stopped_sole_member_starts_with_all_writes_or_names_the_command_that_recovers_it() {
+    for case in cases(1) {
+        let (mut cluster, older) = new_cluster(1, case).await;
+        write_keys(&cluster, 0, case).await;
+        stop(&mut cluster[0]).await;
+        strike(&cluster[0].plan.data_dir, case, &older[0]);
+        cluster.start(0);
+        if starts(&mut cluster[0]).await {
+            cluster.serves().await;
+            assert_values_are_right_or_errors(cluster[0].client(), case).await;
+        } else if let Some(lost_keys) = recover_as_advised(&mut cluster, 0).await {
+            let keys = assert_prefix(&cluster[0], &lost_keys).await;
+            println!("  {keys} keys are recovered, {} without values", lost_keys.len());
+            assert!(
+                case.0 == "log-" || keys == key_count(case),
+                "only a damaged log loses entries"
+            );
+        } else {
+            assert_eq!(case.0, "snapshot-", "nothing is intact");
+            println!("  nothing is intact");
         }
     }
 }

@@ -61,7 +61,7 @@ pub(crate) struct RecoverArguments {
         long,
         value_name = "NAME=HOST:PORT,...",
         value_delimiter = ',',
-        conflicts_with_all = ["into", "name", "force"]
+        conflicts_with_all = ["into", "name", "force", "accept_loss"]
     )]
     new_addresses: Vec<String>,
     /// Show what was found and what may be lost, and do nothing
@@ -73,6 +73,9 @@ pub(crate) struct RecoverArguments {
     /// Go on although a node of the old cluster answers, or the cluster needs no recovery
     #[arg(long)]
     force: bool,
+    /// Verify every file, and go on although some are damaged: take what is intact, and give up the rest
+    #[arg(long)]
+    accept_loss: bool,
 }
 
 pub(crate) async fn run(
@@ -90,15 +93,34 @@ pub(crate) async fn run(
         return Err(UsageError(why.to_owned()).into());
     }
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
-    let survey = QuorumRecovery::of(&arguments.data_dirs, &progress).await?;
+    let survey = if arguments.accept_loss {
+        QuorumRecovery::of_intact_prefixes(&arguments.data_dirs, &progress).await?
+    } else {
+        QuorumRecovery::of(&arguments.data_dirs, &progress).await?
+    };
+    let findings = survey.report();
+    let damage = findings::damage(&findings).filter(|_damage| !arguments.accept_loss);
     if relocates {
+        if let Some(damage) = damage {
+            return Err(CommandRefused(format!(
+                "{damage}; nothing was done: see docs/runbook/damaged-data.md"
+            ))
+            .into());
+        }
         return Box::pin(new_addresses::run(survey, &arguments, cluster)).await;
     }
-    let findings = survey.report();
     let best = &findings.directories[findings.best].path;
     let into = arguments.into.clone().unwrap_or_else(|| recovered_beside(best));
     if output != Output::Json {
         line(findings::text(&findings, &into).trim_end())?;
+    }
+    if let Some(damage) = damage {
+        let why = format!(
+            "{damage}; nothing was done. With --accept-loss, the new cluster gets the revisions up to \
+             {}, and later ones are given up",
+            findings.revision
+        );
+        return Err(CommandRefused(why).into());
     }
     let net = cluster.net()?;
     let (mut answering, unreachable) =

@@ -16,7 +16,7 @@ use openraft::{
 };
 
 use crate::{
-    node::{peer_server::KEEPS_LOST_WRITES, raft_node::RaftNode},
+    node::{peer_server::LOG_IS_FORKED, raft_node::RaftNode},
     propose::priority_lanes::ProposeOptions,
     raft::{
         messages::{Convert, append_response, for_voter},
@@ -32,7 +32,7 @@ impl RaftNode {
                 let request = AppendEntriesRequest::from_message(request);
                 let from = request.vote;
                 if !self.append_guard.admits(&request).await {
-                    return PeerResponse::Refused(KEEPS_LOST_WRITES.to_owned());
+                    return PeerResponse::Refused(LOG_IS_FORKED.to_owned());
                 }
                 match self.raft.append_entries(request).await {
                     Ok(response) => {

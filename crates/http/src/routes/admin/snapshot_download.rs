@@ -13,9 +13,9 @@ use http::{
     HeaderName, Method, StatusCode,
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE},
 };
-use mainstay_consensus::{Consensus, PortableSnapshot};
+use mainstay_consensus::{Consensus, MemorySnapshot, PortableSnapshot};
 use mainstay_disaster_recovery::{SnapshotFileHead, SnapshotFileWriter};
-use mainstay_storage::Identity;
+use mainstay_storage::{Identity, LogPosition};
 use tracing::warn;
 
 use crate::{
@@ -27,10 +27,17 @@ use crate::{
 
 /// A file that is being sent.
 struct SnapshotDownload {
-    reader: PortableSnapshot,
+    source: SnapshotSource,
     writer: SnapshotFileWriter,
     /// The head, until it is sent.
     head: Option<Bytes>,
+}
+
+/// Where the chunks come from.
+enum SnapshotSource {
+    File(Box<PortableSnapshot>),
+    /// A node whose storage has failed cannot write a file first.
+    Memory(Box<MemorySnapshot>),
 }
 
 /// `GET /v1/snapshot`.
@@ -50,24 +57,42 @@ pub(super) async fn get(
     if method == Method::HEAD {
         return Ok((at, headers, Body::empty()));
     }
-    state.service.snapshot(&context).await?;
-    let pieces =
-        stream::unfold(Some(SnapshotDownload::begin(read.value.consensus()).await?), next_piece);
+    let consensus = read.value.consensus();
+    let (last, source) = match consensus.snapshot_of_failed_node() {
+        Some(pinned) => {
+            let (last, memory) = pinned.map_err(|error| failed(error.to_string()))?;
+            (last, SnapshotSource::Memory(Box::new(memory)))
+        }
+        None => {
+            state.service.snapshot(&context).await?;
+            SnapshotSource::newest_file(consensus).await?
+        }
+    };
+    let pieces = stream::unfold(Some(SnapshotDownload::begin(consensus, last, source)), next_piece);
     Ok((at, headers, Body::from_stream(pieces.map(Ok::<_, Infallible>))))
 }
 
-impl SnapshotDownload {
-    /// Opens the newest snapshot.
-    async fn begin(consensus: &Consensus) -> Result<Self, Problem> {
-        let failed = |why: String| {
-            let title = "The snapshot cannot be read";
-            Problem::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, why)
-        };
+impl SnapshotSource {
+    /// Opens the newest snapshot, and returns it with its last entry.
+    async fn newest_file(consensus: &Consensus) -> Result<(LogPosition, Self), Problem> {
         let none = || failed("this node has no snapshot yet; ask another one".to_owned());
         let storage = consensus.storage().ok_or_else(none)?;
         let reader = storage.snapshot_reader().await.map_err(|error| failed(error.to_string()))?;
         let reader = PortableSnapshot::from(reader.ok_or_else(none)?);
         let last = reader.info().last.ok_or_else(none)?;
+        Ok((last, Self::File(Box::new(reader))))
+    }
+
+    async fn next(&mut self) -> std::io::Result<Option<Bytes>> {
+        match self {
+            Self::File(file) => file.next().await.map_err(std::io::Error::other),
+            Self::Memory(memory) => memory.next().await,
+        }
+    }
+}
+
+impl SnapshotDownload {
+    fn begin(consensus: &Consensus, last: LogPosition, source: SnapshotSource) -> Self {
         let status = consensus.status();
         let written_by = Identity {
             cluster_id: status.cluster_id,
@@ -75,8 +100,13 @@ impl SnapshotDownload {
             epoch: consensus.site_epoch(),
         };
         let (writer, head) = SnapshotFileWriter::begin(&SnapshotFileHead { written_by, last });
-        Ok(Self { reader, writer, head: Some(head) })
+        Self { source, writer, head: Some(head) }
     }
+}
+
+fn failed(why: String) -> Problem {
+    let title = "The snapshot cannot be read";
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, why)
 }
 
 /// The next part of the file.
@@ -87,7 +117,7 @@ async fn next_piece(
     if let Some(head) = download.head.take() {
         return Some((head, Some(download)));
     }
-    match download.reader.next().await {
+    match download.source.next().await {
         Ok(Some(chunk)) => {
             let piece = download.writer.chunk(&chunk);
             Some((piece, Some(download)))

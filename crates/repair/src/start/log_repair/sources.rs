@@ -21,12 +21,7 @@ const SNAPSHOT_PAUSE: Duration = Duration::from_secs(1);
 
 impl LogRepair<'_> {
     /// Makes sure that there is a copy of each entry of `spans` from the index `from` on.
-    pub(super) async fn fetch_entries(
-        &mut self,
-        spans: &[TermSpan],
-        from: u64,
-        log_end: u64,
-    ) -> Result<(), Gap> {
+    pub(super) async fn fetch_entries(&mut self, spans: &[TermSpan], from: u64) -> Result<(), Gap> {
         for span in spans {
             let mut rest = TermSpan { first: span.first.max(from), ..*span };
             while rest.first <= rest.last {
@@ -43,8 +38,7 @@ impl LogRepair<'_> {
                 if !self.fetch_first(TermSpan { last, ..rest }).await {
                     let mut later = self.fetched.range((rest.term, rest.first)..=(rest.term, last));
                     let last = later.next().map_or(last, |((_term, index), _payload)| index - 1);
-                    let before = spans.to_vec();
-                    return Err(Gap { first: rest.first, last: Some(last), log_end, before });
+                    return Err(Gap { first: rest.first, last: Some(last) });
                 }
             }
         }
@@ -134,7 +128,11 @@ impl LogRepair<'_> {
             let applied = reply.outline().and_then(|outline| outline.phase.applied());
             let has_failed = |at: &Instant| at.elapsed() < SNAPSHOT_PAUSE;
             if !self.failed_snapshots.get(address).is_some_and(has_failed) {
-                peers.extend(applied.filter(|it| *it >= least).map(|it| (it, address.clone())));
+                peers.extend(
+                    applied
+                        .filter(|applied| *applied >= least)
+                        .map(|applied| (applied, address.clone())),
+                );
             }
         }
         peers.sort();
@@ -156,7 +154,8 @@ impl LogRepair<'_> {
                 return true;
             }
             if self.failed_snapshots.insert(address.clone(), Instant::now()).is_none() {
-                let why = fetched.map_or_else(|it| with_causes(&it), |()| "it is old".to_owned());
+                let why =
+                    fetched.map_or_else(|error| with_causes(&error), |()| "it is old".to_owned());
                 let text = format!("no snapshot could be fetched from {address}: {why}");
                 self.record(RepairStep::Failed, &text);
             }

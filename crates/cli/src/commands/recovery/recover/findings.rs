@@ -37,6 +37,9 @@ fn directories_table(findings: &RecoveryReport) -> String {
         if directory.torn {
             notes.push("last write cut short");
         }
+        if !directory.damage.is_empty() {
+            notes.push("damaged");
+        }
         if directory.removed {
             notes.push("was removed from the cluster");
         }
@@ -72,8 +75,17 @@ fn losses(findings: &RecoveryReport) -> String {
     let mut say = |line: String| {
         writeln!(text, "{line}").expect("a string takes all that is written");
     };
+    for directory in findings.directories.iter().filter(|directory| !directory.damage.is_empty()) {
+        say(format!("In {}:\n  {}", directory.path.display(), directory.damage.join("\n  ")));
+    }
     if findings.is_quorum {
         say("Nothing is lost: the directories of a majority of the voters are here.".to_owned());
+    } else if missing(findings).is_empty() {
+        say(format!(
+            "What is given up: every write after revision {}, the last intact one.\n\
+             How many that are cannot be told from here.",
+            findings.revision
+        ));
     } else {
         say(format!(
             "What may be lost: every write that the cluster acknowledged after {} of {}.\n\
@@ -82,6 +94,11 @@ fn losses(findings: &RecoveryReport) -> String {
             best.name,
             missing(findings),
         ));
+    }
+    if !findings.lost_keys.is_empty() {
+        let keys = count(findings.lost_keys.len() as u64, "key", "keys");
+        say(format!("Given up with values that cannot be read, {keys}:"));
+        findings.lost_keys.iter().for_each(|key| say(format!("  {}", key.escape_ascii())));
     }
     if findings.wall_ms > 0 {
         say(format!("The last write there is {} old.", age(findings.wall_ms)));
@@ -100,6 +117,12 @@ fn losses(findings: &RecoveryReport) -> String {
         ));
     }
     text
+}
+
+/// The damage of the first directory that has any, as a clause.
+pub(super) fn damage(findings: &RecoveryReport) -> Option<String> {
+    let damaged = findings.directories.iter().find(|directory| !directory.damage.is_empty())?;
+    Some(format!("{} is damaged: {}", damaged.path.display(), damaged.damage.join("; ")))
 }
 
 /// A description of the new cluster.
@@ -154,6 +177,7 @@ pub(super) fn json(findings: &RecoveryReport, into: &Path, new: Option<&NewClust
             "committed": position(directory.committed),
             "torn": directory.torn,
             "removed": directory.removed,
+            "damage": directory.damage,
         })
     };
     let member = |member: &MemberReport| {
@@ -166,6 +190,8 @@ pub(super) fn json(findings: &RecoveryReport, into: &Path, new: Option<&NewClust
             "folder_given": member.is_given,
         })
     };
+    let lost_keys: Vec<_> =
+        findings.lost_keys.iter().map(|key| key.escape_ascii().to_string()).collect();
     let best = &findings.directories[findings.best];
     json!({
         "cluster_id": findings.cluster_id.to_string(),
@@ -176,6 +202,7 @@ pub(super) fn json(findings: &RecoveryReport, into: &Path, new: Option<&NewClust
         "may_lose_writes": !findings.is_quorum,
         "undecided_entries": findings.undecided.to_string(),
         "keys": findings.keys.to_string(),
+        "lost_keys": lost_keys,
         "revision": findings.revision.to_string(),
         "into": into.display().to_string(),
         "new_cluster": new.map(new_cluster_json),
@@ -244,12 +271,14 @@ pub(super) mod tests {
                 committed: at(810),
                 torn: false,
                 removed: false,
+                damage: Vec::new(),
             }],
             best: 0,
             members: vec![member(1, "n1"), member(2, "n2"), member(3, "n3")],
             is_quorum: false,
             undecided: 2,
             keys: 1,
+            lost_keys: Vec::new(),
             revision: 100,
             revision_new: 100 + (1 << 20),
             wall_ms: 0,

@@ -1,0 +1,137 @@
+//! The longest intact prefix of a directory that no start accepts: its newest sound snapshot, and
+//! the entries after it up to the first that is lost. It changes nothing.
+//!
+//! A refused start says how far that reaches, and `mainstay recover` makes a new cluster from it.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use mainstay_consensus::{OfflineState, OfflineStateError};
+use mainstay_kv::{KeyRange, MissingValues, Store, StoredValue, ValueBatch};
+use mainstay_replica::values::load::load_values;
+use mainstay_storage::{OfflineReadError, OfflineReader, value_file_name};
+use mainstay_world::{BoxFuture, Disk};
+
+/// The bytes of cold values that are verified at a time.
+const VERIFIED_BYTES: usize = 4 * 1024 * 1024;
+
+/// What is intact in a directory.
+#[derive(Debug)]
+pub struct Salvage {
+    /// The directory.
+    pub reader: OfflineReader,
+    /// The state after its last intact entry.
+    pub state: OfflineState,
+    /// What is wrong, as clauses; empty for a sound directory.
+    pub damage: Vec<String>,
+    /// The keys of that state whose present values cannot be read.
+    pub lost_keys: Vec<Bytes>,
+}
+
+/// Why nothing can be taken from a directory.
+#[derive(Debug, thiserror::Error)]
+pub enum SalvageError {
+    /// It has no file of a node, or its files cannot be opened or have a newer format.
+    #[error(transparent)]
+    Files(#[from] OfflineReadError),
+    /// Its entries cannot be applied.
+    #[error(transparent)]
+    State(#[from] OfflineStateError),
+    /// It has neither a sound snapshot nor the beginning of the log.
+    #[error(
+        "no revision is intact: {damage}. Restore the cluster from its archive or a saved snapshot; \
+         see docs/runbook/restored-cluster.md"
+    )]
+    NothingIntact {
+        /// What is wrong.
+        damage: String,
+    },
+}
+
+impl Salvage {
+    /// Reads and verifies everything on `disk`.
+    ///
+    /// # Errors
+    /// [`SalvageError`].
+    pub fn of(disk: Arc<dyn Disk>) -> BoxFuture<'static, Result<Self, SalvageError>> {
+        Box::pin(async move {
+            let (reader, damage) = OfflineReader::salvage(Arc::clone(&disk), None).await?;
+            let snapshot = reader.snapshot().cloned();
+            let end = reader.last();
+            let newest = Self::apply(reader, damage).await;
+            let is_whole =
+                |salvage: &Self| salvage.lost_keys.is_empty() && Some(salvage.state.last) == end;
+            let Some(snapshot) = snapshot.filter(|_snapshot| !newest.as_ref().is_ok_and(is_whole))
+            else {
+                return newest;
+            };
+            // An older snapshot or the log may have what this snapshot has lost.
+            let (reader, damage) = OfflineReader::salvage(disk, Some(snapshot.file_name)).await?;
+            match (newest, Self::apply(reader, damage).await) {
+                (Ok(newest), Ok(older)) if older.is_better_than(&newest) => Ok(older),
+                (Err(_unusable), Ok(older)) => Ok(older),
+                (newest, _) => newest,
+            }
+        })
+    }
+
+    async fn apply(
+        mut reader: OfflineReader,
+        mut damage: Vec<String>,
+    ) -> Result<Self, SalvageError> {
+        if reader.last().is_none() && !damage.is_empty() {
+            return Err(SalvageError::NothingIntact { damage: damage.join("; ") });
+        }
+        let state = OfflineState::up_to_lost_value(&reader).await?;
+        assert!(
+            reader.last().is_some_and(|end| state.last.index <= end.index),
+            "only intact entries are applied"
+        );
+        if let Some(own) = state.members.get(&reader.directory().node_id) {
+            reader.name_unless_named(&own.name);
+        }
+        let lost_keys = find_lost_values(&state.store, &mut damage).await;
+        Ok(Self { reader, state, damage, lost_keys })
+    }
+
+    fn is_better_than(&self, other: &Self) -> bool {
+        self.state.last.index >= other.state.last.index
+            && self.lost_keys.len() <= other.lost_keys.len()
+    }
+}
+
+/// Verifies all cold values. Adds the files of the unreadable ones to `damage`, and returns the keys
+/// that have one of those as their present value.
+async fn find_lost_values(store: &Store, damage: &mut Vec<String>) -> Vec<Bytes> {
+    let mut batch = ValueBatch::default();
+    let mut lost_keys = Vec::new();
+    while !batch.is_at_end() {
+        batch.clear();
+        while store.collect_cold(&mut batch, VERIFIED_BYTES, |_value| true) {}
+        let all: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
+        if load_values(&all).await.is_ok() {
+            continue;
+        }
+        for (index, value) in batch.values().enumerate() {
+            let Some(cold) = value.as_cold() else { continue };
+            if load_values(&MissingValues::from_iter([cold])).await.is_ok() {
+                continue;
+            }
+            let clause = format!("{} has lost values", value_file_name(cold.reference().file));
+            if !damage.contains(&clause) {
+                damage.push(clause);
+            }
+            let version = store.key_in(&batch, index).zip(store.position_in(&batch, index));
+            let present = version
+                .filter(|(key, (revision, _sub))| mod_revision(store, key) == Some(*revision));
+            lost_keys.extend(present.map(|(key, _position)| key));
+        }
+    }
+    lost_keys.sort();
+    lost_keys
+}
+
+fn mod_revision(store: &Store, key: &Bytes) -> Option<u64> {
+    let found = store.range_of_keys(KeyRange::key(key.clone()), 0).ok()?;
+    found.pairs.first().map(|pair| pair.mod_revision)
+}

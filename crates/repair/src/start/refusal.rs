@@ -1,0 +1,57 @@
+//! Adds the way out to the error of a start that its files make impossible.
+
+use std::{path::Path, sync::Arc};
+
+use mainstay_consensus::StartError;
+use mainstay_storage::OpenError;
+use mainstay_world::with_causes;
+
+use crate::{
+    limit::RUNBOOK,
+    salvage::{Salvage, SalvageError},
+    start::{StartRepair, remedy::StartDamage},
+};
+
+impl StartRepair {
+    /// `error` with the last intact revision in `data_dir`, and the command that recovers it. An error
+    /// that is not about the files says itself what to do, and is returned as it is.
+    pub async fn explain(&self, error: StartError, data_dir: &Path) -> StartError {
+        let is_of_files = StartDamage::of(&error).is_some()
+            || matches!(
+                error,
+                StartError::Unrepaired { .. } | StartError::Storage(OpenError::Foreign { .. })
+            );
+        if !is_of_files {
+            return error;
+        }
+        let way_out = match Salvage::of(Arc::clone(&self.world.snapshot_disk)).await {
+            Ok(salvage) => way_out(&salvage, data_dir),
+            Err(nothing @ SalvageError::NothingIntact { .. }) => {
+                format!("In this directory {nothing}")
+            }
+            Err(_unreadable) => return error,
+        };
+        let report =
+            format!("{}. Nothing was truncated or deleted. {way_out}", with_causes(&error));
+        StartError::Unrepaired { report }
+    }
+}
+
+fn way_out(salvage: &Salvage, data_dir: &Path) -> String {
+    let revision = salvage.state.store.revision();
+    let values = match salvage.lost_keys.len() {
+        0 => String::new(),
+        1 => ", but for the value of one key".to_owned(),
+        keys => format!(", but for the values of {keys} keys"),
+    };
+    let condition = if salvage.state.members.len() > 1 {
+        "If the other members have a quorum, let this node join them with an empty directory; if not, "
+    } else {
+        ""
+    };
+    format!(
+        "Revisions up to {revision} are intact{values}. {condition}`mainstay recover --data-dir {} \
+         --accept-loss` makes a new cluster from them, and gives up later ones; see {RUNBOOK}",
+        data_dir.display()
+    )
+}

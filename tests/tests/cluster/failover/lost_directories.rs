@@ -1,0 +1,83 @@
+//! Nodes whose whole directory is gone: while they were stopped, or while they run.
+
+use std::fs;
+
+use mainstay_tests::{Cluster, CommandLine, Signal, until};
+use serde_json::json;
+
+use crate::{
+    PROGRAM,
+    cluster::cold_values::{KEYS, assert_values, small_cache, wait_for_cold_values, write_values},
+};
+
+#[tokio::test]
+async fn a_node_with_a_new_disk_answers_no_read_and_clients_move_on() {
+    let mut cluster = Cluster::three(PROGRAM).await;
+    cluster[0].client().put("app/colour", "blue").response().await.expect_status(200);
+    cluster[2].kill().await;
+    cluster[2].wipe();
+    cluster.start(2);
+    cluster[2].wait_until_started().await;
+    let empty = cluster[2].client();
+    for path in [
+        "/v1/kv/app/colour?consistency=stale",
+        "/v1/watch?prefix=app/&consistency=stale",
+        "/v1/leases?consistency=stale",
+        "/v1/snapshot?consistency=stale",
+    ] {
+        let problem = empty.request("GET", path).response().await.expect_problem(503, "not_ready");
+        assert!(problem.detail.contains("does not have the data"), "{path}: {}", problem.detail);
+    }
+    let all = json!({ "key": "AA==", "range_end": "AA==", "serializable": true });
+    for (path, request) in [
+        ("/v3/kv/txn", json!({ "success": [{ "request_range": all }] })),
+        ("/v3/kv/range", all),
+        ("/v3/maintenance/hashkv", json!({})),
+    ] {
+        empty.post(path, &request).response().await.expect_status(503);
+    }
+    let endpoints = [2, 0].map(|at| cluster[at].plan.url()).join(",");
+    let words = ["get", "app/", "--prefix", "--consistency", "stale", "--endpoints", &endpoints];
+    let listed = CommandLine::new(PROGRAM).run(&words).await;
+    assert!(listed.expect_exit(0).stdout.contains("blue"), "{}", listed.stdout);
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_sole_member_without_its_directory_says_how_to_save_its_memory_and_that_works() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    cluster[0].plan.extra.extend(small_cache());
+    cluster.start_all();
+    cluster.serves().await;
+    let client = cluster[0].client().clone();
+    write_values(&client, 0..KEYS).await;
+    wait_for_cold_values(&client).await;
+    // With a file in its place, nothing can create the directory again.
+    let directory = cluster[0].plan.data_dir.clone();
+    cluster[0].signal(Signal::Stop);
+    fs::remove_dir_all(&directory).expect("is removed");
+    fs::write(&directory, "").expect("is written");
+    cluster[0].signal(Signal::Continue);
+    let commands = CommandLine::new(PROGRAM);
+    let advice = format!("snapshot save FILE --consistency stale --endpoints {}", client.url());
+    let status = until("the advice", async || {
+        drop(client.put("more", vec![b'x'; 500_000]).send().await);
+        let status = commands.run(&["status", "--endpoints", client.url()]).await.stdout;
+        if status.contains(&advice) { Ok(status) } else { Err(status) }
+    })
+    .await;
+    assert!(!status.contains("restart it. If"), "{status}");
+    let file = commands.directory().join("saved").display().to_string();
+    let save = advice.replace("FILE", &file);
+    commands.run(&save.split(' ').collect::<Vec<_>>()).await.expect_exit(0);
+    cluster[0].kill().await;
+    fs::remove_file(&directory).expect("is removed");
+    let (into, name) = (directory.display().to_string(), cluster[0].plan.name.clone());
+    commands
+        .run(&["restore", "--from", &file, "--into", &into, "--name", &name, "--yes"])
+        .await
+        .expect_exit(0);
+    cluster.start(0);
+    cluster.serves().await;
+    assert_values(&client, KEYS, 0).await;
+}
