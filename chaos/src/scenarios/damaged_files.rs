@@ -132,6 +132,9 @@ fn leave_one_behind(driver: &mut ScenarioDriver) -> Result<Holders, WaitTimeout>
 
 fn holder(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let Holders { victim, other, behind, older } = leave_one_behind(driver)?;
+    if driver.rng().percent(10) {
+        return lose_storage_and_files(driver, victim, &[other], &[behind]);
+    }
     driver.kill_process(other);
     driver.run_ms(END_RECORDED_MS);
     if driver.rng().percent(60) {
@@ -167,7 +170,7 @@ fn sole_member(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let older = driver.snapshot_disk(node);
     driver.wait_for_writes(20)?;
     if driver.rng().percent(20) {
-        return lose_storage_and_files(driver, node);
+        return lose_storage_and_files(driver, node, &[], &[]);
     }
     let is_running = driver.rng().percent(50);
     if !is_running {
@@ -203,26 +206,35 @@ fn sole_member(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-/// The memory of the node becomes the only copy, so the node must outlast its failed storage.
-fn lose_storage_and_files(driver: &mut ScenarioDriver, node: u32) -> Result<(), WaitTimeout> {
+/// The storage of `node` fails, the `holders` of its writes die, its files are deleted, and the nodes
+/// `behind` it return. Its memory is then the only copy, which must outlast all that.
+fn lose_storage_and_files(
+    driver: &mut ScenarioDriver,
+    node: u32,
+    holders: &[u32],
+    behind: &[u32],
+) -> Result<(), WaitTimeout> {
     let kind = FaultKind::Step(Fault::FailedSync);
     let syncs =
         driver.inject_disk_fault(node, kind, "all syncs", |disk| disk.failing_syncs = u32::MAX);
     driver.wait("failure of the storage", WAIT_MS, |driver| {
-        driver
-            .consensus(node)
-            .is_some_and(|consensus| consensus.storage_failure().borrow().is_some())
+        let consensus = driver.consensus(node);
+        consensus.is_some_and(|consensus| consensus.storage_failure().borrow().is_some())
     })?;
+    holders.iter().for_each(|holder| driver.kill_process(*holder));
     let sound = driver.snapshot_disk(node);
+    let revision = |driver: &ScenarioDriver| driver.replica(node).map(|replica| replica.revision);
+    let before = revision(driver);
     delete(driver, node, &[""]);
+    behind.iter().for_each(|behind| driver.restart(*behind));
     let rest = driver.rest_clients();
     driver.run_ms(BEYOND_STORAGE_FAILED_MS);
-    let ended = driver.ended(node);
-    driver.require(ended.is_none(), Rule::RepairEnds, || format!("the only copy ends: {ended:?}"));
+    let is_kept = driver.ended(node).is_none() && revision(driver) >= before;
+    driver.require(is_kept, Rule::RepairEnds, || format!("node {node} has ended the only copy"));
     driver.undo_damage(node, &sound);
     driver.end(syncs);
     driver.end(rest);
-    driver.restart(node);
+    holders.iter().chain([&node]).for_each(|node| driver.restart(*node));
     Ok(())
 }
 

@@ -90,7 +90,7 @@ table! {
     StorageFailed "storage_failed" => Rule::through(&[State::StorageFailed])
         .fails(Check::Storage, Blocks::Readiness)
         .alerts_read_only();
-    /// Its files are damaged or gone, too, and no other voter works: it must not be stopped.
+    /// Its files are damaged or gone, too, and no other voter has its state: it must not be stopped.
     OnlyCopy "only_copy" => Rule::through(&[State::StorageFailed]);
     /// The stores of the voters differ, and no majority agrees.
     Disputed "disputed" => Rule::through(&[State::Disputed])

@@ -17,7 +17,6 @@ pub mod relocation;
 mod report;
 
 use std::{
-    cmp::Reverse,
     collections::BTreeSet,
     io,
     path::{Path, PathBuf},
@@ -70,6 +69,20 @@ struct OpenDirectory {
     _lock: Option<DataDirLock>,
 }
 
+/// The intact prefix of one of the directories.
+struct Candidate {
+    at: usize,
+    state: OfflineState,
+    lost_keys: Vec<Bytes>,
+}
+
+impl Candidate {
+    /// How much it keeps; a lost key counts like a lost revision.
+    fn kept(&self) -> u64 {
+        self.state.store.revision().saturating_sub(self.lost_keys.len() as u64)
+    }
+}
+
 impl QuorumRecovery {
     /// Reads the directories of stopped nodes and picks the one with the most complete log. If one
     /// turns out to be damaged, this is [`Self::of_intact_prefixes`].
@@ -92,7 +105,7 @@ impl QuorumRecovery {
         }
     }
 
-    /// As [`Self::of`], but verifies every file, and takes the longest intact prefix of any directory.
+    /// As [`Self::of`], but verifies every file, and takes the intact prefix that gives up least.
     /// [`RecoveryReport::directories`] says what is damaged.
     ///
     /// # Errors
@@ -105,7 +118,8 @@ impl QuorumRecovery {
         progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, RecoveryError> {
         let mut surveyed: Vec<OpenDirectory> = Vec::new();
-        let mut best = None;
+        let mut whole = None::<Candidate>;
+        let mut with_lost_keys = None::<Candidate>;
         for path in directories {
             let lock = DataDirLock::take_existing(path)?;
             let Salvage { reader, state, damage, lost_keys } =
@@ -115,13 +129,18 @@ impl QuorumRecovery {
             for other in &surveyed {
                 check_same_cluster(other, &directory)?;
             }
-            let rank = (log_order_key(Some(state.last)), Reverse(lost_keys.len()));
-            if best.as_ref().is_none_or(|(best_rank, _best)| rank >= *best_rank) {
-                best = Some((rank, (surveyed.len(), state, lost_keys)));
+            let candidate = Candidate { at: surveyed.len(), state, lost_keys };
+            if candidate.lost_keys.is_empty() {
+                let both = whole.into_iter().chain([candidate]);
+                whole = both.max_by_key(|candidate| log_order_key(Some(candidate.state.last)));
+            } else {
+                let both = with_lost_keys.into_iter().chain([candidate]);
+                with_lost_keys = both.max_by_key(Candidate::kept);
             }
             surveyed.push(directory);
         }
-        let (_rank, (best, survivor, lost_keys)) =
+        let best = with_lost_keys.into_iter().chain(whole).max_by_key(Candidate::kept);
+        let Candidate { at: best, state: survivor, lost_keys } =
             best.expect("a survey is of at least one directory");
         Ok(Self { directories: surveyed, best, survivor, lost_keys })
     }

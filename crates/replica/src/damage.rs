@@ -164,9 +164,10 @@ impl fmt::Display for Damage {
             Self::Snapshot(FileDamage { file, offset })
             | Self::Value(FileDamage { file, offset })
             | Self::Log(FileDamage { file, offset })
-            | Self::SmallFile(FileDamage { file, offset }) => {
-                write!(formatter, "{file} is damaged at byte {offset}")
-            }
+            | Self::SmallFile(FileDamage { file, offset }) => match offset {
+                0 => write!(formatter, "{file} is damaged or missing"),
+                offset => write!(formatter, "{file} is damaged at byte {offset}"),
+            },
         }
     }
 }

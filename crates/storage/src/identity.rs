@@ -19,8 +19,7 @@ pub struct Identity {
 }
 
 /// The remedy for damaged and missing files.
-pub(crate) const DAMAGE_REMEDY: &str = "with repair = \"on\" a node gets what it has lost from the \
-    other members; see docs/runbook/damaged-data.md";
+pub(crate) const DAMAGE_REMEDY: &str = "see docs/runbook/damaged-data.md";
 
 /// The remedy for a file whose header cannot be used.
 pub(crate) const fn remedy_for_header(error: &FileHeaderError) -> &'static str {

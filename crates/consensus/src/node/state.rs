@@ -300,6 +300,17 @@ impl NodeState {
             );
             world.buggify.note(|| NodeEvent::TornTail);
         }
+        // openraft panics on a vote that is older than the log, as in a copy of a running node's files.
+        let term = recovered.last.map_or(0, |last| last.term);
+        if term > recovered.vote.map_or(0, |vote| vote.term) {
+            warn!(
+                term,
+                "the vote is older than the log, and is moved on to the term of its last entry"
+            );
+            let own = mainstay_storage::Vote { term, node_id: identity.node_id, committed: false };
+            let saved = storage.save_vote(own).await;
+            saved.map_err(|failure| StartError::DirectoryWrite(std::io::Error::other(failure)))?;
+        }
         Ok((storage, recovered.torn_tail.is_some()))
     }
 

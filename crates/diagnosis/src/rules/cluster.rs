@@ -294,7 +294,7 @@ fn only_copy(member: &Member) -> Condition {
     let endpoint = member.client_urls.first().map_or("URL", String::as_str);
     Condition::new(State::StorageFailed, Severity::Critical, headline)
         .about(&member.name)
-        .with("Its storage has failed, its files are damaged or gone, and no other voter works.")
+        .with("Its storage has failed, its files are damaged or gone, and no other voter has its state.")
         .with("It stays up, and serves only stale reads and watches.")
         .advise(
             "Do not stop or restart it. Save its store, and restore the cluster from that file.",

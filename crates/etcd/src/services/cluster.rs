@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mainstay_consensus::{
     MemberChange, MemberChangeKind, MemberOperation, MemberRecord, MemberRequest, MemberStatus,
-    MembershipError, peer_address_of,
+    MembershipError, RequestRejection, peer_address_of,
 };
 use mainstay_etcd_protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
@@ -35,6 +35,10 @@ pub(crate) async fn member_list(
     let authorized =
         api.service.authorize_member_list(context).await.map_err(error::from_service)?;
     let members = members(api, &authorized);
+    // Clients replace their endpoints by this list.
+    if members.is_empty() {
+        return Err(error::from_service(RequestRejection::NoData.into()));
+    }
     Ok(MemberListResponse { header: header(api), members })
 }
 

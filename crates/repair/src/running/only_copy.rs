@@ -1,12 +1,15 @@
 //! Finds out whether the memory of a node whose storage has failed is the only copy of its store.
 //!
 //! A restart cures a failed write, but it ends that copy if the files are damaged or gone, too. Such a
-//! node therefore neither restarts nor ends by itself until another voter works.
+//! node therefore neither restarts nor ends by itself until another voter has its state.
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mainstay_peer::message::PeerRequest;
+use mainstay_consensus::log_order_key;
+use mainstay_peer::message::{CopyRequest, CopyResponse, PeerRequest, PeerResponse};
+use mainstay_replica::versions::COPIES_SINCE;
+use mainstay_storage::LogPosition;
 use mainstay_world as world;
 use tracing::error;
 
@@ -24,7 +27,7 @@ pub(super) async fn run(node: RunningNode) {
     loop {
         let is_only_copy = node.store.damage().of_store().is_none()
             && may_have_lost_files(&node).await
-            && !another_voter_works(&node).await;
+            && !another_voter_has_the_state(&node).await;
         let before = node.state.is_only_copy.send_replace(Some(is_only_copy));
         if is_only_copy && before != Some(true) {
             error!("{ONLY_COPY}");
@@ -34,7 +37,7 @@ pub(super) async fn run(node: RunningNode) {
 }
 
 /// What the log and the node's report say of it.
-pub const ONLY_COPY: &str = "the files of this node are damaged or gone, and no other voter works, so its \
+pub const ONLY_COPY: &str = "the files of this node are damaged or gone, and no other voter has its state, so its \
     memory may be the only copy of the store. It stays up: do not stop it before `mainstay snapshot \
     save FILE --consistency stale` has saved that; see docs/runbook/damaged-data.md";
 
@@ -48,10 +51,27 @@ async fn may_have_lost_files(node: &RunningNode) -> bool {
     !damage.all().is_empty()
 }
 
-/// A node refuses a ping if its storage has failed, its store is damaged, or it is stopping.
-pub(super) async fn another_voter_works(node: &RunningNode) -> bool {
+/// Whether the log of a voter that works has all that this node has applied. One that was away may
+/// work and lack it.
+pub(super) async fn another_voter_has_the_state(node: &RunningNode) -> bool {
+    let index = *node.store.applied_index().borrow();
+    let applied = log_order_key(Some(LogPosition { index, term: node.store.applied_term() }));
     let voters: Vec<u64> = node.peers.membership.borrow().voter_ids().collect();
-    let links: Vec<_> = voters.into_iter().filter_map(|id| node.peers.links.find(id)).collect();
-    let responses = join_all(links.iter().map(|link| link.control.call(&PeerRequest::Ping))).await;
-    responses.iter().any(Result::is_ok)
+    let ends = join_all(voters.into_iter().map(|id| end_of_log(node, id))).await;
+    ends.into_iter().flatten().any(|end| log_order_key(Some(end)) >= applied)
+}
+
+/// `None` if the member `id` does not work, or does not tell.
+async fn end_of_log(node: &RunningNode, id: u64) -> Option<LogPosition> {
+    let links = &node.peers.links;
+    let link = links.find(id)?;
+    // A node refuses a ping if its storage has failed, its store is damaged, or it is stopping.
+    link.control.call(&PeerRequest::Ping).await.ok()?;
+    if !links.peer_versions().speaks(id, COPIES_SINCE) {
+        return None;
+    }
+    match link.forward.call(&PeerRequest::Copies(CopyRequest::Outline { term: 0 })).await.ok()? {
+        PeerResponse::Copies(CopyResponse::Outline(outline)) => outline.last,
+        _ => None,
+    }
 }

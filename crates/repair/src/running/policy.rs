@@ -15,7 +15,7 @@ pub(crate) struct Facts<'a> {
     pub(crate) now_ms: u64,
     /// Whether the storage or Raft has ended, so that the node casts no vote any more.
     pub(crate) has_failed: bool,
-    /// Whether it has failed while no other voter works, so that a restart may end the only copy.
+    /// Whether it has failed while no other voter has its state, so that a restart may end the only copy.
     pub(crate) may_be_only_copy: bool,
     /// How many voters there are besides this node.
     pub(crate) other_voters: usize,
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_node_with_damaged_files_waits_until_another_voter_works() {
+    fn a_failed_node_with_damaged_files_waits_until_another_voter_has_its_state() {
         let last = Facts { has_failed: true, may_be_only_copy: true, ..OF_THREE };
         for kind in [Damage::Snapshot, Damage::Log, Damage::SmallFile, Damage::Value] {
             assert_eq!(next_step(&kind(FILE), last), Step::Wait);

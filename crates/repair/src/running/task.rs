@@ -17,7 +17,7 @@ use crate::{
         RunningNode,
         files::FileRepair,
         lost_writes::LeaderLog,
-        only_copy::another_voter_works,
+        only_copy::another_voter_has_the_state,
         policy::{Facts, Step, next_step},
         values::fetch_damaged,
     },
@@ -310,14 +310,15 @@ impl RepairLoop {
                 return Progress::due_in(WAIT_PAUSE);
             }
         }
-        let may_be_only_copy = has_failed && !Box::pin(another_voter_works(&self.task.node)).await;
+        let may_be_only_copy =
+            has_failed && !Box::pin(another_voter_has_the_state(&self.task.node)).await;
         match next_step(
             damage,
             Facts { has_failed, may_be_only_copy, is_segment_needed, ..self.facts() },
         ) {
             Step::Wait => {
                 let awaited =
-                    if may_be_only_copy { "another voter that works" } else { "the leader" };
+                    if may_be_only_copy { "another voter with its state" } else { "the leader" };
                 self.state.set_status(
                     RepairPhase::Waiting,
                     &format!("{damage}; this node waits for {awaited}"),

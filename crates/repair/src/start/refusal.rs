@@ -8,6 +8,7 @@ use mainstay_world::with_causes;
 
 use crate::{
     limit::RUNBOOK,
+    mode::RepairMode,
     salvage::{Salvage, SalvageError},
     start::{StartRepair, remedy::StartDamage},
 };
@@ -21,33 +22,40 @@ impl StartRepair {
                 error,
                 StartError::Unrepaired { .. } | StartError::Storage(OpenError::Foreign { .. })
             );
-        if !is_of_files {
+        // The record may be the one file that is another node's.
+        let may_be_of_files = is_of_files || matches!(error, StartError::OtherNode { .. });
+        if !may_be_of_files {
             return error;
         }
         let way_out = match Salvage::of(Arc::clone(&self.world.snapshot_disk)).await {
-            Ok(salvage) => way_out(&salvage, data_dir),
+            Ok(salvage) if salvage.damage.is_empty() && !is_of_files => return error,
+            Ok(salvage) => way_out(&salvage, data_dir, self.options.mode),
             Err(nothing @ SalvageError::NothingIntact { .. }) => {
                 format!("In this directory {nothing}")
             }
             Err(_unreadable) => return error,
         };
         let report =
-            format!("{}. Nothing was truncated or deleted. {way_out}", with_causes(&error));
+            format!("{}. No data was truncated or deleted. {way_out}", with_causes(&error));
         StartError::Unrepaired { report }
     }
 }
 
-fn way_out(salvage: &Salvage, data_dir: &Path) -> String {
+fn way_out(salvage: &Salvage, data_dir: &Path, mode: RepairMode) -> String {
     let revision = salvage.state.store.revision();
     let values = match salvage.lost_keys.len() {
         0 => String::new(),
         1 => ", but for the value of one key".to_owned(),
         keys => format!(", but for the values of {keys} keys"),
     };
-    let condition = if salvage.state.members.len() > 1 {
-        "If the other members have a quorum, let this node join them with an empty directory; if not, "
-    } else {
-        ""
+    let condition = match (salvage.state.members.len(), mode) {
+        (0 | 1, _) => "",
+        (_, RepairMode::On) => {
+            "If the other members have a quorum, let this node join them with an empty directory; if not, "
+        }
+        (_, _) => {
+            "If the other members run, start this node with repair = \"on\" to get the rest from them; if not, "
+        }
     };
     format!(
         "Revisions up to {revision} are intact{values}. {condition}`mainstay recover --data-dir {} \

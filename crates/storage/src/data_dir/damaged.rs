@@ -12,7 +12,7 @@
 mod prefix;
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io,
     sync::{Arc, Mutex},
 };
@@ -100,6 +100,8 @@ pub struct DamagedDirectory {
     intact_from: Option<u64>,
     /// The damage of vote and snapshots.
     damaged_files: Vec<DamagedRange>,
+    /// Those of `damaged_files` that are sound snapshots, with the value file that each has lost.
+    lost_value_files: BTreeMap<String, String>,
     snapshot_metas: Vec<Bytes>,
 }
 
@@ -141,6 +143,7 @@ impl DamagedDirectory {
         };
         let mut damaged_files = Vec::from_iter(vote_damage);
         let mut newest = None::<Arc<SnapshotFile>>;
+        let mut lost_value_files = BTreeMap::new();
         let mut snapshot_metas = Vec::new();
         for name in &names {
             let number = snapshot_number(original_name(name).unwrap_or(name));
@@ -153,13 +156,14 @@ impl DamagedDirectory {
             let offset = match read {
                 Ok((mut file, end)) => {
                     vote.synced_frame = vote.synced_frame.max(end.synced_frame);
-                    let has_values =
-                        has_value_files(&disk, identity, &mut file, lost_values).await?;
+                    let lost = lost_value_file(&disk, identity, &mut file, lost_values).await?;
                     let file = Arc::new(file);
                     match retried(|| verify(&disk, &identity, &file)).await {
                         Ok(())
-                            if !has_values || options.unusable_snapshot.as_ref() == Some(name) =>
+                            if lost.is_some()
+                                || options.unusable_snapshot.as_ref() == Some(name) =>
                         {
+                            lost_value_files.extend(lost.map(|values| (name.clone(), values)));
                             0
                         }
                         Ok(()) => {
@@ -201,6 +205,7 @@ impl DamagedDirectory {
             log,
             intact_from,
             damaged_files,
+            lost_value_files,
             snapshot_metas,
         })
     }
@@ -217,7 +222,12 @@ impl DamagedDirectory {
     #[must_use]
     pub fn describe_damage(&self) -> Vec<String> {
         let damage = self.damage();
-        let mut clauses: Vec<_> = damage.iter().take(LISTED_MAX).map(ToString::to_string).collect();
+        let describe = |range: &DamagedRange| match self.lost_value_files.get(&range.file) {
+            Some(values) => format!("{values} is damaged or missing, and {} needs it", range.file),
+            None if range.file == vote_name(0) => "the vote file is missing".to_owned(),
+            None => range.to_string(),
+        };
+        let mut clauses: Vec<_> = damage.iter().take(LISTED_MAX).map(describe).collect();
         if damage.len() > LISTED_MAX {
             clauses.push(format!("{} more places are damaged", damage.len() - LISTED_MAX));
         }
@@ -226,7 +236,7 @@ impl DamagedDirectory {
             clauses.push(format!("no sound snapshot covers the log up to index {purged}"));
         }
         if clauses.is_empty() && !self.is_sound() {
-            clauses.push("a part of the log is missing".to_owned());
+            clauses.push("a file of the log is missing".to_owned());
         }
         clauses
     }
@@ -475,26 +485,30 @@ async fn intact_from(
 }
 
 /// Opens the value files of a snapshot, which is of no use if one of them is damaged or missing.
-async fn has_value_files(
+/// Returns the name of that one.
+async fn lost_value_file(
     disk: &Arc<dyn Disk>,
     identity: Identity,
     snapshot: &mut SnapshotFile,
     lost_values: LostValues,
-) -> Result<bool, OpenError> {
+) -> Result<Option<String>, OpenError> {
     let files = ValueFiles::read_only(Arc::clone(disk), identity);
     if lost_values == LostValues::AreLeftToTheCaller {
         snapshot.assume_value_files(&files);
-        return Ok(true);
+        return Ok(None);
     }
     let mut attempts = 1;
     loop {
         match snapshot.open_value_files(&files).await {
-            Ok(()) => return Ok(true),
+            Ok(()) => return Ok(None),
             Err(OpenError::File { .. }) if attempts < READ_ATTEMPTS => sleep(READ_PAUSE).await,
             Err(error) if error.is_damage() => {
-                let error = mainstay_world::with_causes(&error);
-                tracing::warn!(%error, snapshot = snapshot.info.file_name, "a snapshot has lost values");
-                return Ok(false);
+                return Ok(Some(match error {
+                    OpenError::File { file, .. }
+                    | OpenError::Foreign { file, .. }
+                    | OpenError::Damaged { file, .. } => file,
+                    _ => "a value file".to_owned(),
+                }));
             }
             Err(error) => return Err(error),
         }

@@ -78,8 +78,8 @@ pub enum NodeRecordError {
     Damaged,
     /// The record is missing in a directory that is not new.
     #[error(
-        "the directory has no record of whose it is, but has the file {found}; keep the directory aside \
-         and let this node join again with an empty one"
+        "the directory has no record of whose it is, but has the file {found}; see \
+         docs/runbook/damaged-data.md"
     )]
     Missing {
         /// A file that exists only in directories with a record.

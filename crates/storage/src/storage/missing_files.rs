@@ -6,7 +6,8 @@
 use std::{collections::BTreeSet, io};
 
 use crate::{
-    data_dir::node_record, storage::Storage, values::value_file_name, wal::segment::segment_name,
+    data_dir::node_record, error::failure::StorageFailure, storage::Storage,
+    values::value_file_name, wal::segment::segment_name,
 };
 
 /// A file that a start needs, by its name.
@@ -32,17 +33,20 @@ impl MissingFile {
 
 impl Storage {
     /// The files that a start needs and the directory lacks. A spare segment that is missing is
-    /// made again.
+    /// made again. If the whole directory is gone, nothing can be, and the storage fails.
     ///
     /// # Errors
     /// The error of the disk.
     pub async fn missing_files(&self) -> io::Result<Vec<MissingFile>> {
         self.drop_missing_spare().await;
         let mut missing = self.needed_files();
-        let names = self.shared().background_disk.list().await.or_else(|error| {
-            // The whole directory is gone.
-            if error.kind() == io::ErrorKind::NotFound { Ok(Vec::new()) } else { Err(error) }
-        })?;
+        let names = match self.shared().background_disk.list().await {
+            Err(gone) if gone.kind() == io::ErrorKind::NotFound => {
+                self.shared().fail(StorageFailure::file("list", "the directory", gone));
+                return Ok(missing.into_iter().collect());
+            }
+            listed => listed?,
+        };
         missing.retain(|file| names.iter().all(|name| name != file.name()));
         let mut confirmed = Vec::new();
         for file in missing {

@@ -9,7 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{File, OpenOptions},
     io,
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::{Arc, PoisonError, RwLock, RwLockWriteGuard, mpsc},
 };
@@ -46,6 +46,8 @@ struct DiskThread {
     /// The directory itself, opened at start, so that syncing it never fails for lack of a
     /// descriptor.
     directory: File,
+    /// Whether its file system counts the links of a directory, which are 0 after its removal.
+    counts_links: bool,
     files: Arc<OpenFiles>,
     /// The files that are read with direct I/O.
     direct: BTreeSet<FileId>,
@@ -83,9 +85,11 @@ impl RealDisk {
     ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel::<Job>();
         let files = Arc::<OpenFiles>::default();
+        let opened = File::open(directory)?;
         let mut directory = DiskThread {
             path: directory.to_path_buf(),
-            directory: File::open(directory)?,
+            counts_links: opened.metadata()?.nlink() > 0,
+            directory: opened,
             files: Arc::clone(&files),
             direct: BTreeSet::new(),
             next_file: 0,
@@ -205,7 +209,10 @@ impl Disk for RealDisk {
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
-        self.submit(|directory| directory.directory.sync_all())
+        self.submit(|directory| {
+            directory.check_not_removed()?;
+            directory.directory.sync_all()
+        })
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {
@@ -222,6 +229,7 @@ impl Disk for RealDisk {
 
     fn list(&self) -> DiskFuture<Vec<String>> {
         self.submit(|directory| {
+            directory.check_not_removed()?;
             let mut names = Vec::new();
             for entry in std::fs::read_dir(&directory.path)? {
                 let entry = entry?;
@@ -240,6 +248,14 @@ impl Disk for RealDisk {
 }
 
 impl DiskThread {
+    /// A new directory at the same path is neither locked nor synced, so it does not count.
+    fn check_not_removed(&self) -> io::Result<()> {
+        if self.counts_links && self.directory.metadata()?.nlink() == 0 {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the directory was removed"));
+        }
+        Ok(())
+    }
+
     fn open(&mut self, name: &str, options: &OpenOptions) -> io::Result<FileId> {
         let file = options.open(self.path.join(name))?;
         let id = FileId(self.next_file);
@@ -388,6 +404,15 @@ mod tests {
         disk.create("a").await.expect("creates");
         let mode = std::fs::metadata(directory.path().join("a")).expect("is there").permissions();
         assert_eq!(mode.mode() & 0o077, 0, "{mode:?}");
+    }
+
+    #[tokio::test]
+    async fn a_removed_directory_is_not_found_although_another_has_its_path() {
+        let (directory, disk) = disk();
+        std::fs::remove_dir(directory.path()).expect("is removed");
+        std::fs::create_dir(directory.path()).expect("is created");
+        let errors = [disk.list().await.err(), disk.sync_directory().await.err()];
+        assert_eq!(errors.map(|error| Some(error?.kind())), [Some(io::ErrorKind::NotFound); 2]);
     }
 
     #[tokio::test]

@@ -294,7 +294,11 @@ async fn directories_that_cannot_be_recovered_from_are_refused_with_the_reason()
     fs::write(&log, bytes).expect("is written");
     let corrupt = recover(&[&copy], &[]).await;
     let name = log.file_name().expect("a name").to_string_lossy().into_owned();
-    assert_refused(&corrupt, FAILED, &["copy", &name, "damaged", "nothing was changed"]);
+    assert_refused(
+        &corrupt,
+        FAILED,
+        &["copy", &name, "damaged", "nothing was done", "--accept-loss"],
+    );
     // A directory of another cluster: the recovered one.
     recover(&[&directory], &[]).await.expect_exit(0);
     let other = directory.with_extension("recovered");

@@ -14,7 +14,9 @@ use serde_json::json;
 use crate::{
     PROGRAM,
     cluster::{
-        cold_values::{key, small_cache, value, wait_for_cold_values, write_values},
+        cold_values::{
+            KEYS, key, small_cache, value, wait_for_cold_values, with_cold_values, write_values,
+        },
         failover::damaged_files::starts,
     },
 };
@@ -139,6 +141,52 @@ async fn a_copy_of_a_running_node_in_any_order_of_files_starts_or_is_recovered()
             "the values are newer than the snapshot"
         );
     }
+}
+
+#[tokio::test]
+async fn a_copy_whose_vote_is_terms_older_than_its_log_starts() {
+    let mut cluster = Cluster::one(PROGRAM).await;
+    let client = cluster[0].client().clone();
+    let copy = cluster.directory().join("copy");
+    cluster[0].kill().await;
+    copy_files(&cluster[0].plan.data_dir, &copy, "vote-");
+    for _term in 0..2 {
+        cluster.start(0);
+        client.put("key", "value").until_available().await.expect_status(200);
+        cluster[0].kill().await;
+    }
+    for prefix in ["folder", "secret", "log-", "snapshot-"] {
+        copy_files(&cluster[0].plan.data_dir, &copy, prefix);
+    }
+    cluster[0].plan.data_dir = copy;
+    cluster.start(0);
+    assert_eq!(client.get("key").until_available().await.text(), "value");
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_directory_that_lacks_one_write_is_preferred_to_one_that_has_lost_its_values() {
+    let mut cluster = with_cold_values(3).await;
+    for client in cluster.clients() {
+        client.get(&key(KEYS - 1)).until_available().await.expect_status(200);
+        wait_for_cold_values(&client).await;
+        client.post("/v1/cluster/snapshot", &json!({})).response().await.expect_status(200);
+    }
+    cluster[1].kill().await;
+    cluster[0].client().put("last", "write").until_available().await.expect_status(200);
+    cluster.kill_all().await;
+    let without_values = cluster.directory().join("copy");
+    for prefix in ["folder", "secret", "vote-", "log-", "snapshot-"] {
+        copy_files(&cluster[0].plan.data_dir, &without_values, prefix);
+    }
+    let [ahead, behind] =
+        [&without_values, &cluster[1].plan.data_dir].map(|path| path.display().to_string());
+    let command = format!(
+        "recover --data-dir {ahead} --data-dir {behind} --accept-loss --dry-run --output json"
+    );
+    let words: Vec<_> = command.split(' ').collect();
+    let report = CommandLine::new(PROGRAM).run(&words).await.expect_exit(0).json();
+    assert_eq!(report["lost_keys"], json!([]), "{report}");
 }
 
 #[tokio::test]

@@ -83,14 +83,15 @@ async fn three_nodes_with_damage_at_different_entries_start_by_themselves() {
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn a_sole_member_names_the_first_affected_revision_and_keeps_its_log() {
+async fn a_sole_member_names_the_last_intact_revision_and_keeps_its_log() {
     let mut cluster = Cluster::one(PROGRAM).await;
     let revisions = write_and_kill(&mut cluster).await;
     let (name, content) = flip_bit(&cluster, 0, 2);
     cluster.start(0);
     assert_eq!(cluster[0].ended().await, 1);
-    let (log, affected) = (cluster[0].log(), format!("from {} on are affected", revisions[2]));
-    for part in [&format!("{name} is damaged from byte"), &affected, "damaged-data.md"] {
+    let log = cluster[0].log();
+    let intact = format!("Revisions up to {} are intact", revisions[2] - 1);
+    for part in [&format!("{name} is damaged from byte"), &intact, "damaged-data.md"] {
         assert!(log.contains(part), "{part:?} is not in: {log}");
     }
     let left = fs::read(cluster[0].plan.data_dir.join(name)).expect("it is there");

@@ -2,13 +2,20 @@
 
 use std::fs;
 
-use mainstay_tests::{Cluster, CommandLine, Signal, until};
+use mainstay_tests::{Cluster, CommandLine, Node, Signal, until};
 use serde_json::json;
 
 use crate::{
     PROGRAM,
     cluster::cold_values::{KEYS, assert_values, small_cache, wait_for_cold_values, write_values},
 };
+
+/// Removes the directory of a running node in one step.
+fn remove_directory(node: &Node) {
+    node.signal(Signal::Stop);
+    fs::remove_dir_all(&node.plan.data_dir).expect("is removed");
+    node.signal(Signal::Continue);
+}
 
 #[tokio::test]
 async fn a_node_with_a_new_disk_answers_no_read_and_clients_move_on() {
@@ -24,6 +31,7 @@ async fn a_node_with_a_new_disk_answers_no_read_and_clients_move_on() {
         "/v1/watch?prefix=app/&consistency=stale",
         "/v1/leases?consistency=stale",
         "/v1/snapshot?consistency=stale",
+        "/v1/key-use?key=app/colour",
     ] {
         let problem = empty.request("GET", path).response().await.expect_problem(503, "not_ready");
         assert!(problem.detail.contains("does not have the data"), "{path}: {}", problem.detail);
@@ -33,6 +41,7 @@ async fn a_node_with_a_new_disk_answers_no_read_and_clients_move_on() {
         ("/v3/kv/txn", json!({ "success": [{ "request_range": all }] })),
         ("/v3/kv/range", all),
         ("/v3/maintenance/hashkv", json!({})),
+        ("/v3/cluster/member/list", json!({})),
     ] {
         empty.post(path, &request).response().await.expect_status(503);
     }
@@ -52,16 +61,11 @@ async fn a_sole_member_without_its_directory_says_how_to_save_its_memory_and_tha
     let client = cluster[0].client().clone();
     write_values(&client, 0..KEYS).await;
     wait_for_cold_values(&client).await;
-    // With a file in its place, nothing can create the directory again.
-    let directory = cluster[0].plan.data_dir.clone();
-    cluster[0].signal(Signal::Stop);
-    fs::remove_dir_all(&directory).expect("is removed");
-    fs::write(&directory, "").expect("is written");
-    cluster[0].signal(Signal::Continue);
+    remove_directory(&cluster[0]);
     let commands = CommandLine::new(PROGRAM);
     let advice = format!("snapshot save FILE --consistency stale --endpoints {}", client.url());
     let status = until("the advice", async || {
-        drop(client.put("more", vec![b'x'; 500_000]).send().await);
+        commands.run(&["scrub", "--endpoints", client.url()]).await;
         let status = commands.run(&["status", "--endpoints", client.url()]).await.stdout;
         if status.contains(&advice) { Ok(status) } else { Err(status) }
     })
@@ -71,8 +75,11 @@ async fn a_sole_member_without_its_directory_says_how_to_save_its_memory_and_tha
     let save = advice.replace("FILE", &file);
     commands.run(&save.split(' ').collect::<Vec<_>>()).await.expect_exit(0);
     cluster[0].kill().await;
-    fs::remove_file(&directory).expect("is removed");
-    let (into, name) = (directory.display().to_string(), cluster[0].plan.name.clone());
+    // The local history may have made the directory again.
+    let directory = cluster[0].plan.data_dir.with_extension("restored");
+    cluster[0].plan.data_dir.clone_from(&directory);
+    let into = directory.display().to_string();
+    let name = cluster[0].plan.name.clone();
     commands
         .run(&["restore", "--from", &file, "--into", &into, "--name", &name, "--yes"])
         .await

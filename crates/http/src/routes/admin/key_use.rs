@@ -6,7 +6,7 @@ use axum::extract::State;
 use bytes::Bytes;
 use mainstay_api::{KeyAuthor, KeyUse, KeyWatcher};
 use mainstay_kv::KeyRange;
-use mainstay_service::{Access, Authorized, Consistency, Watcher};
+use mainstay_service::{Access, Authorized, Consistency, ServiceError, Watcher};
 use serde::Deserialize;
 
 use crate::{
@@ -37,6 +37,7 @@ pub(super) async fn get(
     Query(query): Query<KeyUseQuery>,
 ) -> JsonResult<KeyUse> {
     let authorized = state.service.authorize(&context, "key_use", Access::Administer).await?;
+    authorized.consensus().check_local_read().map_err(ServiceError::from)?;
     if let Some(plus) = query.key.plus("key", KeyRange::key) {
         plus.check(&state.service, &context, Consistency::Stale, 0).await?;
     }

@@ -75,8 +75,8 @@ impl OfflineReader {
             vote: files.vote(),
             last,
             purged: files.covered(),
-            committed: files
-                .committed()
+            committed: (files.committed().into_iter().chain(files.covered()))
+                .max_by_key(|committed| committed.index)
                 .zip(last)
                 .map(|(saved, last)| if saved.index < last.index { saved } else { last }),
             snapshot: files.snapshot_file(),
