@@ -226,6 +226,8 @@ fn lose_storage_and_files(
     let revision = |driver: &ScenarioDriver| driver.replica(node).map(|replica| replica.revision);
     let before = revision(driver);
     delete(driver, node, &[""]);
+    // A leader goes on replicating for a moment after its storage has failed.
+    driver.run_ms(2_000);
     behind.iter().for_each(|behind| driver.restart(*behind));
     let rest = driver.rest_clients();
     driver.run_ms(BEYOND_STORAGE_FAILED_MS);
