@@ -311,7 +311,8 @@ fn read<T: DeserializeOwned>(
 pub(crate) fn negotiate(ours: &LocalIdentity, theirs: &Hello) -> Result<u16, HandshakeRefusal> {
     let versions = ours.versions;
     let Some(protocol) = versions.common_protocol(theirs.protocols) else {
-        let (ours, theirs) = (versions.protocols, theirs.protocols);
+        let ours = versions.protocols;
+        let theirs = theirs.protocols;
         return Err(HandshakeRefusal::Protocol { ours, theirs });
     };
     if theirs.node_id == ours.node_id {

@@ -13,6 +13,7 @@ mod files;
 mod grant;
 mod grant_rules;
 mod lost_writes;
+mod member_calls;
 pub(crate) mod only_copy;
 mod policy;
 mod scrub;

@@ -128,7 +128,7 @@ impl LeaderLog<'_> {
         let member = self.node.peers.node_id;
         let request =
             PeerRequest::RecordLoss(RecordedLoss { member, first_revision, last_revision });
-        let response = self.call(LOSS_RECORDS_SINCE, &request).await;
+        let response = self.node.call(self.leader, LOSS_RECORDS_SINCE, &request).await;
         matches!(response, Some(PeerResponse::Forwarded(outcomes)) if matches!(outcomes[..], [Ok(_)]))
     }
 
@@ -137,7 +137,7 @@ impl LeaderLog<'_> {
         let guard = &self.node.member.append_guard;
         let committed = guard.committed()?;
         let term = guard.term_since(committed);
-        let outline = self.outline(term).await?;
+        let outline = self.node.outline_of(self.leader, term).await?;
         if !matches!(outline.phase, NodePhase::Leading { is_current: true, .. }) {
             return None;
         }
@@ -152,7 +152,7 @@ impl LeaderLog<'_> {
 
     /// The last entry that the leader is shown to have as well, or else 0.
     async fn last_shared(&self) -> Option<u64> {
-        let outline = self.outline(0).await?;
+        let outline = self.node.outline_of(self.leader, 0).await?;
         let mut shared = self.oldest_comparable(&outline);
         let mut unshared = self.node.storage.last()?.index + 1;
         if self.compare_terms(&outline, shared) != Comparison::Equal {
@@ -188,7 +188,8 @@ impl LeaderLog<'_> {
                 continue;
             }
             let wanted = TermSpan { term: own.term, first: index, last: index };
-            let response = self.ask(CopyRequest::Entries(wanted)).await?;
+            let response =
+                self.node.ask_for_copy(self.leader, CopyRequest::Entries(wanted)).await?;
             let CopyResponse::Entries { payloads, .. } = response else { return None };
             return Some(match payloads.first() {
                 Some(theirs) if *theirs == own.payload => Comparison::Equal,
@@ -212,27 +213,5 @@ impl LeaderLog<'_> {
             Some((own, _same)) if Some(own) != twice_led => Comparison::Equal,
             Some(_) | None => Comparison::Unknown,
         }
-    }
-
-    /// The terms and the end of the leader's log, for a node whose vote is in `term`.
-    async fn outline(&self, term: u64) -> Option<Box<LogOutline>> {
-        match self.ask(CopyRequest::Outline { term }).await? {
-            CopyResponse::Outline(outline) => Some(outline),
-            _ => None,
-        }
-    }
-
-    async fn ask(&self, request: CopyRequest) -> Option<CopyResponse> {
-        match self.call(COPIES_SINCE, &PeerRequest::Copies(request)).await? {
-            PeerResponse::Copies(response) => Some(response),
-            _ => None,
-        }
-    }
-
-    /// `None` if the leader does not respond, or does not speak `protocol`.
-    async fn call(&self, protocol: u16, request: &PeerRequest) -> Option<PeerResponse> {
-        let links = &self.node.peers.links;
-        let speaks = links.peer_versions().speaks(self.leader, protocol);
-        links.find(self.leader).filter(|_link| speaks)?.forward.call(request).await.ok()
     }
 }

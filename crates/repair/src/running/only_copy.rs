@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use mainstay_consensus::log_order_key;
-use mainstay_peer::message::{CopyRequest, CopyResponse, PeerRequest, PeerResponse};
-use mainstay_replica::versions::COPIES_SINCE;
+use mainstay_peer::message::PeerRequest;
 use mainstay_storage::LogPosition;
 use mainstay_world as world;
 use tracing::error;
@@ -63,15 +62,7 @@ pub(super) async fn another_voter_has_the_state(node: &RunningNode) -> bool {
 
 /// `None` if the member `id` does not work, or does not tell.
 async fn end_of_log(node: &RunningNode, id: u64) -> Option<LogPosition> {
-    let links = &node.peers.links;
-    let link = links.find(id)?;
     // A node refuses a ping if its storage has failed, its store is damaged, or it is stopping.
-    link.control.call(&PeerRequest::Ping).await.ok()?;
-    if !links.peer_versions().speaks(id, COPIES_SINCE) {
-        return None;
-    }
-    match link.forward.call(&PeerRequest::Copies(CopyRequest::Outline { term: 0 })).await.ok()? {
-        PeerResponse::Copies(CopyResponse::Outline(outline)) => outline.last,
-        _ => None,
-    }
+    node.peers.links.find(id)?.control.call(&PeerRequest::Ping).await.ok()?;
+    node.outline_of(id, 0).await?.last
 }

@@ -1,0 +1,35 @@
+//! Calls to another member that need a newer protocol than every member speaks. Each returns `None`
+//! if that member does not speak it, or does not respond.
+
+use mainstay_peer::message::{CopyRequest, CopyResponse, LogOutline, PeerRequest, PeerResponse};
+use mainstay_replica::versions::COPIES_SINCE;
+
+use crate::running::RunningNode;
+
+impl RunningNode {
+    /// The terms and the end of the log of the member `id`, for a node whose vote is in `term`.
+    pub(super) async fn outline_of(&self, id: u64, term: u64) -> Option<Box<LogOutline>> {
+        match self.ask_for_copy(id, CopyRequest::Outline { term }).await? {
+            CopyResponse::Outline(outline) => Some(outline),
+            _ => None,
+        }
+    }
+
+    pub(super) async fn ask_for_copy(&self, id: u64, request: CopyRequest) -> Option<CopyResponse> {
+        match self.call(id, COPIES_SINCE, &PeerRequest::Copies(request)).await? {
+            PeerResponse::Copies(response) => Some(response),
+            _ => None,
+        }
+    }
+
+    pub(super) async fn call(
+        &self,
+        id: u64,
+        protocol: u16,
+        request: &PeerRequest,
+    ) -> Option<PeerResponse> {
+        let links = &self.peers.links;
+        let speaks = links.peer_versions().speaks(id, protocol);
+        links.find(id).filter(|_link| speaks)?.forward.call(request).await.ok()
+    }
+}
