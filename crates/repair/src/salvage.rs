@@ -12,6 +12,8 @@ use mainstay_replica::values::load::load_values;
 use mainstay_storage::{OfflineReadError, OfflineReader, value_file_name};
 use mainstay_world::{BoxFuture, Disk};
 
+use crate::limit::RUNBOOK;
+
 /// The bytes of cold values that are verified at a time.
 const VERIFIED_BYTES: usize = 4 * 1024 * 1024;
 
@@ -39,8 +41,8 @@ pub enum SalvageError {
     State(#[from] OfflineStateError),
     /// It has neither a sound snapshot nor the beginning of the log.
     #[error(
-        "no revision is intact: {damage}. Restore the cluster from its archive or a saved snapshot; \
-         see docs/runbook/restored-cluster.md"
+        "no revision is intact: {damage}. Unless another member has the data, restore the cluster from \
+         its archive or a saved snapshot; see {RUNBOOK}"
     )]
     NothingIntact {
         /// What is wrong.
