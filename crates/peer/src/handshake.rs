@@ -227,7 +227,7 @@ async fn exchange(
 }
 
 /// Reads the caller's part of a handshake. [`HandshakeError::Protocol`] must be served with
-/// [`reject_protocol`].
+/// `reject_protocol`.
 pub async fn listen(reader: &mut FrameReader, versions: Versions) -> Result<Hello, HandshakeError> {
     let frame = reader.next().await?;
     if frame.kind != HELLO {
