@@ -7,15 +7,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_consensus::{OfflineState, OfflineStateError};
-use mainstay_kv::{KeyRange, MissingValues, Store, StoredValue, ValueBatch};
+use mainstay_kv::{KeyRange, MissingValues, Store, ValueBatch};
 use mainstay_replica::values::load::load_values;
 use mainstay_storage::{OfflineReadError, OfflineReader, value_file_name};
 use mainstay_world::{BoxFuture, Disk};
 
 use crate::limit::RUNBOOK;
-
-/// The bytes of cold values that are verified at a time.
-const VERIFIED_BYTES: usize = 4 * 1024 * 1024;
 
 /// What is intact in a directory.
 #[derive(Debug)]
@@ -92,7 +89,7 @@ impl Salvage {
         if let Some(own) = state.members.get(&reader.directory().node_id) {
             reader.name_unless_named(&own.name);
         }
-        let lost_keys = find_lost_values(&state.store, &mut damage).await;
+        let lost_keys = find_lost_values(&state, &mut damage).await;
         Ok(Self { reader, state, damage, lost_keys })
     }
 
@@ -104,13 +101,11 @@ impl Salvage {
 
 /// Verifies all cold values. Adds the files of the unreadable ones to `damage`, and returns the keys
 /// that have one of those as their present value.
-async fn find_lost_values(store: &Store, damage: &mut Vec<String>) -> Vec<Bytes> {
+async fn find_lost_values(state: &OfflineState, damage: &mut Vec<String>) -> Vec<Bytes> {
+    let store = &state.store;
     let mut batch = ValueBatch::default();
     let mut lost_keys = Vec::new();
-    while !batch.is_at_end() {
-        batch.clear();
-        while store.collect_cold(&mut batch, VERIFIED_BYTES, |_value| true) {}
-        let all: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
+    while let Some(all) = state.next_cold_values(&mut batch) {
         if load_values(&all).await.is_ok() {
             continue;
         }

@@ -46,6 +46,16 @@ pub struct Vote {
     pub committed: bool,
 }
 
+impl Vote {
+    /// The vote that the node `node_id` needs before it has an entry of `term`, unless `present` is in
+    /// that term or a later one. In a term in which it has not voted, it may vote for itself.
+    #[must_use]
+    pub fn needed_for(term: u64, node_id: u64, present: Option<Self>) -> Option<Self> {
+        let is_later = term > present.map_or(0, |vote| vote.term);
+        is_later.then_some(Self { term, node_id, committed: false })
+    }
+}
+
 /// The content of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VoteRecord {

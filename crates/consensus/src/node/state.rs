@@ -17,7 +17,7 @@ use mainstay_peer::{
     message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerResponse},
 };
 use mainstay_replica::shared_store::SharedStore;
-use mainstay_storage::{NodeRecord, Storage};
+use mainstay_storage::{NodeRecord, Storage, Vote};
 use mainstay_world::{self as world, Instant, NodeEvent, World, planted, with_causes};
 use tracing::{error, info, warn};
 
@@ -302,12 +302,11 @@ impl NodeState {
         }
         // openraft panics on a vote that is older than the log, as in a copy of a running node's files.
         let term = recovered.last.map_or(0, |last| last.term);
-        if term > recovered.vote.map_or(0, |vote| vote.term) {
+        if let Some(own) = Vote::needed_for(term, identity.node_id, recovered.vote) {
             warn!(
                 term,
                 "the vote is older than the log, and is moved on to the term of its last entry"
             );
-            let own = mainstay_storage::Vote { term, node_id: identity.node_id, committed: false };
             let saved = storage.save_vote(own).await;
             saved.map_err(|failure| StartError::DirectoryWrite(std::io::Error::other(failure)))?;
         }

@@ -193,13 +193,21 @@ impl OfflineState {
     /// [`OfflineStateError::Value`] for the first that is damaged.
     pub async fn verify_values(&self) -> Result<(), OfflineStateError> {
         let mut batch = ValueBatch::default();
-        while !batch.is_at_end() {
-            batch.clear();
-            while self.store.collect_cold(&mut batch, VERIFIED_BYTES, |_| true) {}
-            let values: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
+        while let Some(values) = self.next_cold_values(&mut batch) {
             load_values(&values).await?;
         }
         Ok(())
+    }
+
+    /// Refills `batch` with as many cold values as are verified at a time, and returns them; `None`
+    /// after the last.
+    pub fn next_cold_values(&self, batch: &mut ValueBatch) -> Option<MissingValues> {
+        if batch.is_at_end() {
+            return None;
+        }
+        batch.clear();
+        while self.store.collect_cold(batch, VERIFIED_BYTES, |_value| true) {}
+        Some(batch.values().filter_map(StoredValue::as_cold).collect())
     }
 
     /// Whether the member has a vote.

@@ -430,14 +430,12 @@ impl DamagedDirectory {
         Ok(kept)
     }
 
-    /// Writes the vote to a new file. A node has no entry of a `term` above its own; in a term in
-    /// which it has not voted, it may vote for itself.
+    /// Writes the vote to a new file, moved on to `term` if that is later.
     async fn save_vote(&self, term: Option<u64>) -> Result<(), OpenError> {
         let disk = &self.disk;
         let identity = &self.options.identity;
-        let higher = term.filter(|term| *term > self.vote().map_or(0, |vote| vote.term));
-        let own = |term| Vote { term, node_id: identity.node_id, committed: false };
-        let vote = higher.map(own).or(self.vote());
+        let needed = term.and_then(|term| Vote::needed_for(term, identity.node_id, self.vote()));
+        let vote = needed.or(self.vote());
         let record = VoteRecord { number: self.vote.number + 1, vote, ..self.vote };
         let number = self.inventory.votes.last().map_or(1, |newest| newest + 1);
         let saved = async {

@@ -2,7 +2,7 @@
 //!
 //! Neither the record nor the vote is needed, and files of other nodes are left out.
 
-use std::sync::Arc;
+use std::{cmp, sync::Arc};
 
 use mainstay_codec::{FILE_HEADER_LEN, FileHeader, FileKind};
 use mainstay_world::{Buggify, Disk};
@@ -69,16 +69,19 @@ impl OfflineReader {
         let prefix = files.intact_prefix();
         let end = prefix.last().map(|span| LogPosition { index: span.last, term: span.term });
         let last = end.or(files.covered());
+        let by_index = |position: &LogPosition| position.index;
+        let known_committed =
+            files.committed().into_iter().chain(files.covered()).max_by_key(by_index);
+        // What is committed beyond the intact entries is lost.
+        let committed =
+            known_committed.zip(last).map(|(known, last)| cmp::min_by_key(last, known, by_index));
         let reader = Self {
             disk,
             directory: record,
             vote: files.vote(),
             last,
             purged: files.covered(),
-            committed: (files.committed().into_iter().chain(files.covered()))
-                .max_by_key(|committed| committed.index)
-                .zip(last)
-                .map(|(saved, last)| if saved.index < last.index { saved } else { last }),
+            committed,
             snapshot: files.snapshot_file(),
             torn_tail: None,
             entries: EntrySource::Prefix(Box::new(files), prefix),
