@@ -78,19 +78,30 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: mainstay-quorum
 spec:
-  # It is evaluated once for each other pod. Not with the StatefulSet's status: the API server stops
-  # watching that kind for good when the last policy that uses it is deleted.
+  # It is evaluated once for each pod that exists; mainstay-replicas notices a missing one.
   paramKind: {apiVersion: v1, kind: Pod}
   matchConstraints:
     objectSelector: {matchLabels: {app.kubernetes.io/name: mainstay}}
     resourceRules:
       - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE]}
   matchConditions:
-    # The kubelet, the scheduler and the garbage collector are not held up.
-    - name: by-an-update-or-a-person
+    # These clean up after a decision that is already made. The node controller also acts on taints.
+    - name: not-by-kubernetes-itself
       expression: >-
-        !request.userInfo.username.startsWith('system:') || request.userInfo.username in
-          ['system:serviceaccount:kube-system:statefulset-controller', 'system:kube-controller-manager']
+        !request.userInfo.username.startsWith('system:node:')
+          && request.userInfo.username != 'system:kube-scheduler'
+          && !['generic-garbage-collector', 'pod-garbage-collector', 'namespace-controller', 'node-controller']
+            .exists(name, request.userInfo.username == 'system:serviceaccount:kube-system:' + name)
+    # Without --use-service-account-credentials all controllers have one name. The garbage collector
+    # and the namespace controller set a propagation policy; that of StatefulSets does not.
+    - name: not-garbage
+      expression: >-
+        request.userInfo.username != 'system:kube-controller-manager'
+          || !has(request.options.propagationPolicy)
+    # Preemption, a taint and the loss of a node set this condition first, under whatever name.
+    - name: not-a-disruption-target
+      expression: >-
+        !oldObject.status.?conditions.orValue([]).exists(c, c.type == 'DisruptionTarget' && c.status == 'True')
     - name: counts-towards-the-quorum
       expression: >-
         !has(oldObject.metadata.deletionTimestamp)
@@ -120,6 +131,78 @@ metadata:
 spec:
   policyName: mainstay-quorum
   # The pods in the namespace of the one that is deleted.
+  paramRef:
+    selector: {matchLabels: {app.kubernetes.io/name: mainstay}}
+    parameterNotFoundAction: Allow
+  validationActions: [Deny]
+---
+# Counts a pod that does not exist as down, by the status of the StatefulSet. That status lags behind
+# the pods and counts those that terminate as ready, so mainstay-quorum is needed as well.
+#
+# When the last binding with this kind of parameter is deleted, the API server stops watching
+# StatefulSets until it restarts. Update this file with `kubectl apply`; do not delete it first.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: mainstay-replicas
+spec:
+  paramKind: {apiVersion: apps/v1, kind: StatefulSet}
+  matchConstraints:
+    objectSelector: {matchLabels: {app.kubernetes.io/name: mainstay}}
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [DELETE]}
+  # The same as in mainstay-quorum.
+  matchConditions:
+    - name: not-by-kubernetes-itself
+      expression: >-
+        !request.userInfo.username.startsWith('system:node:')
+          && request.userInfo.username != 'system:kube-scheduler'
+          && !['generic-garbage-collector', 'pod-garbage-collector', 'namespace-controller', 'node-controller']
+            .exists(name, request.userInfo.username == 'system:serviceaccount:kube-system:' + name)
+    - name: not-garbage
+      expression: >-
+        request.userInfo.username != 'system:kube-controller-manager'
+          || !has(request.options.propagationPolicy)
+    - name: not-a-disruption-target
+      expression: >-
+        !oldObject.status.?conditions.orValue([]).exists(c, c.type == 'DisruptionTarget' && c.status == 'True')
+    - name: counts-towards-the-quorum
+      expression: >-
+        !has(oldObject.metadata.deletionTimestamp)
+          && oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Ready' && c.status == 'True')
+    - name: not-released
+      expression: "!('mainstay/may-stop' in oldObject.metadata.?annotations.orValue({}))"
+  variables:
+    - name: hasSiblings
+      expression: >-
+        params.spec.replicas > 1
+          && oldObject.metadata.?ownerReferences.orValue([]).exists(owner, owner.uid == params.metadata.uid)
+    - name: ready
+      expression: params.?status.?readyReplicas.orValue(0)
+    # The API server itself sets 0 for a pod without a node or without a grace period.
+    - name: isForced
+      expression: >-
+        request.options.?gracePeriodSeconds.orValue(1) == 0
+          && has(oldObject.spec.nodeName) && oldObject.spec.terminationGracePeriodSeconds > 0
+  validations:
+    - expression: "!variables.hasSiblings || variables.ready >= params.spec.replicas"
+      messageExpression: >-
+        string(variables.ready) + ' of ' + string(params.spec.replicas) + ' pods of ' + params.metadata.name
+          + ' are ready, so the quorum may need this pod; bring the others back first, or annotate this'
+          + ' one with mainstay/may-stop=true'
+    # These two would delete the next pod before the parameters show that the first is gone.
+    # A request for a collection has no name.
+    - expression: "!variables.hasSiblings || request.?name.orValue('') != ''"
+      message: delete ready pods one at a time, or annotate them with mainstay/may-stop=true
+    - expression: "!variables.hasSiblings || !variables.isForced"
+      message: delete a ready pod without --force, or annotate it with mainstay/may-stop=true
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: mainstay-replicas
+spec:
+  policyName: mainstay-replicas
   paramRef:
     selector: {matchLabels: {app.kubernetes.io/name: mainstay}}
     parameterNotFoundAction: Allow

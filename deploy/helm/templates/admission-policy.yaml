@@ -25,4 +25,34 @@ After `helm upgrade --reuse-values` from an earlier chart, the value is missing.
 ---
 {{ toYaml $object }}
 {{- end }}
+
+{{- /*
+When the last binding with a StatefulSet as its parameter is deleted, the API server stops watching
+StatefulSets until it restarts, and a later release would not notice a missing pod. So this policy
+and its binding outlast the release. They match no request.
+*/}}
+{{- $watch := printf "mainstay-watch.%s.%s" .Release.Name .Release.Namespace }}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: {{ $watch }}
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  paramKind: {apiVersion: apps/v1, kind: StatefulSet}
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [mainstay.invalid], apiVersions: [v1], resources: [nothing], operations: [CREATE]}
+  validations: [{expression: "true"}]
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: {{ $watch }}
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  policyName: {{ $watch }}
+  paramRef: {selector: {}, parameterNotFoundAction: Allow}
+  validationActions: [Audit]
 {{- end }}
