@@ -52,16 +52,22 @@ kind: ValidatingAdmissionPolicy
 metadata:
   name: mainstay-scale
 spec:
-  # Not the subresource `scale`: `kubectl scale` is the way on once the members are removed.
+  # Not the subresource `scale`, whose objects have no labels: `kubectl scale` is not refused.
   matchConstraints:
     objectSelector: {matchLabels: {app.kubernetes.io/name: mainstay}}
     resourceRules:
       - {apiGroups: [apps], apiVersions: [v1], resources: [statefulsets], operations: [UPDATE]}
   validations:
-    - expression: object.spec.replicas == 0 || 2 * object.spec.replicas > oldObject.spec.replicas
+    # The annotation names the generation, so the next change of the spec makes it void.
+    - expression: >-
+        object.spec.replicas == 0 || 2 * object.spec.replicas > oldObject.spec.replicas
+          || object.metadata.?annotations[?'mainstay/may-scale-down'].orValue('')
+            == string(oldObject.metadata.generation)
       messageExpression: >-
         string(object.spec.replicas) + ' of ' + string(oldObject.spec.replicas)
-          + ' nodes are no quorum; remove the other members first, and scale the StatefulSet with kubectl'
+          + ' nodes are no quorum; remove the other members first, then allow this change with:'
+          + ' kubectl annotate statefulset ' + request.name + ' --namespace ' + request.namespace
+          + ' --overwrite mainstay/may-scale-down=' + string(oldObject.metadata.generation)
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -8,8 +8,11 @@ the cluster, admission-policy.yaml does that.
 {{- $live := lookup "apps/v1" "StatefulSet" $root.Release.Namespace $name }}
 {{- $wanted := int $root.Values.replicaCount }}
 {{- $running := dig "spec" "replicas" 0 $live | int }}
-{{- if and $wanted (le (mul 2 $wanted) $running) }}
-{{- fail (printf "%d of %d nodes are no quorum; remove the other members first, and scale the StatefulSet with kubectl" $wanted $running) }}
+{{- /* The annotation names the generation, so the next change of the spec makes it void. */}}
+{{- $generation := dig "metadata" "generation" 0 $live | int | toString }}
+{{- $isAllowed := eq $generation (dig "metadata" "annotations" "mainstay/may-scale-down" "" $live) }}
+{{- if and $wanted (le (mul 2 $wanted) $running) (not $isAllowed) }}
+{{- fail (printf "%d of %d nodes are no quorum; remove the other members first, then allow this change with: kubectl annotate statefulset %s --namespace %s --overwrite mainstay/may-scale-down=%s" $wanted $running $name $root.Release.Namespace $generation) }}
 {{- end }}
 
 {{- /*
