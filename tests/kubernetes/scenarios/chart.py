@@ -12,6 +12,7 @@ from scenarios.chart_quorum import (
     STATEFUL_SETS,
     check_rendered_release,
     check_upgrades,
+    check_with_controllers,
     expect_refusal,
 )
 from server import Json, encoded
@@ -42,6 +43,7 @@ def manifests(sandbox: Sandbox, _sizes: Sizes) -> None:
 
 
 def check_manifests(server: ApiServer) -> None:
+    check_with_controllers(server)
     check_rendered_release(server)
     _check_defaults(server)
     _check_policy(server)
