@@ -16,7 +16,7 @@ use crate::{
         files::{self, Database},
         members::Members,
         progress::Position,
-        wal::{EntryKind, Log},
+        wal::{Entry, EntryKind, Log},
     },
     db_file::reader::{
         contents::{
@@ -97,15 +97,19 @@ impl Replayed {
         choices: &Choices,
         path: &Path,
     ) -> Result<Self, ConversionError> {
-        let Database { position, tables, versions, alarms, .. } = database;
+        let Database { position, tables, versions, alarms, minor_version, .. } = database;
         let (mut index, mut committed_revision) = (position.index, tables.revision);
-        let later = &log.entries[log.entries.partition_point(|entry| entry.index <= index)..];
+        let (earlier, later) =
+            log.entries.split_at(log.entries.partition_point(|entry| entry.index <= index));
         if index < log.snapshot.index || later.is_empty() {
             let applied = Position::of(log, index);
             return Ok(Self { applied, committed_revision, tables, versions });
         }
-        let replay = Replay::new(tables, versions, &alarms, choices.token_key);
+        let replay = Replay::new(tables, versions, &alarms, minor_version, choices.token_key);
         let mut replay = replay.map_err(|error| ConversionError::damaged(path, error))?;
+        if position.term.is_none() {
+            replay.rewind(requests(earlier), requests(later));
+        }
         for entry in later {
             let outcome = match &entry.kind {
                 EntryKind::Inert | EntryKind::Members(_) => Ok(()),
@@ -128,6 +132,13 @@ impl Replayed {
         files::check_contents(path, is_corrupt, &versions)?;
         Ok(Self { applied: Position::of(log, index), committed_revision, tables, versions })
     }
+}
+
+fn requests(entries: &[Entry]) -> impl Iterator<Item = &[u8]> {
+    entries.iter().filter_map(|entry| match &entry.kind {
+        EntryKind::Request(data) => Some(&data[..]),
+        EntryKind::Inert | EntryKind::Members(_) | EntryKind::Unknown => None,
+    })
 }
 
 impl DataCopy {

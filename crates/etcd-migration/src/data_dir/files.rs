@@ -60,6 +60,8 @@ pub(super) struct Database {
     pub(super) position: DatabasePosition,
     pub(super) members: Members,
     pub(super) alarms: Vec<AlarmMember>,
+    /// The 5 of the cluster version 3.5; a restored database may have none.
+    pub(super) minor_version: Option<u8>,
     pub(super) tables: Tables,
     pub(super) versions: Vec<Version>,
 }
@@ -162,7 +164,9 @@ impl EtcdFiles {
             let (position, members) = read_position(file)?;
             let alarms = entries(file, "alarm", |key, _empty| AlarmMember::decode(key).ok())?;
             let (tables, versions) = contents::read(file, &self.database)?;
-            Ok(Database { position, members, alarms, tables, versions })
+            let minor_version =
+                value(file, "cluster", b"clusterVersion")?.as_deref().and_then(minor);
+            Ok(Database { position, members, alarms, minor_version, tables, versions })
         })?;
         let is_corrupt = database.alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Corrupt);
         check_contents(&self.database_path(), is_corrupt, &database.versions)?;
@@ -204,6 +208,10 @@ pub(super) fn check_contents(
         }),
         None => Ok(()),
     }
+}
+
+fn minor(version: &[u8]) -> Option<u8> {
+    str::from_utf8(version).ok()?.strip_prefix("3.")?.split('.').next()?.parse().ok()
 }
 
 /// Also returns the table of members.

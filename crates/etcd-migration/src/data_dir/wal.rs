@@ -1,5 +1,5 @@
 //! Reads etcd's write-ahead log from its newest snapshot on, one file at a time. Only the requests
-//! that the database lacks are kept.
+//! that the database lacks are kept, and those about leases and alarms.
 //!
 //! A file is a sequence of frames: 8 bytes with the length and the padding, then a record with a
 //! type, a CRC32C and data. The checksum runs through the data of all records, and the first record
@@ -164,7 +164,7 @@ struct Segment {
 
 impl Log {
     /// Reads the log in `directory`, which has the files `names`; `read` returns the bytes of one.
-    /// The requests up to the entry `applied` count as inert.
+    /// The requests up to the entry `applied` count as inert, unless they concern leases or alarms.
     pub(super) fn read(
         directory: &Path,
         names: &[String],
@@ -316,15 +316,17 @@ impl EntryKind {
     /// `None` if the entry is not understood.
     fn of(entry: &RaftEntry, applied: u64) -> Option<Self> {
         match entry.kind {
-            0 if entry.index <= applied => Some(Self::Inert),
-            0 => Self::of_request(&entry.data),
+            0 if entry.index <= applied => {
+                Self::of_request(&entry.data, true).or(Some(Self::Inert))
+            }
+            0 => Self::of_request(&entry.data, false),
             1 => Some(Self::Members(Box::new(ConfChange::decode(entry.data.clone()).ok()?))),
             _ => None,
         }
     }
 
     /// By the numbers of the fields of `InternalRaftRequest`, which are in ascending order.
-    fn of_request(request: &Bytes) -> Option<Self> {
+    fn of_request(request: &Bytes, is_applied: bool) -> Option<Self> {
         let mut fields = &request[..];
         while fields.has_remaining() {
             let (tag, wire_type) = decode_key(&mut fields).ok()?;
@@ -339,6 +341,8 @@ impl EntryKind {
                 2 | 3 | 11 | 1012 | 1013 | 1102 | 1106 | 1107 | 1202 | 1300..=1302 | 9900 => {
                     Some(Self::Inert)
                 }
+                // All but the grant and revocation of a lease, and an alarm.
+                ..8 | 11.. if is_applied => Some(Self::Inert),
                 _ => Some(Self::Request(request.to_vec())),
             };
         }

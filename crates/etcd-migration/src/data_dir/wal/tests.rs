@@ -190,10 +190,14 @@ fn requests_are_told_apart_by_their_field() {
         Bytes::from(bytes)
     };
     for tag in [2, 3, 11, 1012, 1102, 1301] {
-        assert_eq!(EntryKind::of_request(&request(tag)), Some(EntryKind::Inert), "field {tag}");
+        assert_eq!(
+            EntryKind::of_request(&request(tag), false),
+            Some(EntryKind::Inert),
+            "field {tag}"
+        );
     }
     for tag in [4, 5, 6, 7, 8, 9, 10, 77, 1000, 1011, 1100, 1204] {
         let kind = EntryKind::Request(request(tag).into());
-        assert_eq!(EntryKind::of_request(&request(tag)), Some(kind), "field {tag}");
+        assert_eq!(EntryKind::of_request(&request(tag), false), Some(kind), "field {tag}");
     }
 }

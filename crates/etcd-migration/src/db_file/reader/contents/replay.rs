@@ -2,11 +2,14 @@
 //!
 //! The log also has the requests that etcd refused when it applied them, so those are refused here
 //! too. etcd's quota is not among the rules: a write beyond it takes effect, and the alarm that it
-//! raises is an entry of its own. Where releases of etcd differ, nothing is guessed.
+//! raises is an entry of its own. Where releases of etcd differ about a request that would
+//! change something, nothing is guessed.
 
 mod auth;
 mod keys;
+mod permissions;
 mod request;
+mod rules;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +26,7 @@ use self::{
     auth::Auth,
     keys::Keys,
     request::{Header, RaftRequest, Request},
+    rules::{Alarm, PossibleRules, Rules},
 };
 use crate::db_file::reader::{
     SavedDatabaseError,
@@ -55,6 +59,9 @@ pub(crate) struct Replay {
     auth: Auth,
     /// The types of the raised alarms, with their members.
     alarms: BTreeSet<(i32, u64)>,
+    /// Whether the database has an alarm that no later entry has ended.
+    has_stored_alarm: bool,
+    minor_version: Option<u8>,
 }
 
 impl Replay {
@@ -63,13 +70,48 @@ impl Replay {
         tables: Tables,
         versions: Vec<Version>,
         alarms: &[AlarmMember],
+        minor_version: Option<u8>,
         token_key: TokenKey,
     ) -> Result<Self, SavedDatabaseError> {
         Ok(Self {
             auth: Auth::new(&tables.auth, token_key)?,
             keys: Keys::new(tables, versions),
             alarms: alarms.iter().map(|alarm| (alarm.alarm, alarm.member_id)).collect(),
+            has_stored_alarm: !alarms.is_empty(),
+            minor_version,
         })
+    }
+
+    /// etcd 3.4 stores leases and alarms without advancing its consistent index, so its database
+    /// may have them from later entries, and would let a put succeed that it had refused. This takes
+    /// the alarms back to that index, and marks the leases that may be younger. It gets the requests
+    /// up to the index and those after it.
+    pub(crate) fn rewind<'a>(
+        &mut self,
+        earlier: impl Iterator<Item = &'a [u8]>,
+        later: impl Iterator<Item = &'a [u8]>,
+    ) {
+        let decode = |data| RaftRequest::decode(data).ok()?.request;
+        let (mut granted, mut is_full) = (BTreeSet::new(), false);
+        for request in earlier.filter_map(decode) {
+            match request {
+                Request::Grant(lease) if !is_full => drop(granted.insert(lease.id)),
+                Request::Revoke(lease) => drop(granted.remove(&lease.id)),
+                Request::Alarm(alarm) => {
+                    self.alarm(&alarm);
+                    is_full = self.has_alarm(AlarmType::Nospace);
+                }
+                _ => {}
+            }
+        }
+        self.has_stored_alarm |= !self.alarms.is_empty();
+        for request in later.filter_map(decode) {
+            if let Request::Grant(lease) = request
+                && !granted.contains(&lease.id)
+            {
+                self.keys.doubt_lease(lease.id);
+            }
+        }
     }
 
     /// Applies the data of the next entry. After an error nothing has changed.
@@ -101,33 +143,36 @@ impl Replay {
 
     fn run(&mut self, caller: &Header, request: Request) -> Result<(), NotApplied> {
         let (is_full, is_corrupt) = (self.has_alarm(AlarmType::Nospace), self.is_corrupt());
-        // Up to etcd 3.5, an alarm switches the checks of permissions off until the next start.
-        let is_unchecked = |rules| rules == Rules::Earlier && (is_full || is_corrupt);
+        let alarm = match (is_full || is_corrupt, self.has_stored_alarm) {
+            (false, _) => Alarm::None,
+            (true, false) => Alarm::SinceTheStart,
+            (true, true) => Alarm::OfUnknownAge,
+        };
+        let possible = PossibleRules { minor_version: self.minor_version, alarm };
         let alone = |operation| TxnRequest {
             success: vec![RequestOp { request: Some(operation) }],
             ..TxnRequest::default()
         };
+        let rights = |rules| self.auth.rights_of(caller, rules);
         match request {
             Request::Put(put) => {
                 require(!is_corrupt && !is_full)?;
-                require(self.auth.may_put(caller, &put, &self.keys))?;
+                possible.require(|rules| rights(rules).may_put(&put, &self.keys))?;
                 self.keys.txn(&alone(Operation::RequestPut(put)))
             }
             Request::Delete(delete) => {
                 require(!is_corrupt)?;
-                require_in_all_releases(|rules| {
-                    is_unchecked(rules) || self.auth.may_delete(caller, &delete)
-                })?;
-                self.keys.txn(&alone(Operation::RequestDeleteRange(delete)))
+                let allowed = possible
+                    .require(|rules| rules.is_unchecked || rights(rules).may_delete(&delete));
+                self.txn_if(allowed, &alone(Operation::RequestDeleteRange(delete)))
             }
             Request::Txn(txn) => {
                 require(!is_corrupt)?;
-                require_in_all_releases(|rules| {
+                let allowed = possible.require(|rules| {
                     !(is_full && has_put(&txn, rules))
-                        && (is_unchecked(rules)
-                            || self.auth.may_run(caller, &txn, &self.keys, rules))
-                })?;
-                self.keys.txn(&txn)
+                        && (rules.is_unchecked || rights(rules).may_run(&txn, &self.keys))
+                });
+                self.txn_if(allowed, &txn)
             }
             Request::Compact(compaction) => {
                 require(!is_corrupt)?;
@@ -139,21 +184,40 @@ impl Replay {
             }
             Request::Revoke(lease) => {
                 require(!is_corrupt)?;
-                require_in_all_releases(|rules| {
-                    is_unchecked(rules)
-                        || (rules == Rules::Later && self.auth.is_admin(caller))
-                        || self.auth.may_use_lease(caller, lease.id, &self.keys)
+                possible.require(|rules| {
+                    rules.is_unchecked
+                        || (rules.is_patched && self.auth.is_admin(caller))
+                        || rights(rules).may_use_lease(lease.id, &self.keys)
                 })?;
                 self.keys.revoke(lease.id)
             }
             Request::Alarm(alarm) => {
                 self.alarm(&alarm);
+                self.has_stored_alarm &= !self.alarms.is_empty();
                 Ok(())
             }
             change => {
-                require_in_all_releases(|rules| is_unchecked(rules) || self.auth.is_admin(caller))?;
-                self.auth.change(change)
+                match possible.require(|rules| rules.is_unchecked || self.auth.is_admin(caller)) {
+                    Ok(()) => self.auth.change(change),
+                    // It may fail for another reason.
+                    Err(NotApplied::Undecided) => {
+                        self.auth.clone().change(change).and(Err(NotApplied::Undecided))
+                    }
+                    refused => refused,
+                }
             }
+        }
+    }
+
+    /// Whether a transaction is allowed does not matter if it writes nothing.
+    fn txn_if(
+        &mut self,
+        allowed: Result<(), NotApplied>,
+        txn: &TxnRequest,
+    ) -> Result<(), NotApplied> {
+        match allowed {
+            Err(NotApplied::Undecided) if !self.keys.would_write(txn)? => Ok(()),
+            allowed => allowed.and_then(|()| self.keys.txn(txn)),
         }
     }
 
@@ -171,23 +235,8 @@ impl Replay {
     }
 }
 
-/// Patch releases of etcd have corrected some checks, and its files do not name the release.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Rules {
-    Earlier,
-    Later,
-}
-
 fn require(is_allowed: bool) -> Result<(), NotApplied> {
     is_allowed.then_some(()).ok_or(NotApplied::Refused)
-}
-
-fn require_in_all_releases(is_allowed: impl Fn(Rules) -> bool) -> Result<(), NotApplied> {
-    match (is_allowed(Rules::Earlier), is_allowed(Rules::Later)) {
-        (true, true) => Ok(()),
-        (false, false) => Err(NotApplied::Refused),
-        _ => Err(NotApplied::Undecided),
-    }
 }
 
 /// The operations of both branches.
@@ -199,7 +248,7 @@ fn operations(txn: &TxnRequest) -> impl Iterator<Item = &Operation> {
 fn has_put(txn: &TxnRequest, rules: Rules) -> bool {
     operations(txn).any(|operation| match operation {
         Operation::RequestPut(_) => true,
-        Operation::RequestTxn(nested) => rules == Rules::Later && has_put(nested, rules),
+        Operation::RequestTxn(nested) => rules.counts_nested_puts() && has_put(nested, rules),
         Operation::RequestRange(_) | Operation::RequestDeleteRange(_) => false,
     })
 }

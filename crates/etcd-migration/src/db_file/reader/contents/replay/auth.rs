@@ -14,9 +14,9 @@ use sha2::{Digest as _, Sha256};
 use super::{
     NotApplied, Rules, end_of,
     keys::Keys,
-    operations,
+    operations, permissions,
     request::{Header, Request},
-    require, require_in_all_releases,
+    require,
 };
 use crate::db_file::{
     reader::{
@@ -32,6 +32,7 @@ const ROOT: &[u8] = b"root";
 /// etcd's default.
 const BCRYPT_COST: u32 = 10;
 
+#[derive(Clone)]
 pub(super) struct Auth {
     is_enabled: bool,
     revision: u64,
@@ -67,75 +68,9 @@ impl Auth {
         !self.is_enabled || self.users.get(&caller.user).is_some_and(is_root)
     }
 
-    pub(super) fn may_put(&self, caller: &Header, put: &PutRequest, keys: &Keys) -> bool {
-        self.may(caller, Type::Write, &put.key, &Bytes::new())
-            && self.may_use_lease(caller, put.lease, keys)
-            && (!put.prev_kv || self.may(caller, Type::Read, &put.key, &Bytes::new()))
-    }
-
-    pub(super) fn may_delete(&self, caller: &Header, delete: &DeleteRangeRequest) -> bool {
-        let may = |access| self.may(caller, access, &delete.key, &delete.range_end);
-        may(Type::Write) && (!delete.prev_kv || may(Type::Read))
-    }
-
-    /// It takes the right to write all keys of the lease.
-    pub(super) fn may_use_lease(&self, caller: &Header, id: i64, keys: &Keys) -> bool {
-        !self.is_enabled
-            || keys.of_lease(id).all(|key| self.may(caller, Type::Write, key, &Bytes::new()))
-    }
-
-    /// Both branches count. Earlier releases checked only the key of a put, and nothing nested.
-    pub(super) fn may_run(
-        &self,
-        caller: &Header,
-        txn: &TxnRequest,
-        keys: &Keys,
-        rules: Rules,
-    ) -> bool {
-        let may_read = |key, range_end| self.may(caller, Type::Read, key, range_end);
-        txn.compare.iter().all(|compare| may_read(&compare.key, &compare.range_end))
-            && operations(txn).all(|operation| match (operation, rules) {
-                (Operation::RequestRange(range), _) => may_read(&range.key, &range.range_end),
-                (Operation::RequestDeleteRange(delete), _) => self.may_delete(caller, delete),
-                (Operation::RequestPut(put), Rules::Later) => self.may_put(caller, put, keys),
-                (Operation::RequestPut(put), Rules::Earlier) => {
-                    self.may(caller, Type::Write, &put.key, &Bytes::new())
-                }
-                (Operation::RequestTxn(nested), _) => {
-                    rules == Rules::Earlier || self.may_run(caller, nested, keys, rules)
-                }
-            })
-    }
-
-    /// Several permissions may cover a range together.
-    fn may(&self, caller: &Header, access: Type, key: &Bytes, range_end: &Bytes) -> bool {
-        if !self.is_enabled {
-            return true;
-        }
-        let user = self.users.get(&caller.user).filter(|_| caller.auth_revision >= self.revision);
-        let Some(user) = user else { return false };
-        if is_root(user) {
-            return true;
-        }
-        let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
-        let grants =
-            |it: &&Permission| [access, Type::Readwrite].map(i32::from).contains(&it.perm_type);
-        let mut granted: Vec<_> = roles.flat_map(|role| &role.permissions).filter(grants).collect();
-        granted.sort_by_key(|permission| &permission.key);
-        let (mut uncovered, end) = (key.clone(), end_of(key, range_end));
-        for permission in granted {
-            if permission.key > uncovered {
-                break;
-            }
-            let Some(after) = end_of(&permission.key, &permission.range_end) else { return true };
-            if after > uncovered {
-                if end.as_ref().is_some_and(|end| after >= *end) {
-                    return true;
-                }
-                uncovered = after;
-            }
-        }
-        false
+    /// What `caller` may do under `rules`.
+    pub(super) const fn rights_of<'a>(&'a self, caller: &'a Header, rules: Rules) -> Rights<'a> {
+        Rights { auth: self, caller, rules }
     }
 
     /// Applies a request that changes users or roles, or switches authentication.
@@ -231,6 +166,63 @@ impl Auth {
     }
 }
 
+/// What one caller may do under the rules of some releases.
+#[derive(Clone, Copy)]
+pub(super) struct Rights<'a> {
+    auth: &'a Auth,
+    caller: &'a Header,
+    rules: Rules,
+}
+
+impl Rights<'_> {
+    pub(super) fn may_put(self, put: &PutRequest, keys: &Keys) -> bool {
+        self.may(Type::Write, &put.key, &Bytes::new())
+            && self.may_use_lease(put.lease, keys)
+            && (!put.prev_kv || self.may(Type::Read, &put.key, &Bytes::new()))
+    }
+
+    pub(super) fn may_delete(self, delete: &DeleteRangeRequest) -> bool {
+        let may = |access| self.may(access, &delete.key, &delete.range_end);
+        may(Type::Write) && (!delete.prev_kv || may(Type::Read))
+    }
+
+    /// It takes the right to write all keys of the lease.
+    pub(super) fn may_use_lease(self, id: i64, keys: &Keys) -> bool {
+        !self.auth.is_enabled
+            || keys.of_lease(id).all(|key| self.may(Type::Write, key, &Bytes::new()))
+    }
+
+    /// Both branches count. Earlier releases checked only the key of a put, and nothing nested.
+    pub(super) fn may_run(self, txn: &TxnRequest, keys: &Keys) -> bool {
+        let is_earlier = !self.rules.checks_whole_transactions();
+        let may_read = |key, range_end| self.may(Type::Read, key, range_end);
+        txn.compare.iter().all(|compare| may_read(&compare.key, &compare.range_end))
+            && operations(txn).all(|operation| match operation {
+                Operation::RequestRange(range) => may_read(&range.key, &range.range_end),
+                Operation::RequestDeleteRange(delete) => self.may_delete(delete),
+                Operation::RequestPut(put) if is_earlier => {
+                    self.may(Type::Write, &put.key, &Bytes::new())
+                }
+                Operation::RequestPut(put) => self.may_put(put, keys),
+                Operation::RequestTxn(nested) => is_earlier || self.may_run(nested, keys),
+            })
+    }
+
+    fn may(self, access: Type, key: &Bytes, range_end: &Bytes) -> bool {
+        let Self { auth, caller, rules } = self;
+        if !auth.is_enabled {
+            return true;
+        }
+        let user = auth.users.get(&caller.user).filter(|_| caller.auth_revision >= auth.revision);
+        let Some(user) = user else { return false };
+        let roles = user.roles.iter().filter_map(|role| auth.roles.get(role));
+        let grants =
+            |it: &&Permission| [access, Type::Readwrite].map(i32::from).contains(&it.perm_type);
+        let granted = roles.flat_map(|role| &role.permissions).filter(grants);
+        is_root(user) || permissions::cover(granted, (key, range_end), rules)
+    }
+}
+
 fn is_root(user: &UserRow) -> bool {
     user.roles.iter().any(|role| role == ROOT)
 }
@@ -245,7 +237,10 @@ fn remove<T>(items: &mut Vec<T>, is_meant: impl Fn(&T) -> bool) -> Result<(), No
 /// etcd replaces only the first permission with the same key, if that has the same end.
 fn grant_permission(granted: &mut Vec<Permission>, new: Permission) -> Result<(), NotApplied> {
     let is_range = end_of(&new.key, &new.range_end).is_none_or(|end| new.key < end);
-    require_in_all_releases(|rules| rules == Rules::Earlier || (!new.key.is_empty() && is_range))?;
+    if new.key.is_empty() || !is_range {
+        // Only later patch releases refuse it.
+        return Err(NotApplied::Undecided);
+    }
     match granted.iter_mut().find(|it| it.key == new.key).filter(|it| it.range_end == new.range_end)
     {
         Some(same) => *same = new,

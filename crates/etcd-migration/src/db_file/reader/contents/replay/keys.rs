@@ -29,6 +29,8 @@ pub(super) struct Keys {
     /// The index of the newest version of each present key.
     present: BTreeMap<Bytes, usize>,
     leases: BTreeMap<u64, Lease>,
+    /// Leases that may not exist yet. A write ends the doubt: etcd advances its index with it.
+    doubtful_leases: BTreeSet<i64>,
 }
 
 struct Lease {
@@ -46,7 +48,13 @@ impl Keys {
     pub(super) fn new(tables: Tables, versions: Vec<Version>) -> Self {
         let lease = |&(id, ttl_ms): &(u64, u64)| (id, Lease { ttl_ms, keys: BTreeSet::new() });
         let leases = tables.leases.iter().map(lease).collect();
-        let mut keys = Self { tables, versions, present: BTreeMap::new(), leases };
+        let mut keys = Self {
+            tables,
+            versions,
+            present: BTreeMap::new(),
+            leases,
+            doubtful_leases: BTreeSet::new(),
+        };
         (0..keys.versions.len()).for_each(|at| keys.index(at));
         keys
     }
@@ -67,10 +75,21 @@ impl Keys {
         self.leases.get(&id.cast_unsigned()).into_iter().flat_map(|lease| &lease.keys)
     }
 
+    /// Notes that a later entry may have granted this lease, unless a key has it already.
+    pub(super) fn doubt_lease(&mut self, id: i64) {
+        if self.leases.get(&id.cast_unsigned()).is_some_and(|lease| lease.keys.is_empty()) {
+            self.doubtful_leases.insert(id);
+        }
+    }
+
     /// All comparisons and checks, also of nested transactions, see the state before any write.
     pub(super) fn txn(&mut self, txn: &TxnRequest) -> Result<(), NotApplied> {
         let mut writes = Vec::new();
         self.choose(txn, &mut writes)?;
+        let is_doubtful = |write: &Write<'_>| matches!(write, Write::Put(put) if self.doubtful_leases.contains(&put.lease));
+        if writes.iter().any(is_doubtful) {
+            return Err(NotApplied::Undecided);
+        }
         let revision = self.next_revision()?;
         for write in writes {
             match write {
@@ -85,6 +104,16 @@ impl Keys {
         Ok(())
     }
 
+    /// Whether [`Self::txn`] would make a revision.
+    pub(super) fn would_write(&self, txn: &TxnRequest) -> Result<bool, NotApplied> {
+        let mut writes = Vec::new();
+        self.choose(txn, &mut writes)?;
+        Ok(writes.iter().any(|write| match write {
+            Write::Put(_) => true,
+            Write::Delete(delete) => self.range(&delete.key, &delete.range_end).next().is_some(),
+        }))
+    }
+
     pub(super) fn compact(&mut self, revision: i64) -> Result<(), NotApplied> {
         let revision = u64::try_from(revision).map_err(|_negative| NotApplied::Refused)?;
         require(self.tables.compact_revision < revision && revision <= self.tables.revision)?;
@@ -94,7 +123,9 @@ impl Keys {
 
     pub(super) fn grant(&mut self, lease: &LeaseGrantRequest) -> Result<(), NotApplied> {
         let id = lease.id.cast_unsigned();
-        require(id != 0 && lease.ttl <= TTL_SECONDS_MAX && !self.leases.contains_key(&id))?;
+        require(id != 0 && lease.ttl <= TTL_SECONDS_MAX)?;
+        self.doubtful_leases.remove(&lease.id);
+        require(!self.leases.contains_key(&id))?;
         let ttl_ms = ttl_ms(lease.ttl.max(TTL_SECONDS_MIN));
         self.leases.insert(id, Lease { ttl_ms, keys: BTreeSet::new() });
         Ok(())
@@ -198,6 +229,7 @@ impl Keys {
     }
 
     fn push(&mut self, version: Version) {
+        self.doubtful_leases.clear();
         self.tables.revision = version.position.0;
         self.versions.push(version);
         self.index(self.versions.len() - 1);

@@ -9,15 +9,15 @@ use super::*;
 use crate::db_file::reader::users::AuthRows;
 
 fn empty() -> Replay {
+    stored(Vec::new(), &[])
+}
+
+/// A database without keys, of an unknown version.
+fn stored(leases: Vec<(u64, u64)>, alarms: &[AlarmMember]) -> Replay {
     let auth = AuthRows { is_enabled: false, revision: 0, roles: Vec::new(), users: Vec::new() };
-    let tables = Tables {
-        revision: 1,
-        compact_revision: 0,
-        has_compacted_deletions: false,
-        leases: Vec::new(),
-        auth,
-    };
-    Replay::new(tables, Vec::new(), &[], [7; 32]).expect("is sound")
+    let tables =
+        Tables { revision: 1, compact_revision: 0, has_compacted_deletions: false, leases, auth };
+    Replay::new(tables, Vec::new(), alarms, None, [7; 32]).expect("is sound")
 }
 
 /// Whether the request of the user `ann` makes a revision; `None` if that is undecided.
@@ -52,6 +52,7 @@ fn with_users() -> Replay {
     let perm =
         Permission { perm_type: Type::Write.into(), key: "a".into(), range_end: Bytes::new() };
     let mut replay = empty();
+    assert_eq!(writes(&mut replay, 0, Request::Txn(txn([put("b")]))), Some(true));
     for request in [
         Request::AddUser(user("root")),
         Request::AddUser(user("ann")),
@@ -82,9 +83,7 @@ fn a_request_that_only_later_releases_refuse_is_undecided() {
     assert_eq!(writes(&mut replay, 7, nested(put("b"))), None);
     assert_eq!(writes(&mut replay, 7, Request::Txn(txn([put("b")]))), Some(false));
 
-    let action = AlarmAction::Activate.into();
-    let full = AlarmRequest { action, member_id: 1, alarm: AlarmType::Nospace.into() };
-    writes(&mut replay, 7, Request::Alarm(full));
+    writes(&mut replay, 7, alarm(AlarmAction::Activate));
     assert_eq!(writes(&mut replay, 7, nested(put("a"))), None);
     assert_eq!(writes(&mut replay, 7, Request::Txn(txn([put("a")]))), Some(false));
     let delete = |key: &'static str| {
@@ -92,6 +91,7 @@ fn a_request_that_only_later_releases_refuse_is_undecided() {
     };
     assert_eq!(writes(&mut replay, 7, delete("a")), Some(true));
     assert_eq!(writes(&mut replay, 7, delete("b")), None);
+    assert_eq!(writes(&mut replay, 7, delete("absent")), Some(false));
 }
 
 #[test]
@@ -119,4 +119,41 @@ fn a_password_in_the_log_gets_the_same_hash_each_time() {
         replay.finish().0.auth.users
     });
     assert_eq!((first.len(), &first), (1, &second));
+}
+
+#[test]
+fn the_version_of_the_cluster_decides_what_its_releases_agree_on() {
+    let forbidden =
+        || Request::Delete(pb::DeleteRangeRequest { key: "b".into(), ..Default::default() });
+    let outcomes = [5, 6, 7].map(|minor_version| {
+        let mut replay = Replay { minor_version: Some(minor_version), ..with_users() };
+        let nested = writes(&mut replay, 7, nested(put("b")));
+        writes(&mut replay, 7, alarm(AlarmAction::Activate));
+        [nested, writes(&mut replay, 7, forbidden())]
+    });
+    assert_eq!(outcomes, [[None, Some(true)], [None, Some(false)], [Some(false); 2]]);
+}
+
+fn alarm(action: AlarmAction) -> Request {
+    Request::Alarm(AlarmRequest {
+        action: action.into(),
+        member_id: 1,
+        alarm: AlarmType::Nospace.into(),
+    })
+}
+
+#[test]
+fn a_put_does_not_profit_from_a_lease_or_the_end_of_an_alarm_that_etcd_3_4_has_stored_early() {
+    let grant = || Request::Grant(pb::LeaseGrantRequest { id: 7, ttl: 60 });
+    let outcome = |earlier: Request, later: Request| {
+        let [earlier, later] = [earlier, later]
+            .map(|request| RaftRequest { header: None, request: Some(request) }.encode_to_vec());
+        let mut replay = stored(vec![(7, 60_000)], &[]);
+        replay.rewind([&earlier[..]].into_iter(), [&later[..]].into_iter());
+        let leased = pb::PutRequest { key: "a".into(), lease: 7, ..Default::default() };
+        writes(&mut replay, 0, Request::Put(leased))
+    };
+    assert_eq!(outcome(alarm(AlarmAction::Activate), alarm(AlarmAction::Deactivate)), Some(false));
+    assert_eq!(outcome(alarm(AlarmAction::Get), grant()), None);
+    assert_eq!(outcome(grant(), grant()), Some(true));
 }
