@@ -142,7 +142,7 @@ fn resolve(
     environment: &[(OsString, OsString)],
     warnings: &mut Vec<String>,
 ) -> Result<Config, ConfigError> {
-    let Translation { given, defaults } = translation;
+    let Translation { given, defaults, peer_urls } = translation;
     let text = |(name, value): &(OsString, OsString)| {
         Some((name.to_str()?.to_owned(), value.to_str()?.to_owned()))
     };
@@ -165,6 +165,7 @@ fn resolve(
     // The setting limits each value; etcd's flag limits the whole request.
     config.etcd_request_bytes_max = request_bytes_max;
     config.logs_etcd_readiness = true;
+    config.initial_peer_urls = peer_urls;
     Ok(config)
 }
 

@@ -113,6 +113,8 @@ pub struct Config {
     pub advertise_peer_addr: String,
     /// The peer URLs that etcd's API reports. If empty, one is derived from the peer address.
     pub advertise_peer_urls: Vec<String>,
+    /// The peer URLs in etcd's `--initial-cluster`, which say how its members are dialled at first.
+    pub initial_peer_urls: Vec<String>,
     /// How this node finds its cluster.
     pub birth: BootstrapMode,
     /// Whether the node becomes the only member of a new cluster with its data.
@@ -209,6 +211,9 @@ impl Config {
     ) -> Result<Self, ConfigError> {
         let mut options = flags.over(environment).over(file).trimmed();
         let mut warnings = Vec::new();
+        let has_peer_urls =
+            options.advertise_peer_urls.as_ref().is_some_and(|urls| !urls.is_empty());
+        let dials_by_url = has_peer_urls && options.security.peer.mode.is_none();
         let listen = ListenConfig::resolve(&mut options, &mut warnings)?;
         let enforced_settings = store::resolve(&options.store, &mut warnings)?;
         let (archive, sites) = (ArchiveConfig::of(&options)?, SitesConfig::of(&options)?);
@@ -235,7 +240,7 @@ impl Config {
             .iter()
             .map(|url| advertised_url(url))
             .collect::<Result<Vec<_>, _>>()?;
-        let security = Security::resolve(options.security, &mut warnings)?;
+        let security = Security::resolve(options.security, dials_by_url, &mut warnings)?;
         if listen.client.is_empty() {
             security.check_advertised(&advertise_client_urls, &client.address)?;
         }
@@ -269,6 +274,7 @@ impl Config {
             advertise_client_urls,
             advertise_peer_addr,
             advertise_peer_urls,
+            initial_peer_urls: Vec::new(),
             birth: mode,
             force_new_cluster: options.force_new_cluster.unwrap_or_default(),
             repair: repair_mode(options.repair.as_deref())?,

@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use mainstay_api::CertificateReport;
 use mainstay_tls::{
-    Acceptor, Certificate, Files, PeerNet, Protocol, ServerOptions, TlsError, TlsNet,
+    Acceptor, Certificate, Dialling, Files, PeerNet, Protocol, ServerOptions, TlsError, TlsNet,
 };
-use mainstay_world::{Net, World, whole_ms};
+use mainstay_world::{Net, World, whole_ms, with_causes};
+use tracing::warn;
 
 use crate::config::Config;
 
@@ -43,10 +44,13 @@ impl NodeTls {
             options.clone().map(open).transpose()
         };
         let security = &config.security;
-        let dial_peers = |options: &ServerOptions| {
-            let (files, allowed) = (security.files_to_dial_peers(options), options.allowed.clone());
-            PeerNet::new(Arc::clone(net), files, options.mode, allowed, options.policy.clone())
-                .map(Arc::new)
+        let peer_net = match config.peer_net(Arc::clone(net), Protocol::Peer) {
+            Err(error) if security.peer.is_none() => {
+                let error = with_causes(&error);
+                warn!(error, "peers are dialled in plain text, also those whose URL has https");
+                None
+            }
+            peer_net => peer_net?,
         };
         let secures_probes = config.listen.metrics.iter().any(|url| url.serves_tls);
         let of_probes = security.client.clone().filter(|_options| secures_probes);
@@ -54,7 +58,7 @@ impl NodeTls {
             client: open(&security.client, FOR_CLIENTS, TLS_REQUIRED)?,
             peer: open(&security.peer, &[Protocol::Peer], b"")?,
             probes: open(&of_probes, &[Protocol::Http1], TLS_REQUIRED)?,
-            peer_net: security.peer.as_ref().map(dial_peers).transpose()?,
+            peer_net: peer_net.map(Arc::new),
         })
     }
 
@@ -66,7 +70,7 @@ impl NodeTls {
 
     /// The scheme of the URLs of peers.
     pub(crate) fn peer_scheme(&self) -> &'static str {
-        if self.peer_net.is_some() { "https" } else { "http" }
+        if self.peer.is_some() { "https" } else { "http" }
     }
 
     /// By listener, the certificates that are presented, and those that expire before them.
@@ -93,6 +97,29 @@ impl NodeTls {
         all.flat_map(|(listener, all)| all.into_iter().map(move |one| (listener, one)))
             .map(report)
             .collect()
+    }
+}
+
+impl Config {
+    /// The network on which the node dials its peers; `None` if that is `plain` itself.
+    ///
+    /// # Errors
+    /// [`TlsError`] names the file that cannot be used.
+    pub fn peer_net(
+        &self,
+        plain: Arc<dyn Net>,
+        protocol: Protocol,
+    ) -> Result<Option<PeerNet>, TlsError> {
+        let Some(options) = &self.security.of_dialled_peers else { return Ok(None) };
+        let files = self.security.files_to_dial_peers(options);
+        let dialling = if self.security.dials_by_url {
+            let configured = self.initial_peer_urls.clone();
+            Dialling::ByUrl { serves_tls: self.is_dialled_with_tls(), configured }
+        } else {
+            Dialling::ByMode
+        };
+        PeerNet::new(plain, ServerOptions { files, ..options.clone() }, dialling, protocol)
+            .map(Some)
     }
 }
 

@@ -255,6 +255,11 @@ impl PeerLinks {
         (RpcChannel::for_first_contact(route), peer_versions)
     }
 
+    /// Lets the network dial these members as their URLs say.
+    pub fn set_peer_urls<'a>(&self, members: impl Iterator<Item = &'a MemberRecord>) {
+        self.net.set_peer_urls(members.flat_map(|record| record.peer_urls.clone()).collect());
+    }
+
     /// The link to a member; created if there is none or its address changed.
     pub fn to(&self, node_id: u64, record: &MemberRecord) -> PeerLink {
         let moved = self.local_identity.moved.new_address(node_id, &record.peer_address);

@@ -21,7 +21,7 @@ use crate::{
     policy::TlsPolicy,
     reloader::Reloader,
     revocation::{OpenConnections, RevocationGuard},
-    server_options::{AllowedNames, Mode},
+    server_options::AllowedNames,
     verification::CertificateVerifier,
 };
 
@@ -106,7 +106,7 @@ impl Net for TlsNet {
 }
 
 /// A network on which every dialled connection speaks TLS.
-struct AlwaysTlsNet {
+pub(crate) struct AlwaysTlsNet {
     plain: Arc<dyn Net>,
     tls: Arc<Reloader<ClientTls>>,
     open: Arc<OpenConnections>,
@@ -119,7 +119,7 @@ struct ClientTls {
 }
 
 impl AlwaysTlsNet {
-    fn new(
+    pub(crate) fn new(
         plain: Arc<dyn Net>,
         files: Files,
         protocol: Protocol,
@@ -132,6 +132,26 @@ impl AlwaysTlsNet {
             client_tls(files, contents, protocol, &allowed, &policy, &connections)
         };
         Ok(Self { plain, tls: Reloader::open(files, make)?, open })
+    }
+
+    /// Dials with TLS, and again in plain text if the other end does not speak it. Also returns
+    /// whether the connection has TLS.
+    pub(crate) async fn connect_or_plain(&self, address: &str) -> io::Result<(Stream, bool)> {
+        match self.dial(address).await {
+            Err(error) if is_plain_text_peer(&error) => {
+                Ok((self.plain.connect(address).await?, false))
+            }
+            dialled => Ok((dialled.map_err(explained)?, true)),
+        }
+    }
+
+    /// The network below.
+    pub(crate) fn plain(&self) -> &dyn Net {
+        self.plain.as_ref()
+    }
+
+    pub(crate) fn expiring(&self) -> Vec<Certificate> {
+        self.tls.get().expiring.clone()
     }
 
     /// The connection, or the original error of the handshake.
@@ -161,61 +181,6 @@ impl Net for AlwaysTlsNet {
 
     fn connections_max(&self) -> usize {
         self.plain.connections_max()
-    }
-}
-
-/// The network on which a node dials its peers.
-pub struct PeerNet {
-    secured: AlwaysTlsNet,
-    mode: Mode,
-}
-
-impl PeerNet {
-    /// With [`Mode::Allow`] it falls back to plain text for peers that do not speak TLS yet.
-    ///
-    /// # Errors
-    /// [`TlsError`] names the file that cannot be used.
-    pub fn new(
-        plain: Arc<dyn Net>,
-        files: Files,
-        mode: Mode,
-        allowed: AllowedNames,
-        policy: TlsPolicy,
-    ) -> Result<Self, TlsError> {
-        Ok(Self {
-            secured: AlwaysTlsNet::new(plain, files, Protocol::Peer, allowed, policy)?,
-            mode,
-        })
-    }
-
-    /// As [`Acceptor::expiring`](crate::Acceptor::expiring).
-    #[must_use]
-    pub fn expiring(&self) -> Vec<Certificate> {
-        self.secured.tls.get().expiring.clone()
-    }
-}
-
-impl Net for PeerNet {
-    fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
-        if self.mode == Mode::Require {
-            return self.secured.connect(address);
-        }
-        Box::pin(async move {
-            match self.secured.dial(address).await {
-                Err(error) if is_plain_text_peer(&error) => {
-                    self.secured.plain.connect(address).await
-                }
-                dialled => dialled.map_err(explained),
-            }
-        })
-    }
-
-    fn bind<'a>(&'a self, address: &'a str) -> NetFuture<'a, Box<dyn Listener>> {
-        self.secured.bind(address)
-    }
-
-    fn connections_max(&self) -> usize {
-        self.secured.connections_max()
     }
 }
 

@@ -6,8 +6,8 @@ use std::{fs, io, sync::Arc, time::Duration};
 
 use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_tls::{
-    Acceptor, AllowedNames, Certificates, Files, Mode, PeerNet, Protocol, ServerOptions, TlsNet,
-    TlsPolicy,
+    Acceptor, AllowedNames, Certificates, Dialling, Files, Mode, PeerNet, Protocol, ServerOptions,
+    TlsNet, TlsPolicy,
     authority::{Authority, IssuedCertificate, ValidityDays},
     certified_client, reload_now,
 };
@@ -287,14 +287,16 @@ fn while_peers_migrate_one_without_tls_is_dialled_in_plain_text() {
     run(async {
         let authority = TestAuthority::open();
         let files = authority.files(Some(&authority.node()));
-        let net = PeerNet::new(
-            Arc::new(RealNet),
-            files.clone(),
-            Mode::Allow,
-            AllowedNames::default(),
-            TlsPolicy::default(),
-        )
-        .expect("usable files");
+        let options = ServerOptions {
+            mode: Mode::Allow,
+            files: files.clone(),
+            certificates: Certificates::Required,
+            allowed: AllowedNames::default(),
+            reports_name: false,
+            policy: TlsPolicy::default(),
+        };
+        let net = PeerNet::new(Arc::new(RealNet), options, Dialling::ByMode, Protocol::Peer)
+            .expect("usable files");
         let mut listener = RealNet.bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("is bound").to_string();
         spawn(async move {

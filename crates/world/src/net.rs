@@ -57,6 +57,10 @@ pub trait Net: Send + Sync + 'static {
         usize::MAX
     }
 
+    /// Tells a network for peers the URLs that the cluster has for its members, in the place of the
+    /// earlier ones. It may dial their addresses as the schemes say; by default they are ignored.
+    fn set_peer_urls(&self, _urls: Vec<String>) {}
+
     /// The same network with TLS on every connection; `None`, the default, if it was not given
     /// certificates.
     fn secured(&self) -> Option<Arc<dyn Net>> {

@@ -11,13 +11,13 @@ use crate::exit::UsageError;
 const PEER_URL_DEFAULT: &str = "http://localhost:2380";
 const CLUSTER_DEFAULT: &str = "default=http://localhost:2380";
 
-/// Sets the options for peers of the member `name`.
+/// Sets the options for peers of the member `name`. Returns the URLs of all members.
 pub(super) fn translate(
     settings: &mut Settings,
     name: &str,
     options: &mut Options,
     warnings: &mut Vec<String>,
-) -> Result<(), UsageError> {
+) -> Result<Vec<String>, UsageError> {
     let default = || vec![PEER_URL_DEFAULT.to_owned()];
     let listen = settings.take_list("listen-peer-urls").unwrap_or_else(default);
     let advertised = settings.take_list("initial-advertise-peer-urls");
@@ -69,7 +69,7 @@ pub(super) fn translate(
     }
     options.advertise_peer_urls = Some(own.urls.clone());
     options.listen.listen_peer_urls = Some(listen);
-    Ok(())
+    Ok(members.into_values().flat_map(|member| member.urls).collect())
 }
 
 /// Parses the entries of `initial-cluster`. A member with several URLs has several entries.

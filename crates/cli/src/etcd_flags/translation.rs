@@ -32,6 +32,8 @@ pub(super) struct Translation {
     pub(super) given: Options,
     /// etcd's other defaults.
     pub(super) defaults: Options,
+    /// The peer URLs in `initial-cluster`.
+    pub(super) peer_urls: Vec<String>,
 }
 
 /// Takes every mapped flag out of `settings`.
@@ -65,7 +67,7 @@ pub(super) fn translate(
     given.store.txn_operations_max = positive(settings.take_number("max-txn-ops"));
     client_urls(settings, is_from_file, &mut given)?;
     gateway::translate(settings, is_from_file, &mut given, warnings);
-    members::translate(settings, &name, &mut given, warnings)?;
+    let peer_urls = members::translate(settings, &name, &mut given, warnings)?;
     given.name = Some(name);
 
     let mut defaults = Options {
@@ -76,7 +78,7 @@ pub(super) fn translate(
         ..Options::default()
     };
     defaults.security.auth_token = Some(auth_token(None, None));
-    Ok(Translation { given, defaults })
+    Ok(Translation { given, defaults, peer_urls })
 }
 
 fn positive(number: Option<i128>) -> Option<u64> {

@@ -54,6 +54,7 @@ pub(crate) async fn follow(
             (next, members)
         };
         if **membership.borrow() != *members {
+            links.set_peer_urls(members.records().map(|(_id, record)| record));
             for (id, record) in members.records().filter(|(id, _record)| **id != node_id) {
                 links.to(*id, record);
             }

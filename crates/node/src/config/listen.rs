@@ -74,8 +74,7 @@ pub struct ListenConfig {
 }
 
 impl ListenConfig {
-    /// Validates the lists. Switches TLS for peers off in `options` if no URL for peers has it,
-    /// because the node would otherwise dial with TLS what it serves in plain text.
+    /// Validates the lists. Switches TLS for peers off in `options` if no URL for peers has it.
     pub(super) fn resolve(
         options: &mut Options,
         warnings: &mut Vec<String>,
@@ -140,12 +139,11 @@ impl ListenConfig {
                  peer_tls_mode not off",
             ));
         }
-        let advertised = &config.advertise_peer_addr;
-        let exact = self.peer.iter().find(|url| url.address == *advertised);
-        let dialled = exact.or_else(|| self.peer.iter().find(|url| url.has_port_of(advertised)));
-        let dials_with_tls = security.peer.as_ref().is_some_and(|tls| tls.mode == Mode::Require);
-        if let Some(url) = dialled.or(self.peer.first()).filter(|url| !url.serves_tls)
-            && dials_with_tls
+        let requires_tls = security.peer.as_ref().is_some_and(|tls| tls.mode == Mode::Require);
+        let dialled = self.for_peers_at(&config.advertise_peer_addr).or(self.peer.first());
+        if let Some(url) = dialled.filter(|url| !url.serves_tls)
+            && requires_tls
+            && !security.dials_by_url
         {
             return Err(url.refusal(
                 "peers dial this address with TLS; write https://, or advertise the address that \
@@ -166,6 +164,13 @@ impl ListenConfig {
             }
         }
         self.check_overlap(config)
+    }
+
+    /// The listener that peers reach at `address`, unless something forwards that port to another.
+    #[must_use]
+    pub fn for_peers_at(&self, address: &str) -> Option<&ListenUrl> {
+        let exact = self.peer.iter().find(|url| url.address == address);
+        exact.or_else(|| self.peer.iter().find(|url| url.has_port_of(address)))
     }
 
     /// Refuses two sockets on one address: binding them would blame another process.
@@ -215,6 +220,14 @@ impl Config {
     pub(crate) fn peer_sockets(&self) -> Vec<ListenUrl> {
         let has_tls = self.security.peer.is_some();
         or_single(&self.listen.peer, ListenUrl::single("peer_addr", &self.peer_addr, has_tls))
+    }
+
+    /// Whether peers find TLS at the address that this node advertises.
+    pub(crate) fn is_dialled_with_tls(&self) -> bool {
+        let dialled = self.listen.for_peers_at(&self.advertise_peer_addr);
+        dialled
+            .or(self.listen.peer.first())
+            .map_or(self.security.peer.is_some(), |it| it.serves_tls)
     }
 
     /// The sockets for probes and metrics.

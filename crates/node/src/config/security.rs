@@ -36,8 +36,13 @@ pub struct Security {
     pub(crate) auth_token: AuthToken,
     /// How clients are served; `None` for plain text.
     pub client: Option<ServerOptions>,
-    /// How peers are served and dialled; `None` for plain text.
+    /// How peers are served; `None` for plain text.
     pub peer: Option<ServerOptions>,
+    /// How peers are dialled, if that may be with TLS. It is `peer`, or for a node whose own listeners
+    /// have no TLS what that would be.
+    pub(crate) of_dialled_peers: Option<ServerOptions>,
+    /// Whether each peer is dialled as its URL says.
+    pub(crate) dials_by_url: bool,
     /// The certificate and key with which peers are dialled, if they are not those of `peer`.
     peer_client: Option<(PathBuf, PathBuf)>,
     /// The versions and cipher suites, also for dialling a cluster to join and the witness.
@@ -47,6 +52,7 @@ pub struct Security {
 impl Security {
     pub(super) fn resolve(
         options: SecurityOptions,
+        dials_by_url: bool,
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
         let tls_policy = tls_policy::resolve(&options, warnings)?;
@@ -74,8 +80,16 @@ impl Security {
                 ));
             }
         };
-        let mut peer = server(options.peer, &PEER, &tls_policy)?;
-        restrict(peer.as_mut(), options.peer_cert_allowed_cn, options.peer_cert_allowed_hostname)?;
+        let served = server(options.peer.clone(), &PEER, &tls_policy)?;
+        let mut of_dialled_peers = served.clone().or_else(|| {
+            // Incomplete files are no error where no listener needs them.
+            let with_tls = TlsOptions { mode: None, ..options.peer };
+            server(with_tls, &PEER, &tls_policy).ok().flatten().filter(|_files| dials_by_url)
+        });
+        let (common_names, hosts) =
+            (options.peer_cert_allowed_cn, options.peer_cert_allowed_hostname);
+        restrict(of_dialled_peers.as_mut(), common_names, hosts)?;
+        let peer = served.and(of_dialled_peers.clone());
         let reports_name = options.client_cert_login.unwrap_or(true);
         let client = server(options.client, &CLIENT, &tls_policy)?;
         let cors_origins = options.cors_origins.unwrap_or_default();
@@ -100,6 +114,8 @@ impl Security {
             auth_token: AuthToken::resolve(&options.auth_token.unwrap_or_default())?,
             client: client.map(|client| ServerOptions { reports_name, ..client }),
             peer,
+            of_dialled_peers,
+            dials_by_url,
             peer_client: peer_client(options.peer_client_cert_file, options.peer_client_key_file)?,
             tls_policy,
         })
@@ -320,7 +336,7 @@ mod tests {
         let variables =
             options.iter().map(|(name, text)| (format!("MAINSTAY_{name}"), (*text).to_owned()));
         let all = Options::from_environment(variables).expect("parses").security;
-        Security::resolve(all, &mut Vec::new()).map_err(|error| error.to_string())
+        Security::resolve(all, false, &mut Vec::new()).map_err(|error| error.to_string())
     }
 
     const PEER_TLS: [(&str, &str); 3] =
@@ -364,6 +380,7 @@ mod tests {
             let client = TlsOptions { mode: Some(mode), cert_file, key_file, ..Default::default() };
             let security = Security::resolve(
                 SecurityOptions { client, ..Default::default() },
+                false,
                 &mut Vec::new(),
             );
             let checked =

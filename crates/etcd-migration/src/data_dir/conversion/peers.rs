@@ -73,6 +73,8 @@ impl Peers {
     /// Asks all `members` but `own_id` for their status. Unless `is_urgent`, those that were absent
     /// a moment ago are left out.
     pub(super) async fn poll(&mut self, members: &Members, own_id: u64, is_urgent: bool) {
+        self.net
+            .set_peer_urls(members.present.values().flat_map(|it| it.peer_urls.clone()).collect());
         self.by_id.retain(|id, peer| members.present.get(id) == Some(&peer.member));
         for (id, member) in members.present.iter().filter(|(id, _member)| **id != own_id) {
             self.by_id.entry(*id).or_insert_with(|| Peer {

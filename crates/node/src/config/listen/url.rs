@@ -26,6 +26,12 @@ pub struct ListenUrl {
 }
 
 impl ListenUrl {
+    /// Whether it serves a URL that has `https`, or one that has `http`.
+    #[must_use]
+    pub const fn serves(&self, has_https: bool) -> bool {
+        if has_https { self.serves_tls } else { self.serves_plain_text }
+    }
+
     /// Parses a URL. Hosts mean what they do in etcd: `localhost` is 127.0.0.1, and both `0.0.0.0`
     /// and `[::]` are every address of IPv4 and IPv6.
     pub(in crate::config) fn parse(option: &'static str, text: &str) -> Result<Self, ConfigError> {

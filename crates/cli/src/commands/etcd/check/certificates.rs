@@ -1,7 +1,7 @@
 //! Tries the certificates in handshakes within this process, with the rules of a running node.
 //!
-//! etcd accepts some certificates that a node refuses. A member is both ends of its handshake for
-//! peers, so the checks of all members together cover every pair with the same authorities.
+//! etcd accepts some certificates that a node refuses. A member is both ends of this handshake for
+//! peers; `members` tries those with the others.
 
 use std::{
     io,
@@ -12,7 +12,7 @@ use std::{
 
 use mainstay_node::Config;
 use mainstay_tls::{
-    Acceptor, Certificates, Files, PeerNet, Protocol, ServerOptions, TlsError, TlsNet,
+    Acceptor, Certificates, Dialling, Files, PeerNet, Protocol, ServerOptions, TlsError, TlsNet,
 };
 use mainstay_world::{Listener, Net, NetFuture, Stream, timeout, wall_clock_ms, with_causes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
@@ -64,8 +64,8 @@ async fn of_peers(
 ) -> Result<Vec<Finding>, TlsError> {
     let acceptor = Acceptor::open(options.clone(), &[Protocol::Peer], b"")?;
     let (near, far) = PipeEnd::pair();
-    let ServerOptions { mode, allowed, policy, .. } = options.clone();
-    let net = PeerNet::new(Arc::new(near), files, mode, allowed, policy)?;
+    let dialled = ServerOptions { files, ..options.clone() };
+    let net = PeerNet::new(Arc::new(near), dialled, Dialling::ByMode, Protocol::Peer)?;
     let what = format!("a handshake between peers with this member's certificate at {address}");
     let tried = handshake(&what, &net, address, acceptor.wrap(Box::new(far))).await;
     Ok([tried].into_iter().chain(expiry("peers", &acceptor)).collect())
