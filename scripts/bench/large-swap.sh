@@ -6,6 +6,7 @@
 # etcd gets SIZE MiB of random values. One member is replaced first, as the guide says; when it has
 # read its data, the others are killed together and replaced. The pause is the longest time between
 # two acknowledged writes of a client that tries all members. The peak is VmHWM of the process.
+# `mainstay check-etcd` estimates the pause beforehand.
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 

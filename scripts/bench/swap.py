@@ -15,12 +15,15 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from functools import partial
+from itertools import pairwise
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 MEMBERS = range(3)
 TIMEOUT_S = 300
 Json = dict[str, Any]
+T = TypeVar("T")
 
 
 def b64(data: bytes) -> str:
@@ -35,6 +38,7 @@ class Cluster:
     def __init__(self, etcd: str, mainstay: str, work: Path, port: int) -> None:
         self.etcd, self.mainstay, self.work, self.port = [etcd], [mainstay, "etcd"], work, port
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
+        self.flags: dict[int, list[str]] = {}
 
     def start(self, program: list[str], members: Iterable[int], *flags: str) -> None:
         def url(member: int, offset: int) -> str:
@@ -51,6 +55,7 @@ class Cluster:
                 "--initial-cluster=" + ",".join(f"m{it}={url(it, 1)}" for it in MEMBERS),
                 "--quota-backend-bytes=8000000000",
             ]
+            self.flags[member] = arguments
             with open(self.work / f"m{member}.log", "wb") as log:
                 command, environment = [*program, *arguments, *flags], {"PATH": os.environ["PATH"]}
                 self.processes[member] = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
@@ -65,6 +70,11 @@ class Cluster:
     def replace(self, members: list[int]) -> None:
         self.kill(members)
         self.start(self.mainstay, members)
+
+    def estimate_pause_s(self, member: int) -> float:
+        check = [self.mainstay[0], "check-etcd", "--output=json", "--", *self.flags[member]]
+        found = subprocess.run(check, stdout=subprocess.PIPE, check=True).stdout
+        return int(json.loads(found)["pause_ms"]) / 1000
 
     def remove(self) -> None:
         self.kill(self.processes)
@@ -85,7 +95,7 @@ class Cluster:
         finally:
             connection.close()
 
-    def until(self, condition: Callable[[], Any]) -> Any:
+    def until(self, condition: Callable[[], T | None]) -> T:
         deadline = time.monotonic() + TIMEOUT_S
         while not (result := condition()):
             for member, process in self.processes.items():
@@ -139,7 +149,7 @@ class Load:
         """The acknowledged writes that some member lacks."""
         lost, request = set(), {"key": b64(b"load/"), "range_end": b64(b"load0")}
         for member in MEMBERS:
-            response = self.cluster.until(lambda: self.cluster.call(member, "kv/range", request))
+            response = self.cluster.until(partial(self.cluster.call, member, "kv/range", request))
             found = {pair["key"]: pair for pair in response.get("kvs", [])}
             lost |= {it["key"] for _, it in self.acknowledged if not it.items() <= found.get(it["key"], {}).items()}
         return len(lost)
@@ -193,6 +203,7 @@ def large(cluster: Cluster, mib: int, value_size: int) -> bool:
     load = Load(cluster)
     with load.running(writers=1, pause_s=0.01):
         load.goes_on(20)
+        estimate_s = cluster.estimate_pause_s(2)
         cluster.replace([0])
         cluster.until(lambda: "data directory was read" in cluster.log(0))
         load.goes_on(20)
@@ -200,12 +211,13 @@ def large(cluster: Cluster, mib: int, value_size: int) -> bool:
         cluster.replace([1, 2])
         load.goes_on(200)
     times = [at for at, _ in load.acknowledged[before:]]
-    pause_s, lost = max(later - earlier for earlier, later in zip(times, times[1:])), load.lost()
+    pause_s, lost = max(later - earlier for earlier, later in pairwise(times)), load.lost()
     print(f"{keys} values of {value_size} bytes: writes pause for {pause_s:.1f} s; {lost} are lost")
+    print(f"check-etcd had estimated {estimate_s:.1f} s, which is {estimate_s / pause_s:.2f} of that")
     print("| member | keys | peak memory, MiB | reading, ms | writing, ms |\n|---|---|---|---|---|")
     count, is_whole = {"key": b64(b"data/"), "range_end": b64(b"data0"), "count_only": True}, True
     for member, process in cluster.processes.items():
-        found = int(cluster.until(lambda: cluster.call(member, "kv/range", count)).get("count", 0))
+        found = int(cluster.until(partial(cluster.call, member, "kv/range", count)).get("count", 0))
         peak_kib = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[0])
         steps = ("directory was read", "data was written")
         took = [" + ".join(re.findall(step + r".*took_ms\D+(\d+)", cluster.log(member))) for step in steps]

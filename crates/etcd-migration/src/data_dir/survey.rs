@@ -1,13 +1,15 @@
 //! Measures the directory of an etcd that may be running, without a lock and without a change.
 //!
-//! It finds what a conversion would refuse in the files as they are now. It builds no store, and
-//! applies no entry of the log.
+//! It finds what a conversion would refuse in the files as they are now. It builds a store only
+//! from a sample, and applies no entry of the log.
 
 mod live_database;
+mod speed;
 
 use std::{
     io,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -16,9 +18,11 @@ use mainstay_etcd_protocol::{
     mvccpb,
 };
 use mainstay_kv::{COLD_LEN_MIN, Settings};
+use mainstay_world::Instant;
 use prost::Message as _;
 
-use self::live_database::LiveDatabase;
+pub use self::speed::DiskSpeed;
+use self::{live_database::LiveDatabase, speed::Sample};
 use crate::{
     data_dir::{
         error::ConversionError,
@@ -57,6 +61,12 @@ pub struct Survey {
     pub is_full: bool,
     /// The members of the cluster.
     pub members: Vec<SurveyedMember>,
+    /// How long it took to read the log.
+    pub log_read_in: Duration,
+    /// How long it took to read the versions.
+    pub versions_read_in: Duration,
+    /// How long it takes here to build a store of them and hash it, judged by a sample.
+    pub store_built_in: Duration,
 }
 
 /// A member of etcd's cluster.
@@ -67,6 +77,8 @@ pub struct SurveyedMember {
     pub label: String,
     /// The `host:port` at which the others dial it.
     pub address: String,
+    /// Its peer URLs; `address` is that of the first.
+    pub peer_urls: Vec<String>,
     /// Whether the directory is its own.
     pub is_own: bool,
 }
@@ -119,23 +131,30 @@ impl Survey {
         if alarms.contains(&AlarmType::Corrupt) {
             return Err(ConversionError::damaged(&path, "etcd has raised the alarm CORRUPT").into());
         }
+        let began = Instant::now();
         let mut survey = Self {
             database_bytes: database.len().map_err(reading(&path))?,
             is_full: alarms.contains(&AlarmType::Nospace),
             members: members(data_dir, wal_dir, position, &table)?,
+            log_read_in: began.elapsed(),
             ..Self::default()
         };
-        let mut after = Vec::new();
+        let (began, mut after, mut sample) = (Instant::now(), Vec::new(), Sample::default());
         loop {
             let rows = database.rows_after("key", &after).map_err(unusable)?;
-            let Some((last, _row)) = rows.last() else { return Ok(survey) };
+            let Some((last, _row)) = rows.last() else { break };
             after.clone_from(last);
             for (_position, row) in rows {
                 let damaged = SavedDatabaseError::Row { bucket: "key" };
                 let pair = mvccpb::KeyValue::decode(Bytes::from(row));
-                survey.count(&pair.map_err(|_row| ConversionError::damaged(&path, damaged))?)?;
+                let pair = pair.map_err(|_row| ConversionError::damaged(&path, damaged))?;
+                survey.count(&pair)?;
+                sample.offer(&pair);
             }
         }
+        survey.versions_read_in = began.elapsed();
+        survey.store_built_in = sample.time_to_build(survey.versions);
+        Ok(survey)
     }
 
     fn count(&mut self, pair: &mvccpb::KeyValue) -> Result<(), ConversionError> {
@@ -202,6 +221,7 @@ fn members(
     let surveyed = members.present.iter().map(|(id, member)| SurveyedMember {
         label: member.label(*id),
         address: member.address().unwrap_or_default().to_owned(),
+        peer_urls: member.peer_urls.clone(),
         is_own: *id == member_id,
     });
     Ok(surveyed.collect())

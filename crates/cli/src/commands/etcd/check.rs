@@ -6,17 +6,19 @@
 mod capacity;
 mod certificates;
 mod finding;
+mod members;
+mod pause;
 
 use std::{env, ffi::OsString, time::Duration};
 
 use clap::Args;
-use futures_util::future::join_all;
+
 use mainstay_etcd_migration::data_dir::{
     fence,
     survey::{Survey, SurveyError},
 };
 use mainstay_node::{Config, RunError};
-use mainstay_world::{Instant, Net as _, RealNet, timeout, with_causes};
+use mainstay_world::with_causes;
 use serde_json::json;
 
 use self::{
@@ -29,9 +31,6 @@ use crate::{
     flags::cluster::ClusterArguments,
     output::{Output, format::count, stdio},
 };
-
-/// The time limit for connecting to another member.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// The checks that need the data, and those that need the flags.
 const OF_THE_DATA: [&str; 4] = ["members", "memory", "disk", "pause"];
@@ -93,9 +92,8 @@ async fn examine(
     findings.extend(config.warnings.iter().map(|it| Finding::new(Status::Warn, "flags", it)));
     findings.push(start(config).await);
 
-    let began = Instant::now();
     let survey = Survey::of(&config.data_dir, config.etcd_wal_dir.as_deref());
-    let read_in = began.elapsed();
+
     let own = survey.iter().flat_map(|survey| &survey.members).find(|member| member.is_own);
     let peer_address = own.map_or(&config.advertise_peer_addr, |own| &own.address);
     findings.extend(certificates::check(config, peer_address, &cluster.certificates).await);
@@ -110,12 +108,12 @@ async fn examine(
         }
     };
     findings.extend(data(config, &survey));
-    findings.extend(members(&survey).await);
+    findings.extend(members::check(config, &survey.members).await);
     findings.push(capacity::memory(&config.data_dir, &survey));
     findings.push(capacity::disk(&config.data_dir, &survey));
-    let (pause, finding) = capacity::pause(&survey, read_in);
+    let (pause, finding) = pause::check(config, &survey).await;
     findings.push(finding);
-    Some(pause)
+    pause
 }
 
 /// What a node opens at its start.
@@ -147,33 +145,6 @@ fn data(config: &Config, survey: &Survey) -> Vec<Finding> {
     if config.force_new_cluster && survey.members.len() > 1 {
         let found = "--force-new-cluster is refused while the cluster has other members; remove it";
         findings.push(Finding::new(Status::Fail, "data", found));
-    }
-    findings
-}
-
-/// The conversion waits for every member, so one that is gone would make the pause endless.
-async fn members(survey: &Survey) -> Vec<Finding> {
-    let others = survey.members.iter().filter(|member| !member.is_own);
-    let tried = join_all(others.map(|member| async move {
-        let why = match timeout(CONNECT_DEADLINE, RealNet.connect(&member.address)).await {
-            Ok(Ok(_connection)) => return None,
-            Ok(Err(error)) => error.to_string(),
-            Err(_elapsed) => "it does not respond".to_owned(),
-        };
-        let found = format!(
-            "{} is not reached at {}: {why}; all members wait for it, so start it, or run `etcdctl \
-             member remove`",
-            member.label, member.address
-        );
-        Some(Finding::new(Status::Fail, "members", found))
-    }));
-    let mut findings: Vec<_> = tried.await.into_iter().flatten().collect();
-    if findings.is_empty() {
-        let found = match survey.members.len() {
-            1 => "this is the only member".to_owned(),
-            all => format!("all {all} are in reach; run this check on each of the others, too"),
-        };
-        findings.push(Finding::new(Status::Ok, "members", found));
     }
     findings
 }

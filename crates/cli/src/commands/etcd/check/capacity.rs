@@ -1,6 +1,6 @@
-//! Whether memory and disk suffice for etcd's data, and how long its conversion pauses writes.
+//! Whether memory and disk suffice for etcd's data.
 
-use std::{fs, os::unix::fs::MetadataExt as _, path::Path, time::Duration};
+use std::{fs, os::unix::fs::MetadataExt as _, path::Path};
 
 use mainstay_etcd_migration::data_dir::survey::Survey;
 use mainstay_node::FIXED_MEMORY_PERCENT;
@@ -12,15 +12,6 @@ const MIB: u64 = 1024 * 1024;
 
 /// The memory of a node with an empty store.
 const PROCESS_BYTES: u64 = 32 * MIB;
-
-/// The pause with an empty store: the starts of the members, and an election.
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-
-/// What each GiB adds to it, roughly; `scripts/bench.sh large-swap` measures it.
-const PAUSE_PER_GIB: Duration = Duration::from_secs(12);
-
-/// A conversion reads the data, builds a store of it and writes that.
-const PAUSE_PER_READ: u32 = 3;
 
 pub(super) fn size(bytes: u64) -> String {
     format!("{} MiB", bytes.div_ceil(MIB))
@@ -58,25 +49,6 @@ pub(super) fn disk(data_dir: &Path, survey: &Survey) -> Finding {
         Err(error) => (Status::Unknown, format!("the free space is unknown: {error}")),
     };
     Finding::new(status, "disk", format!("the conversion needs {}, and {free}", size(needed)))
-}
-
-/// `read_in` is how long the survey took.
-pub(super) fn pause(survey: &Survey, read_in: Duration) -> (Duration, Finding) {
-    // A small version costs as much as the memory that it takes.
-    let bytes = survey.data_bytes.max(survey.memory_bytes);
-    let by_size = PAUSE_PER_GIB.mul_f64(bytes as f64 / (1024 * MIB) as f64);
-    let pause = PAUSE_MIN + by_size.max(read_in * PAUSE_PER_READ);
-    let found = format!(
-        "writes pause for about {:.0} s after the last etcd has ended, and etcd may take 7 s to \
-         end. This is an estimate: {} s, and the longer of {} s a GiB, as in the benchmark, and \
-         {PAUSE_PER_READ} times the {:.1} s in which this check read the data. The speed of writing \
-         to this disk and the time to start a container were not measured",
-        pause.as_secs_f64().ceil(),
-        PAUSE_MIN.as_secs(),
-        PAUSE_PER_GIB.as_secs(),
-        read_in.as_secs_f64(),
-    );
-    (pause, Finding::new(Status::Ok, "pause", found))
 }
 
 /// The id of the process that has opened `database` for writing, also in another container.
