@@ -56,7 +56,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("etcd-protocol", &["kv", "world"]),
     (
         "etcd-migration",
-        &["codec", "world", "kv", "replica", "consensus", "etcd-protocol", "client"],
+        &["codec", "world", "kv", "storage", "replica", "consensus", "etcd-protocol", "client"],
     ),
     (
         "console",

@@ -108,10 +108,4 @@ impl OfflineCheck {
             state.map_err(|source| RecoveryError::Unusable { path: path.to_path_buf(), source })?;
         Ok((reading.directory().node_id, state))
     }
-
-    /// Whether a file of this name in a data directory belongs to the storage of its node.
-    #[must_use]
-    pub fn is_node_file(name: &str) -> bool {
-        mainstay_storage::is_node_file(name)
-    }
 }

@@ -1,9 +1,10 @@
 //! etcd's data directory: recognised at every start, and converted once.
 //!
-//! etcd's files are in `member`, and their content never changes. The node's own files go beside them.
+//! etcd's files are in `member`, and their content never changes. The node's own files go there, too.
 //!
 //! | module | job |
 //! |---|---|
+//! | [`layout`] | where the node's own files are |
 //! | `files` | finds, locks and reads etcd's files |
 //! | `wal` | etcd's write-ahead log |
 //! | `members` | the members according to database, snapshot and log |
@@ -14,10 +15,10 @@
 //! | `marker` | the file that records these steps |
 //! | [`fence`] | keeps etcd from starting there afterwards |
 //! | [`revert`] | the way back to etcd |
-//! | `steps` | the changes of files that these two make |
+//! | `steps` | the changes of files that these two and `layout` make |
 //! | [`survey`] | measures the directory of a running etcd beforehand |
 //!
-//! Start reading at [`inspect`], then at [`convert`].
+//! Start reading at [`layout::Layout`] and [`inspect`], then at [`convert`].
 
 mod conversion;
 mod copy;
@@ -27,6 +28,7 @@ pub mod fence;
 mod files;
 #[cfg(test)]
 mod fixture;
+pub mod layout;
 mod marker;
 mod members;
 mod progress;
@@ -46,10 +48,12 @@ pub use self::{
     error::ConversionError,
 };
 use self::{
-    fence::FenceError,
+    fence::{EtcdState, FenceError},
     files::EtcdFiles,
     marker::{Marker, Stage},
 };
+
+const INNER_MARKER: &str = "member/mainstay/etcd-conversion";
 
 /// What a data directory has to do with etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,8 +66,8 @@ pub enum DataDirKind {
     Converted,
 }
 
-/// Finds out whether a node may start in `data_dir`, which is the directory of `disk`. Nothing is
-/// changed.
+/// Finds out whether a node may start in `data_dir`, whose [layout](layout::Layout) is sound.
+/// `disk` has the node's files. Nothing is changed.
 ///
 /// # Errors
 /// [`ConversionError`] if the node would serve an empty or outdated store there.
@@ -73,25 +77,34 @@ pub async fn inspect(
     may_convert: bool,
 ) -> Result<DataDirKind, ConversionError> {
     let marker = Marker::load(data_dir, disk).await?;
-    let is_fenced = fence::keeps_database(data_dir).map_err(ConversionError::reading(data_dir))?;
-    let has_etcd_files = is_fenced || EtcdFiles::exist(data_dir)?;
-    if marker.is_none() && !has_etcd_files {
+    let has =
+        |name| steps::exists(&data_dir.join(name)).map_err(ConversionError::reading(data_dir));
+    let etcd = EtcdState::of(data_dir).map_err(ConversionError::reading(data_dir))?;
+    let (has_database, owner) =
+        (EtcdFiles::has_database(data_dir)?, DirectoryOwner::of(disk).await);
+    // Beside the fence or a node, a log alone is what remains of an etcd that was replaced.
+    let is_log_unexplained = etcd != EtcdState::Fenced
+        && matches!(owner, Ok(DirectoryOwner::Nobody))
+        && has(files::LOG)?;
+    if marker.is_none() && !has_database && !is_log_unexplained {
         return Ok(DataDirKind::Native);
     }
     let directory = data_dir.to_path_buf();
     let is_finished = marker.as_ref().is_some_and(|marker| marker.stage == Stage::Finished);
-    let owner = match DirectoryOwner::of(disk).await {
+    let owner = match owner {
         // The start of the node repairs or reports a record that is damaged or missing.
-        Ok(DirectoryOwner::Unrecorded) if is_finished => DirectoryOwner::Node { cluster_id: 0 },
-        Err(_) if is_finished && data_dir.join("folder").exists() => {
+        Ok(DirectoryOwner::Unrecorded) | Err(_) if is_finished => {
             DirectoryOwner::Node { cluster_id: 0 }
         }
         owner => owner.map_err(ConversionError::reading(data_dir))?,
     };
     match (marker, owner) {
         (Some(marker), DirectoryOwner::Node { .. }) => {
-            if EtcdFiles::has_database(data_dir)?
-                && EtcdFiles::open(data_dir)?.fingerprint()? != marker.etcd_files
+            // Inside `member`, a node has the guard until the fence stands. Without both, somebody has
+            // put the database back.
+            let is_put_back = is_finished && has(INNER_MARKER)? && !has(fence::GUARD)?;
+            if has_database
+                && (EtcdFiles::open(data_dir)?.fingerprint()? != marker.etcd_files || is_put_back)
             {
                 return Err(ConversionError::EtcdRanAgain { directory });
             }
@@ -111,50 +124,41 @@ pub async fn inspect(
         (None, DirectoryOwner::Node { .. } | DirectoryOwner::Unrecorded) => {
             Err(ConversionError::Unrelated { directory })
         }
-        // The node's files were removed, to convert anew.
-        _ if may_convert && is_fenced && !EtcdFiles::has_database(data_dir)? => {
-            Ok(DataDirKind::Unconverted)
-        }
         _ if may_convert => EtcdFiles::open(data_dir).map(|_unused| DataDirKind::Unconverted),
         _ => Err(ConversionError::NotAllowed { directory }),
     }
 }
 
-/// Refuses a directory on its way back to etcd, and a new one whose `wal_dir` has a log of etcd.
-/// Nothing is changed.
+/// Refuses a directory on its way back to etcd, and one with two databases. Nothing is changed.
 ///
 /// # Errors
 /// [`FenceError`].
-pub async fn refuse_partial(
-    data_dir: &Path,
-    wal_dir: Option<&Path>,
-    disk: &Arc<dyn Disk>,
-) -> Result<(), FenceError> {
-    let (directory, failed) = (data_dir.to_path_buf(), FenceError::in_directory(data_dir));
-    if revert::is_interrupted(data_dir).map_err(&failed)? {
-        return Err(FenceError::Reverting { directory });
+pub fn refuse_undecided(data_dir: &Path) -> Result<(), FenceError> {
+    if revert::is_interrupted(data_dir).map_err(FenceError::in_directory(data_dir))? {
+        return Err(FenceError::Reverting { directory: data_dir.to_path_buf() });
     }
-    let Some(wal_dir) = wal_dir else { return Ok(()) };
-    let has = |name| steps::exists(&data_dir.join(name).join("db")).map_err(&failed);
-    if matches!(DirectoryOwner::of(disk).await, Ok(DirectoryOwner::Nobody))
-        && !has(fence::FENCE)?
-        && !has(fence::KEPT)?
-        && fence::has_log(wal_dir).map_err(&failed)?
-    {
-        return Err(FenceError::LogAlone { directory, wal_dir: wal_dir.to_path_buf() });
-    }
-    Ok(())
+    fence::refuse_two_databases(data_dir)
 }
 
-/// Makes a [`DataDirKind::Unconverted`] directory ready for [`convert`]. If it was fenced before,
-/// its database moves back, and etcd stays out.
+/// Refuses a new directory whose `wal_dir` has a log of etcd. Nothing is changed.
 ///
 /// # Errors
-/// [`FenceError`] if it could not be fenced after the conversion.
-pub fn prepare(data_dir: &Path) -> Result<(), FenceError> {
-    fence::check(data_dir)?;
-    let lifted = fence::steps_to_lift(data_dir).and_then(|steps| steps::run(&steps));
-    lifted.map_err(FenceError::in_directory(data_dir))
+/// [`FenceError`].
+pub async fn refuse_log_alone(
+    data_dir: &Path,
+    wal_dir: &Path,
+    disk: &Arc<dyn Disk>,
+) -> Result<(), FenceError> {
+    let failed = FenceError::in_directory(data_dir);
+    if matches!(DirectoryOwner::of(disk).await, Ok(DirectoryOwner::Nobody))
+        && !steps::exists(&data_dir.join(files::DATABASE)).map_err(&failed)?
+        && EtcdState::of(data_dir).map_err(&failed)? != EtcdState::Fenced
+        && fence::has_log(wal_dir).map_err(&failed)?
+    {
+        let (directory, wal_dir) = (data_dir.to_path_buf(), wal_dir.to_path_buf());
+        return Err(FenceError::LogAlone { directory, wal_dir });
+    }
+    Ok(())
 }
 
 /// Repeats the last step of the conversion of a [`DataDirKind::Converted`] directory, if a crash

@@ -6,7 +6,7 @@
 use std::{io, path::Path, sync::Arc};
 
 use mainstay_consensus::{BootstrapMode, StartError};
-use mainstay_etcd_migration::data_dir::{ConversionError, DataDirKind, inspect};
+use mainstay_etcd_migration::data_dir::{ConversionError, DataDirKind, inspect, layout::Layout};
 use mainstay_monitoring::Reliability;
 use mainstay_storage::NodeRecord;
 use mainstay_world::{
@@ -22,7 +22,7 @@ use crate::{
     run_error::RunError,
     sole_member::founds_by_default,
     tls::{NodeTls, client_net},
-    wiring::{archive, sites},
+    wiring::{archive, etcd_data, sites},
 };
 
 /// Checks the data directory, files and addresses that `config` names. The addresses are not
@@ -35,20 +35,23 @@ pub async fn check(config: &Config) -> Result<(), RunError> {
 }
 
 async fn open_all(config: &Config) -> Result<(), RunError> {
-    let directory = &config.data_dir;
+    let (data_dir, layout) = (&config.data_dir, etcd_data::layout(config)?);
+    let directory = &layout.node_dir(data_dir);
     let existing = nearest_writable(directory)?;
     let mut is_running =
         matches!(DataDirLock::take_existing(directory), Err(DataDirError::InUse { .. }));
     let disk = ReadOnlyDisk::start(existing, "check", Arc::new(|_bytes| {}))
         .map_err(|source| RunError::Disk { folder: directory.display().to_string(), source })?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
-    let kind = if existing == directory {
-        inspect(directory, &disk, config.etcd_data == EtcdData::Convert).await
+    // Where the node's directory is missing, the one above it has no files of a node either.
+    let kind = if existing.starts_with(data_dir) && layout != Layout::PartlyMoved {
+        inspect(data_dir, &disk, config.etcd_data == EtcdData::Convert).await
     } else {
         Ok(DataDirKind::Native)
     };
     match kind {
         Ok(DataDirKind::Unconverted) => {}
+        Ok(_) if layout == Layout::PartlyMoved => {}
         Err(ConversionError::InUse { .. }) => is_running = true,
         Err(refusal) => return Err(refusal.into()),
         Ok(DataDirKind::Native | DataDirKind::Converted) => {

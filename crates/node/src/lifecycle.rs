@@ -27,7 +27,7 @@ use mainstay_consensus::{AppliedPosition, BootstrapMode, Consensus};
 use mainstay_console::Console;
 use mainstay_disaster_recovery::{Archiver, PairHandle, Sites};
 use mainstay_etcd::EtcdApi;
-use mainstay_etcd_migration::data_dir::DataDirKind;
+use mainstay_etcd_migration::data_dir::{DataDirKind, layout::data_dir_of};
 use mainstay_fault_injection::FaultInjector;
 use mainstay_http::{
     AppState, ClientPortState, Connections, Dispatcher, Server, reject_while_starting,
@@ -39,8 +39,8 @@ use mainstay_repair::{Repairs, StartRepairOptions};
 use mainstay_service::{InFlightLimits, Service};
 use mainstay_storage::{StorageOptions, ValueOptions};
 use mainstay_world::{
-    Buggify, DataDirLock, Disk, Instant, Net, RealDisk, RealNet, Scope, TaskSupervisor, World,
-    restarted, task_supervisor, with_causes,
+    Buggify, Instant, Net, RealNet, Scope, TaskSupervisor, World, restarted, task_supervisor,
+    with_causes,
 };
 use tokio::{
     runtime::{Builder, Runtime},
@@ -186,18 +186,15 @@ async fn open_and_run(
     for warning in &config.warnings {
         warn!("{warning}");
     }
-    let lock = DataDirLock::take(&config.data_dir)?;
-    let last_run = last_write(&config.data_dir);
-    Box::pin(memory_check::check(&config.data_dir, mainstay_world::memory_bytes_max())).await?;
-    sole_member::resume_force(&config, &lock)?;
+    systemd::notify(systemd::SystemdState::Starting);
+    config.data_dir = data_dir_of(&config.data_dir).to_path_buf();
+    let (node_dir, lock) = Box::pin(etcd_data::lock_node_dir(&config)).await?;
+    let last_run = last_write(&node_dir);
+    Box::pin(memory_check::check(&node_dir, mainstay_world::memory_bytes_max())).await?;
+    sole_member::resume_force(&node_dir, &lock)?;
     if config.quota_bytes.is_none() {
-        config.quota_bytes = Some(default_quota_bytes(&config.data_dir));
+        config.quota_bytes = Some(default_quota_bytes(&node_dir));
     }
-    let data_dir = config.data_dir.clone();
-    let disk = |name| {
-        RealDisk::start(&data_dir, name)
-            .map_err(|source| RunError::Disk { folder: data_dir.display().to_string(), source })
-    };
     let faults = config.injected_faults.clone();
     let faults = faults.map(|path| FaultInjector::follow(path, config.name.clone()));
     let mut net: Arc<dyn Net> = Arc::new(RealNet);
@@ -205,19 +202,19 @@ async fn open_and_run(
         net = faults.net(net, config.client_addr.clone());
     }
     let tls = NodeTls::open(&config, &net)?;
-    sole_member::force_if_asked(&config, &lock, &net).await?;
-    let log_disk: Arc<dyn Disk> = Arc::new(disk("log-disk")?);
+    sole_member::force_if_asked(&config, &node_dir, &lock, &net).await?;
+    let log_disk = etcd_data::start_disk(&node_dir, "log-disk")?;
     if let BootstrapMode::BootstrapOrJoin(..) = &config.birth {
-        reset_if_removed(&config.data_dir, &log_disk).await?;
+        reset_if_removed(&node_dir, &log_disk).await?;
     }
     if etcd_data::check(&mut config, &log_disk).await? == DataDirKind::Native {
         sole_member::bootstrap_by_default(&mut config, &log_disk).await;
     }
-    let history = Arc::new(SledHistory::open(&config.data_dir.join("history")).await);
+    let history = Arc::new(SledHistory::open(&node_dir.join("history")).await);
     record_last_run(history.as_ref(), last_run);
     let world = World {
         log_disk,
-        snapshot_disk: Arc::new(disk("snapshot-disk")?),
+        snapshot_disk: etcd_data::start_disk(&node_dir, "snapshot-disk")?,
         net: client_net(&config, net)?,
         history: Arc::clone(&history) as _,
         archive: archive::open_store(&config, faults.as_ref())?,
@@ -355,7 +352,8 @@ async fn start_and_serve(
             peer_listener: peer,
             store,
         };
-        Ok::<_, RunError>(start.run().await?)
+        let started = start.run().await?;
+        etcd_data::fence_etcd_off(config).map(|()| started)
     });
     let started_node = tokio::select! {
         biased;

@@ -3,6 +3,7 @@
 use std::{io, path::PathBuf};
 
 use mainstay_consensus::StartError;
+use mainstay_etcd_migration::data_dir::layout::LayoutError;
 use mainstay_monitoring::ReceiverError;
 use mainstay_service::ProtectionError;
 use mainstay_tls::TlsError;
@@ -96,4 +97,10 @@ pub enum RunError {
          with the log"
     )]
     Task(TaskFailure),
+}
+
+impl From<LayoutError> for RunError {
+    fn from(error: LayoutError) -> Self {
+        Self::Start(StartError::Preparation(Box::new(error)))
+    }
 }

@@ -1,7 +1,7 @@
 //! The two ways in which a starting node becomes the only member of a cluster without a bootstrap
 //! list: by default, and by force. ADR 25 has the reasons.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, path::Path, sync::Arc};
 
 use mainstay_consensus::{BootstrapMode, BootstrapPeer, StartError};
 use mainstay_disaster_recovery::quorum_loss::in_place::{self, ForceError};
@@ -12,20 +12,21 @@ use tracing::info;
 use crate::{config::Config, run_error::RunError};
 
 /// Completes a forced change that was interrupted. Until then, the directory may look empty.
-pub(crate) fn resume_force(config: &Config, lock: &DataDirLock) -> Result<(), RunError> {
-    in_place::resume(&config.data_dir, lock).map_err(refusal)
+pub(crate) fn resume_force(node_dir: &Path, lock: &DataDirLock) -> Result<(), RunError> {
+    in_place::resume(node_dir, lock).map_err(refusal)
 }
 
 /// Applies the option `force_new_cluster`. `net` is the network without TLS.
 pub(crate) async fn force_if_asked(
     config: &Config,
+    node_dir: &Path,
     lock: &DataDirLock,
     net: &Arc<dyn Net>,
 ) -> Result<(), RunError> {
     if !config.force_new_cluster {
-        return in_place::rearm(&config.data_dir, lock).map_err(refusal);
+        return in_place::rearm(node_dir, lock).map_err(refusal);
     }
-    Box::pin(in_place::force(&config.data_dir, lock, &config.name, net)).await.map_err(refusal)
+    Box::pin(in_place::force(node_dir, lock, &config.name, net)).await.map_err(refusal)
 }
 
 fn refusal(error: ForceError) -> RunError {

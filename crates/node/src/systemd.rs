@@ -19,6 +19,9 @@ const SOCKET: &str = "NOTIFY_SOCKET";
 /// The state that is reported to the supervisor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SystemdState {
+    /// The node reads its files, or converts etcd's. That may take longer than the 90 s which etcd's
+    /// unit gives a start, and would begin anew after each timeout.
+    Starting,
     /// The node waits for the other members of etcd's cluster, which may be swapped much later.
     Converting,
     /// The node serves requests.
@@ -30,6 +33,8 @@ pub(crate) enum SystemdState {
 impl SystemdState {
     const fn message(self) -> &'static str {
         match self {
+            // A day.
+            Self::Starting => "EXTEND_TIMEOUT_USEC=86400000000\nSTATUS=reads its data directory",
             Self::Converting => "READY=1\nSTATUS=waits until all members of etcd run Mainstay",
             Self::Ready => "READY=1\nSTATUS=serves requests",
             Self::Stopping => "STOPPING=1\nSTATUS=finishes running requests",

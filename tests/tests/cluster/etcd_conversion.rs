@@ -91,7 +91,7 @@ async fn one_member_keeps_its_history_leases_users_and_ids_and_etcds_files_stay(
             .expect("is there");
         member.stop(signal).await;
     }
-    member.remove_fence();
+    member.discard_later_writes().await;
     assert_eq!(member.etcd_files(), files);
 
     // The way back before any write, and then forward again with users.
@@ -110,9 +110,7 @@ async fn one_member_keeps_its_history_leases_users_and_ids_and_etcds_files_stay(
         member.etcdctl(words).await.expect("succeeds");
     }
     member.stop(Signal::Terminate).await;
-    member.assert_refused("convert", "since it was converted").await;
-    member.assert_refused("refuse", "since it was converted").await;
-    member.remove_mainstays_files();
+
     member.start_mainstay();
     member.serves().await;
     let read = member.etcdctl("--user ann:word get k1").await.expect("is allowed");
@@ -132,7 +130,7 @@ async fn each_conversion_of_one_directory_has_an_archive_of_its_own_and_shows_et
     member.stop(Signal::Terminate).await;
     let mut clusters = Vec::new();
     for keys in [3, 1] {
-        member.remove_mainstays_files();
+        member.discard_later_writes().await;
         member.start_mainstay();
         member.serves().await;
         assert_eq!(member.identity().await, identity);

@@ -1,9 +1,12 @@
-//! What surrounds the conversion, beside a real etcd: the check before, the fence, and the way back.
+//! What surrounds the conversion, beside a real etcd: the check before, the fence, the
+//! habits of etcd's operators, and the way back.
 //!
 //! The crashes at each step of the fence and of the way back are tested in `etcd-migration`.
 
 mod check;
 mod machine;
+mod member_directory;
+mod peer_urls;
 
 use std::fs;
 
@@ -28,22 +31,16 @@ async fn etcd_and_copies_of_its_database_fail_until_one_command_gives_it_the_old
     let restore = format!("restore --dry-run --from {}", database.display());
     assert!(machine.command(&restore).await.expect_exit(1).stderr.contains("is no backup"));
 
-    // The directory as the release without a fence left it, and as after a crash within the fence.
-    let (snap, kept) = (machine.path("data/member/snap"), machine.path("data/member/snap.fenced"));
-    for is_moved in [false, true] {
-        fs::remove_file(&snap).expect("is removed");
-        if is_moved {
-            fs::write(machine.path("data/proxy"), "").expect("is written");
-            machine.assert_etcd_fails().await;
-        } else {
-            fs::rename(&kept, &snap).expect("is moved");
-        }
-        machine.start_mainstay();
-        assert_eq!(machine.value().await, "after");
-        assert!(machine.revert("discard").await.expect_exit(1).stderr.contains("is in use"));
-        machine.stop(Signal::Kill).await;
-        machine.assert_etcd_fails().await;
-    }
+    // As after a crash within the fence.
+    let snap = machine.path("data/member/snap");
+    fs::remove_file(&snap).expect("is removed");
+    fs::write(machine.path("data/proxy"), "").expect("is written");
+    machine.assert_etcd_fails().await;
+    machine.start_mainstay();
+    assert_eq!(machine.value().await, "after");
+    assert!(machine.revert("discard").await.expect_exit(1).stderr.contains("is in use"));
+    machine.stop(Signal::Kill).await;
+    machine.assert_etcd_fails().await;
 
     machine.revert("discard --dry-run").await.expect_exit(0);
     assert!(snap.is_file());
@@ -110,6 +107,7 @@ async fn a_waiting_member_returns_to_etcd_and_three_members_take_their_later_wri
     machines[0].stop(Signal::Terminate).await;
     machines[0].start_mainstay();
     machines[0].logs("it is still an etcd").await;
+    assert!(machines[0].revert("discard").await.expect_exit(1).stderr.contains("is in use"));
     machines[0].stop(Signal::Kill).await;
     machines[0].start_etcd();
     assert_eq!(machines[0].value().await, "before");

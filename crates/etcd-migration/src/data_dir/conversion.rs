@@ -53,7 +53,7 @@ pub struct ConversionOptions {
     pub data_dir: PathBuf,
     /// etcd's `--wal-dir`: where its log is, if not in the data directory.
     pub wal_dir: Option<PathBuf>,
-    /// The same as a disk.
+    /// The directory of the node's files.
     pub disk: Arc<dyn Disk>,
     /// The network for dialling peers.
     pub net: Arc<dyn Net>,

@@ -149,8 +149,8 @@ pub enum ConversionError {
     #[error(
         "{peer} already runs the converted cluster, and {} lacks this member's files of it, so \
          etcd's data there may be outdated; to keep that cluster, remove this member from it and add \
-         it again with an empty directory; to convert anew, stop all members and remove everything \
-         but `member` from each data directory",
+         it again with an empty directory; to convert anew, stop all members and run `mainstay \
+         revert-etcd --later-writes discard` on each",
         directory.display()
     )]
     AlreadyRunning {
@@ -159,11 +159,12 @@ pub enum ConversionError {
         /// A member that runs.
         peer: String,
     },
-    /// etcd's database has changed since the conversion.
+    /// etcd's database has changed since the conversion, or was put back.
     #[error(
-        "etcd has run on {} since it was converted, and each of the two may have writes that the \
-         other lacks; to go on with etcd's data, remove everything but `member` from the data \
-         directory of every member; to go on with Mainstay's, move `member` out of this one",
+        "etcd has run on {} since it was converted, or a backup was copied into `member/snap`, and \
+         each of the two may have writes that the other lacks; to go on with etcd's data, run \
+         `mainstay revert-etcd --later-writes discard` on every member; to go on with Mainstay's, \
+         move `member/snap` away",
         directory.display()
     )]
     EtcdRanAgain {
@@ -173,8 +174,8 @@ pub enum ConversionError {
     /// The directory has etcd's files, and those of a node that was not converted from them.
     #[error(
         "{} has etcd's files, and those of a Mainstay node that was not converted from them; to go \
-         on with etcd's data, move everything but `member` out of it; to go on with Mainstay's, move \
-         `member` out",
+         on with etcd's data, run `mainstay revert-etcd --later-writes discard`; to go on with \
+         Mainstay's, move `member/snap` away",
         directory.display()
     )]
     Unrelated {
@@ -185,7 +186,7 @@ pub enum ConversionError {
     #[error(
         "{} was converted from etcd, and Mainstay's files with the writes since then are missing; \
          remove this member and add it again with an empty directory; to convert etcd's older data \
-         again, remove everything but `member` from the data directory of every member",
+         again, run `mainstay revert-etcd --later-writes discard` on every member",
         directory.display()
     )]
     Lost {
@@ -194,8 +195,8 @@ pub enum ConversionError {
     },
     /// The file that records the conversion cannot be used.
     #[error(
-        "{} is damaged or of a newer version; if this node has run, remove that file and move \
-         `member` out of the directory; otherwise remove everything but `member`",
+        "{} is damaged or of a newer version; if this node has served, remove that file; \
+         otherwise run `mainstay revert-etcd --later-writes discard`",
         path.display()
     )]
     Marker {

@@ -3,6 +3,10 @@
 //! The fence is a file in the place of the directory `member/snap`, which is kept as
 //! `member/snap.fenced`. etcd then finds no database and cannot create one, wherever its log is.
 //!
+//! Releases up to 0.1.2 do not look into `member/mainstay`. They would convert the kept database
+//! again, or found an empty cluster, unless they find a `member/wal` without a database. So the
+//! fence also renames that file, and makes that directory if it is missing.
+//!
 //! A rename cannot replace a directory by a file, and without either etcd would rebuild its old data
 //! from the log. So every change happens behind a guard: the file `proxy`, with which etcd refuses
 //! a directory that has `member`. No file of etcd is changed or deleted.
@@ -20,13 +24,19 @@ use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use crate::data_dir::steps::{self, Step, exists, is_file};
+use crate::data_dir::{
+    files::{LOG, MEMBER},
+    steps::{self, Step, exists, is_file},
+};
 
 pub(super) const GUARD: &str = "proxy";
 pub(super) const FENCE: &str = "member/snap";
 pub(super) const KEPT: &str = "member/snap.fenced";
 
-const MEMBER: &str = "member";
+const KEPT_DATABASE: &str = "member/snap.fenced/db.fenced";
+
+/// Its name before and after it is kept, and under release 0.1.2.
+const UNRENAMED_DATABASE: &str = "member/snap.fenced/db";
 
 /// The format of the fence that this program reads and writes.
 const FORMAT: u32 = 1;
@@ -71,11 +81,13 @@ pub enum FenceError {
         /// The directory of etcd's database.
         path: PathBuf,
     },
-    /// The fence was removed, and etcd has made another database.
+    /// The fence was replaced by another database.
     #[error(
-        "{} has two databases of etcd, since its fence was removed: the converted one in \
-         `member/snap.fenced`, and a later one in `member/snap`; move the one that you do not want \
-         out of `member`",
+        "{} has two databases of etcd: the converted one in `member/snap.fenced`, and in \
+         `member/snap` one from a backup or a later run of etcd; nothing was changed. To go on with \
+         the node's data, move `member/snap` away; to restore a backup, replace `member` as a whole; \
+         for the database in `member/snap`, move `member/snap.fenced` away and run `mainstay \
+         revert-etcd --later-writes discard`",
         directory.display()
     )]
     TwoDatabases {
@@ -113,6 +125,35 @@ impl FenceError {
     }
 }
 
+/// What etcd would find in a data directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EtcdState {
+    /// Neither its database nor a part of the fence.
+    Absent,
+    /// Its directory `member/snap`.
+    InPlace,
+    /// The fence, or at least the directory behind it.
+    Fenced,
+}
+
+impl EtcdState {
+    pub(super) fn of(data_dir: &Path) -> io::Result<Self> {
+        Ok(if has_own_snap(data_dir)? {
+            Self::InPlace
+        } else if exists(&data_dir.join(FENCE))? || exists(&data_dir.join(KEPT))? {
+            Self::Fenced
+        } else {
+            Self::Absent
+        })
+    }
+}
+
+/// Whether `path` is a file with the content of a fence.
+pub(super) fn is_fence(path: &Path) -> bool {
+    let is_record = |bytes: Vec<u8>| serde_json::from_slice::<FenceRecord>(&bytes).is_ok();
+    path.is_file() && steps::read_small(path).is_ok_and(is_record)
+}
+
 /// Fences etcd off from `data_dir`, or completes that. `wal_dir` is etcd's `--wal-dir`. The fence is
 /// durable when this returns.
 ///
@@ -123,7 +164,7 @@ pub fn raise(data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), FenceError> 
     let raise = || {
         let steps = steps_to_raise(data_dir, wal_dir)?;
         steps::run(&steps)?;
-        if steps.iter().any(|step| matches!(step, Step::Rename(..))) {
+        if steps.contains(&Step::Rename(data_dir.join(FENCE), data_dir.join(KEPT))) {
             info!(
                 kept = %data_dir.join(KEPT).display(),
                 "etcd cannot start in this directory any more, and backups that copy its database \
@@ -170,7 +211,7 @@ pub(super) fn guard_step(data_dir: &Path) -> Step {
 
 /// Whether etcd's database is kept behind the fence.
 pub(super) fn keeps_database(data_dir: &Path) -> io::Result<bool> {
-    exists(&data_dir.join(KEPT).join("db"))
+    Ok(exists(&data_dir.join(KEPT_DATABASE))? || exists(&data_dir.join(UNRENAMED_DATABASE))?)
 }
 
 /// The `--wal-dir` with which the node ran.
@@ -192,7 +233,16 @@ pub(super) fn steps_to_lift(data_dir: &Path) -> io::Result<Vec<Step>> {
     if !exists(&kept)? || has_own_snap(data_dir)? {
         return Ok(Vec::new());
     }
-    Ok(vec![guard_step(data_dir), Step::Remove(fence.clone()), Step::Rename(kept, fence)])
+    let mut steps = vec![guard_step(data_dir)];
+    steps.extend(step_to_rename_back(data_dir)?);
+    steps.extend([Step::Remove(fence.clone()), Step::Rename(kept, fence)]);
+    Ok(steps)
+}
+
+/// The step that gives the kept database its own name, unless it has that.
+pub(super) fn step_to_rename_back(data_dir: &Path) -> io::Result<Option<Step>> {
+    let kept = data_dir.join(KEPT_DATABASE);
+    Ok(exists(&kept)?.then(|| Step::Rename(kept, data_dir.join(UNRENAMED_DATABASE))))
 }
 
 /// Whether the directory has a file of etcd's log.
@@ -209,6 +259,13 @@ fn steps_to_raise(data_dir: &Path, wal_dir: Option<&Path>) -> io::Result<Vec<Ste
         steps.extend([guard_step(data_dir), Step::Rename(fence.clone(), data_dir.join(KEPT))]);
     } else if !exists(&data_dir.join(MEMBER))? {
         steps.extend([guard_step(data_dir), Step::MakeDirectory(data_dir.join(MEMBER))]);
+    }
+    if !exists(&data_dir.join(LOG))? {
+        steps.push(Step::MakeDirectory(data_dir.join(LOG)));
+    }
+    let unrenamed = data_dir.join(UNRENAMED_DATABASE);
+    if exists(&fence.join("db"))? || exists(&unrenamed)? {
+        steps.push(Step::Rename(unrenamed, data_dir.join(KEPT_DATABASE)));
     }
     // A start without the option does not erase it.
     let is_outdated = wal_dir.is_some() && recorded_wal_dir(data_dir).ok().flatten() != wal_dir;
@@ -229,7 +286,7 @@ pub(super) fn has_own_snap(data_dir: &Path) -> io::Result<bool> {
     Ok(exists(&path)? && !fs::symlink_metadata(path)?.is_file())
 }
 
-fn refuse_two_databases(data_dir: &Path) -> Result<(), FenceError> {
+pub(super) fn refuse_two_databases(data_dir: &Path) -> Result<(), FenceError> {
     let has_two = || Ok(has_own_snap(data_dir)? && exists(&data_dir.join(KEPT))?);
     if has_two().map_err(FenceError::in_directory(data_dir))? {
         return Err(FenceError::TwoDatabases { directory: data_dir.to_path_buf() });

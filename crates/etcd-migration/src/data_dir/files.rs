@@ -34,9 +34,9 @@ use crate::{
 
 /// The directory with all of etcd's files, and what it contains.
 pub(super) const MEMBER: &str = "member";
-const DATABASE: &str = "member/snap/db";
+pub(super) const DATABASE: &str = "member/snap/db";
 const SNAPSHOTS: &str = "member/snap";
-const LOG: &str = "member/wal";
+pub(super) const LOG: &str = "member/wal";
 
 /// The beginning of a database that has both meta pages, whatever their size.
 const HEAD_BYTES: u64 = 128 * 1024;
@@ -75,11 +75,6 @@ impl FileBytes for &EtcdFiles {
 }
 
 impl EtcdFiles {
-    /// Whether `data_dir` has etcd's database or log.
-    pub(super) fn exist(data_dir: &Path) -> Result<bool, ConversionError> {
-        Ok(Self::has_database(data_dir)? || exists(&data_dir.join(LOG))?)
-    }
-
     pub(super) fn has_database(data_dir: &Path) -> Result<bool, ConversionError> {
         exists(&data_dir.join(DATABASE))
     }

@@ -7,7 +7,7 @@ use std::{io, path::Path, sync::Arc};
 use mainstay_world::Disk;
 use serde::{Deserialize, Serialize};
 
-use crate::data_dir::{copy::Choices, error::ConversionError, fence};
+use crate::data_dir::{copy::Choices, error::ConversionError, fence, layout};
 
 pub(super) const NAME: &str = "etcd-conversion";
 const TEMPORARY: &str = "etcd-conversion.tmp";
@@ -49,7 +49,7 @@ impl Marker {
         Self { format: FORMAT, etcd_files, stage }
     }
 
-    /// The marker of `data_dir`, the directory of `disk`; it is durable.
+    /// The marker of `data_dir`, which is among the node's files on `disk`; it is durable.
     pub(super) async fn load(
         data_dir: &Path,
         disk: &Arc<dyn Disk>,
@@ -64,7 +64,7 @@ impl Marker {
             disk.sync_directory().await?;
             bytes.map(Some)
         };
-        let path = data_dir.join(NAME);
+        let path = layout::find_node_dir(data_dir).unwrap_or_default().join(NAME);
         let Some(bytes) = read.await.map_err(ConversionError::reading(&path))? else {
             return Ok(None);
         };

@@ -22,7 +22,8 @@ use serde::{Deserialize, Serialize};
 pub use self::snapshot::write_snapshot;
 use crate::data_dir::{
     fence::{self, FENCE, GUARD, KEPT},
-    marker,
+    files::LOG,
+    layout::{self, NODE_DIR},
     steps::{self, Step, exists, is_file},
 };
 
@@ -31,10 +32,8 @@ const PLAN: &str = "etcd-revert";
 /// The format of the plan that this program reads and writes.
 const FORMAT: u32 = 1;
 
-const LOG: &str = "member/wal";
-
-/// The files of a node that its storage does not know.
-const OF_THE_NODE: [&str; 3] = ["history", "forced", marker::NAME];
+/// The name of the node's directory while its files move out.
+const LEAVING: &str = "member/mainstay.leaving";
 
 /// Why a directory does not go back to etcd.
 #[derive(Debug, thiserror::Error)]
@@ -107,7 +106,6 @@ pub struct Revert {
     data_dir: PathBuf,
     plan: Plan,
     is_resumed: bool,
-    is_node_file: fn(&str) -> bool,
 }
 
 /// Whether a way back was begun in `data_dir` and not completed.
@@ -116,8 +114,7 @@ pub(super) fn is_interrupted(data_dir: &Path) -> io::Result<bool> {
 }
 
 impl Revert {
-    /// Examines `data_dir`, and changes nothing. `wal_dir` replaces the one with which the node
-    /// ran; `is_node_file` tells the files of the node's storage from those of others.
+    /// Examines `data_dir`, and changes nothing. `wal_dir` replaces the one with which the node ran.
     ///
     /// # Errors
     /// [`RevertError`].
@@ -125,7 +122,6 @@ impl Revert {
         data_dir: &Path,
         wal_dir: Option<&Path>,
         keeps_writes: bool,
-        is_node_file: fn(&str) -> bool,
     ) -> Result<Self, RevertError> {
         let failed = in_directory(data_dir);
         let earlier = load_plan(data_dir).map_err(&failed)?;
@@ -142,7 +138,7 @@ impl Revert {
                 Plan { format: FORMAT, keeps_writes, aside, wal_dir: wal_dir.map_err(&failed)? }
             }
         };
-        let revert = Self { data_dir: data_dir.to_path_buf(), plan, is_resumed, is_node_file };
+        let revert = Self { data_dir: data_dir.to_path_buf(), plan, is_resumed };
         if !is_resumed {
             revert.check()?;
         }
@@ -244,12 +240,10 @@ impl Revert {
 
     /// The steps that remain.
     fn steps(&self) -> io::Result<Vec<Step>> {
-        let (data_dir, aside) = (&self.data_dir, self.aside());
+        let data_dir = &self.data_dir;
         let plan = Step::Write(data_dir.join(PLAN), serde_json::to_vec(&self.plan)?);
         let mut steps = vec![fence::guard_step(data_dir), plan];
-        let mut own = steps::names(data_dir)?;
-        own.retain(|name| (self.is_node_file)(name) || OF_THE_NODE.contains(&name.as_str()));
-        steps.extend(moves(data_dir, &own, &aside));
+        steps.extend(self.steps_to_set_node_aside()?);
         if self.plan.keeps_writes {
             steps.extend(self.steps_to_install()?);
         } else {
@@ -261,6 +255,27 @@ impl Revert {
             Step::Remove(data_dir.join(GUARD)),
             Step::Remove(data_dir.join(PLAN)),
         ]);
+        Ok(steps)
+    }
+
+    /// Moves the node's files out, from `member` or from beside it.
+    fn steps_to_set_node_aside(&self) -> io::Result<Vec<Step>> {
+        let (data_dir, aside) = (&self.data_dir, self.aside());
+        let (node_dir, leaving) = (data_dir.join(NODE_DIR), data_dir.join(LEAVING));
+        let inner = [steps::names(&node_dir)?, steps::names(&leaving)?].concat();
+        let mut steps = Vec::new();
+        // One rename takes the whole node away, so that no copy of `member` has a part of it.
+        if exists(&node_dir)? {
+            steps.push(Step::Rename(node_dir, leaving.clone()));
+        }
+        if !steps.is_empty() || exists(&leaving)? {
+            steps.extend(moves(&leaving, &inner, &aside));
+            steps.push(Step::RemoveDirectory(leaving));
+        }
+        // Both places can have a history, from a start that only waited for other members.
+        let (mut outer, taken) = (layout::own_names(data_dir)?, steps::names(&aside)?);
+        outer.retain(|name| !inner.contains(name) && !taken.contains(name));
+        steps.extend(moves(data_dir, &outer, &aside));
         Ok(steps)
     }
 
@@ -290,6 +305,7 @@ impl Revert {
         if fence::has_own_snap(&self.data_dir)? {
             steps.push(Step::Rename(snap.clone(), self.member_aside().join("snap")));
         } else if exists(&kept)? {
+            steps.extend(fence::step_to_rename_back(&self.data_dir)?);
             steps.push(Step::Rename(kept, self.member_aside().join("snap")));
         }
         steps.push(Step::Rename(new_snap, snap));
@@ -308,8 +324,8 @@ impl Revert {
 /// The steps that move the files `names` from one directory to another.
 fn moves(from: &Path, names: &[String], to: &Path) -> Vec<Step> {
     let directory = (!names.is_empty()).then(|| Step::MakeDirectory(to.to_path_buf()));
-    let renames = names.iter().map(|name| Step::Rename(from.join(name), to.join(name)));
-    directory.into_iter().chain(renames).collect()
+    let moves = names.iter().map(|name| Step::Move(from.join(name), to.join(name)));
+    directory.into_iter().chain(moves).collect()
 }
 
 fn load_plan(data_dir: &Path) -> io::Result<Option<Plan>> {

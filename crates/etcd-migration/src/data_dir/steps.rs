@@ -13,7 +13,7 @@ use std::{
 /// The most bytes of a record.
 const RECORD_BYTES_MAX: u64 = 64 * 1024;
 
-/// One change. Each can be repeated, except for a rename.
+/// One change. It is made once: the steps that remain follow from what is where.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
     /// Creates or replaces a file as a whole.
@@ -22,8 +22,12 @@ pub(super) enum Step {
     Copy(PathBuf, PathBuf),
     MakeDirectory(PathBuf),
     Rename(PathBuf, PathBuf),
+    /// The same for a file or a directory whose new place may be on another file system.
+    Move(PathBuf, PathBuf),
     /// Removes a file, if it is there.
     Remove(PathBuf),
+    /// Removes an empty directory.
+    RemoveDirectory(PathBuf),
     Sync(PathBuf),
 }
 
@@ -33,7 +37,9 @@ impl Step {
         | Self::Copy(_, path)
         | Self::MakeDirectory(path)
         | Self::Rename(path, _)
+        | Self::Move(path, _)
         | Self::Remove(path)
+        | Self::RemoveDirectory(path)
         | Self::Sync(path)) = self;
         let named =
             |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
@@ -49,7 +55,14 @@ impl Step {
                 inherit_owner(path)
             }
             Self::Rename(from, to) => fs::rename(from, to).and_then(|()| sync(parent(to))),
+            Self::Move(from, to) => match fs::rename(from, to) {
+                Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
+                    move_by_copy(from, to)
+                }
+                renamed => renamed.and_then(|()| sync(parent(to))),
+            },
             Self::Remove(path) => remove(path),
+            Self::RemoveDirectory(path) => fs::remove_dir(path),
             Self::Sync(path) => sync(path),
         }
     }
@@ -111,8 +124,18 @@ fn kind(path: &Path) -> io::Result<Option<fs::FileType>> {
     }
 }
 
+/// Removes each file once its copy is durable, so a second call completes an interrupted one.
+fn move_by_copy(from: &Path, to: &Path) -> io::Result<()> {
+    if !from.symlink_metadata()?.is_dir() {
+        return Step::Copy(from.into(), to.into()).run().and_then(|()| fs::remove_file(from));
+    }
+    Step::MakeDirectory(to.into()).run()?;
+    names(from)?.iter().try_for_each(|name| move_by_copy(&from.join(name), &to.join(name)))?;
+    fs::remove_dir(from)
+}
+
 fn replace(path: &Path, content: &mut impl Read) -> io::Result<()> {
-    let temporary = path.with_extension("tmp");
+    let temporary = path.with_added_extension("tmp");
     remove(&temporary)?;
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
     io::copy(content, &mut file)?;
@@ -131,4 +154,24 @@ fn remove(path: &Path) -> io::Result<()> {
 
 fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::data_dir::fence::tests::write;
+
+    #[test]
+    fn a_move_by_copy_completes_one_that_was_interrupted() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let path = |name| directory.path().join(name);
+        for name in ["to/moved", "to/inner/left.tmp", "from/inner/left", "from/both", "to/both"] {
+            write(&path(name), name);
+        }
+        move_by_copy(&path("from"), &path("to")).expect("moves");
+        let found = ["to/moved", "to/inner/left", "to/both"].map(|it| fs::read(path(it)).ok());
+        assert_eq!(found, ["to/moved", "from/inner/left", "from/both"].map(|it| Some(it.into())));
+        assert_eq!(names(&path("to/inner")).expect("lists"), ["left"]);
+        assert!(!path("from").exists());
+    }
 }

@@ -4,6 +4,7 @@ use std::{convert::Infallible, sync::Arc};
 
 use mainstay_api::Drill;
 use mainstay_disaster_recovery::{DrillMonitor, RestoreDrills, Sites, run_switchover_drills};
+use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_monitoring::{DrillLog, Reliability, process::resident_bytes};
 use mainstay_world::BoxFuture;
 
@@ -14,12 +15,13 @@ pub(crate) fn start(config: &Config, sites: Option<&Sites>, log: &Arc<DrillLog>)
     let (Some(program), Some(archive)) = (&config.program, &config.archive) else { return };
     let Some(sites) = sites else { return };
     log.enable();
+    let node_dir = find_node_dir(&config.data_dir).unwrap_or_else(|_error| config.data_dir.clone());
     let drills = RestoreDrills {
         program: program.clone(),
         from: archive.url.clone(),
         key_file: archive.key_file.as_ref().map(|file| file.path.clone()),
         schedule: archive.drills.clone(),
-        scratch: config.data_dir.join("drill"),
+        scratch: node_dir.join("drill"),
         sites: sites.clone(),
         monitor: Box::new(NodeDrillMonitor(Arc::clone(log))),
     };

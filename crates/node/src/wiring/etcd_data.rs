@@ -1,19 +1,56 @@
 //! Prepares a data directory that may be etcd's for the start.
 
-use std::sync::Arc;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use mainstay_consensus::{BootstrapMode, Options};
 use mainstay_etcd_migration::data_dir::{
-    ConversionOptions, DataDirKind, complete, convert, fence, inspect, prepare, refuse_partial,
+    ConversionOptions, DataDirKind, complete, convert, fence, inspect,
+    layout::{self, Layout},
+    refuse_log_alone, refuse_undecided,
 };
 use mainstay_kv::Store;
-use mainstay_world::{Disk, Listener, World};
+use mainstay_world::{DataDirLock, Disk, Listener, RealDisk, World};
 
 use crate::{
     config::{Config, EtcdData},
     run_error::RunError,
-    systemd,
+    sole_member, systemd,
 };
+
+/// Where the node's files are. Nothing is changed.
+pub(crate) fn layout(config: &Config) -> Result<Layout, RunError> {
+    refuse_undecided(&config.data_dir)?;
+    Ok(Layout::of(&config.data_dir, config.etcd_data == EtcdData::Convert)?)
+}
+
+/// Locks the directory of the node's files, and returns it. Files that belong into `member` move
+/// there first.
+pub(crate) async fn lock_node_dir(config: &Config) -> Result<(PathBuf, DataDirLock), RunError> {
+    let (data_dir, mut layout) = (&config.data_dir, layout(config)?);
+    if matches!(layout, Layout::ToBeMoved | Layout::PartlyMoved) {
+        let lock = DataDirLock::take(data_dir)?;
+        if layout == Layout::ToBeMoved {
+            sole_member::resume_force(data_dir, &lock)?;
+            let disk = start_disk(data_dir, "move-disk")?;
+            if inspect_and_fence(config, &disk).await? == DataDirKind::Native {
+                fence::raise(data_dir, config.etcd_wal_dir.as_deref())?;
+            }
+        }
+        layout::move_into_member(data_dir)?;
+        layout = Layout::InMember;
+    }
+    let node_dir = layout.node_dir(data_dir);
+    let lock = DataDirLock::take(&node_dir)?;
+    Ok((node_dir, lock))
+}
+
+pub(crate) fn start_disk(node_dir: &Path, thread: &'static str) -> Result<Arc<dyn Disk>, RunError> {
+    let failed = |source| RunError::Disk { folder: node_dir.display().to_string(), source };
+    Ok(Arc::new(RealDisk::start(node_dir, thread).map_err(failed)?))
+}
 
 /// Refuses a directory in which the node would hide etcd's data. Where it takes the place of a
 /// member of etcd, the options that name other members are outdated, and are dropped.
@@ -21,16 +58,22 @@ pub(crate) async fn check(
     config: &mut Config,
     disk: &Arc<dyn Disk>,
 ) -> Result<DataDirKind, RunError> {
-    let may_convert = config.etcd_data == EtcdData::Convert;
-    let wal_dir = config.etcd_wal_dir.as_deref();
-    refuse_partial(&config.data_dir, wal_dir, disk).await?;
-    let kind = inspect(&config.data_dir, disk, may_convert).await?;
-    if kind == DataDirKind::Converted {
-        complete(&config.data_dir, disk).await?;
-        fence::raise(&config.data_dir, wal_dir)?;
-    }
-    if kind != DataDirKind::Native && may_convert {
+    let kind = inspect_and_fence(config, disk).await?;
+    if kind != DataDirKind::Native && config.etcd_data == EtcdData::Convert {
         config.birth = BootstrapMode::Resume;
+    }
+    Ok(kind)
+}
+
+async fn inspect_and_fence(config: &Config, disk: &Arc<dyn Disk>) -> Result<DataDirKind, RunError> {
+    let (data_dir, wal_dir) = (&config.data_dir, config.etcd_wal_dir.as_deref());
+    if let Some(wal_dir) = wal_dir {
+        refuse_log_alone(data_dir, wal_dir, disk).await?;
+    }
+    let kind = inspect(data_dir, disk, config.etcd_data == EtcdData::Convert).await?;
+    if kind == DataDirKind::Converted {
+        complete(data_dir, disk).await?;
+        fence::raise(data_dir, wal_dir)?;
     }
     Ok(kind)
 }
@@ -46,7 +89,7 @@ pub(crate) async fn convert_if_due(
     if config.etcd_data == EtcdData::Convert
         && inspect(&config.data_dir, &world.log_disk, true).await? == DataDirKind::Unconverted
     {
-        prepare(&config.data_dir)?;
+        fence::check(&config.data_dir)?;
         let conversion = ConversionOptions {
             data_dir: config.data_dir.clone(),
             wal_dir: config.etcd_wal_dir.clone(),
@@ -59,10 +102,16 @@ pub(crate) async fn convert_if_due(
             on_waiting: || systemd::notify(systemd::SystemdState::Converting),
         };
         store = convert(conversion, peer_listener).await?;
+        fence_etcd_off(config)?;
     }
-    // Also without data of etcd: one that returned with the same flags would found an empty cluster.
+    Ok(store.map(Box::new))
+}
+
+/// Also where there never was an etcd: one that came with the same flags would found an empty
+/// cluster. The node must have its record, since a fence without one counts as a part of a copy.
+pub(crate) fn fence_etcd_off(config: &Config) -> Result<(), RunError> {
     if config.etcd_data == EtcdData::Convert {
         fence::raise(&config.data_dir, config.etcd_wal_dir.as_deref())?;
     }
-    Ok(store.map(Box::new))
+    Ok(())
 }

@@ -250,8 +250,11 @@ async fn the_unit_of_debian_starts_a_single_member_that_notifies_systemd() {
         ETCD_ADVERTISE_CLIENT_URLS=http://localhost:@client ./etcd",
     );
     let mut message = [0; 256];
-    let len = until("a notification", async || systemd.recv(&mut message)).await;
-    assert!(message[..len].starts_with(b"READY=1"), "{}", node.stderr());
+    // The first keeps systemd from ending a long conversion.
+    for wanted in ["EXTEND_TIMEOUT_USEC=", "READY=1"] {
+        let len = until("a notification", async || systemd.recv(&mut message)).await;
+        assert!(message[..len].starts_with(wanted.as_bytes()), "{}", node.stderr());
+    }
     machine.command(&mut node, PLAIN, "put k v").await;
 }
 

@@ -8,8 +8,8 @@ use std::{
 };
 
 use mainstay_tests::{
-    Client, Process, Signal, base64, crc32c, find_program, free_port, or_skip, temporary_directory,
-    until,
+    Client, CommandLine, Process, Signal, base64, crc32c, find_program, free_port, or_skip,
+    temporary_directory, until,
 };
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -224,20 +224,9 @@ impl Member {
         entries.map(|entry| describe(entry.expect("is there").path())).collect()
     }
 
-    /// Leaves the directory as the release without a fence did.
-    pub(super) fn remove_fence(&self) {
-        let snap = self.data_dir().join("member/snap");
-        fs::remove_file(&snap).expect("is the fence");
-        fs::rename(snap.with_extension("fenced"), snap).expect("is moved back");
-    }
-
-    /// Removes everything but `member` from the data directory, as the messages advise.
-    pub(super) fn remove_mainstays_files(&self) {
-        for entry in fs::read_dir(self.data_dir()).expect("lists") {
-            let path = entry.expect("is there").path();
-            if !path.ends_with("member") {
-                fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path)).expect("is removed");
-            }
-        }
+    /// Gives etcd its files back.
+    pub(super) async fn discard_later_writes(&self) {
+        let words = ["revert-etcd", "--later-writes", "discard", "--data-dir", &self.path("data")];
+        CommandLine::new(PROGRAM).run(&words).await.expect_exit(0);
     }
 }

@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use super::machine::{Machine, machine};
 
 /// The result with these options before etcd's flags, and those flags after them.
-async fn check(machine: &Machine, options: &str, flags: &str, exit: i32) -> Value {
+pub(super) async fn check(machine: &Machine, options: &str, flags: &str, exit: i32) -> Value {
     let words = format!("check-etcd -ojson {options} -- {} {flags}", machine.flags());
     machine.command(&words).await.expect_exit(exit).json()
 }
 
 #[track_caller]
-fn assert_finds(result: &Value, status: &str, check: &str, words: &str) {
+pub(super) fn assert_finds(result: &Value, status: &str, check: &str, words: &str) {
     let mut findings = result["findings"].as_array().expect("has findings").iter();
     let is_it = |finding: &Value| {
         (&finding["status"], &finding["check"]) == (&json!(status), &json!(check))

@@ -2,6 +2,7 @@
 
 use std::{
     path::{Path, PathBuf},
+    process::Command,
     time::Duration,
 };
 
@@ -16,9 +17,12 @@ use crate::PROGRAM;
 
 pub(super) struct Machine {
     etcd: PathBuf,
+    pub(super) etcdctl: PathBuf,
     /// The program that restores a snapshot.
     etcdutl: PathBuf,
     pub(super) client: Client,
+    /// The `host:port` for peers.
+    pub(super) peer_address: String,
     /// The flags for the name and the members.
     member_flags: String,
     pub(super) more_flags: String,
@@ -45,10 +49,12 @@ pub(super) fn machines(count: usize) -> Option<Vec<Machine>> {
     let cluster = cluster.collect::<Vec<_>>().join(",");
     // A sole member starts sooner with a short timeout; a long one selects the profile `wan`.
     let election_timeout_ms = if count == 1 { 300 } else { 1_500 };
-    let machine = |(number, peer)| Machine {
+    let machine = |(number, peer): (usize, &String)| Machine {
         etcd: etcd.clone(),
+        etcdctl: etcdctl.clone(),
         etcdutl: etcdutl.clone().unwrap_or_else(|| etcdctl.clone()),
         client: Client::new(&url(number)),
+        peer_address: peer.trim_start_matches("http://").to_owned(),
         member_flags: format!(
             "--name e{number} --listen-peer-urls {peer} --initial-advertise-peer-urls {peer} \
              --initial-cluster {cluster} --heartbeat-interval 30 \
@@ -108,6 +114,21 @@ impl Machine {
         self.start_etcd();
         let log = self.failure().await;
         assert!(log.contains("not a directory") || log.contains("proxy"), "{log}");
+    }
+
+    /// Checks that Mainstay does not start, and says `words`.
+    pub(super) async fn assert_refused(&mut self, words: &str) {
+        self.start_mainstay();
+        let log = self.failure().await;
+        assert!(log.contains(words), "{log}");
+    }
+
+    /// Runs a line of an operator's script in the directory around `data`.
+    pub(super) fn script(&self, line: &str) {
+        let mut shell = Command::new("sh");
+        let line = line.replace("etcdutl", &self.etcdutl.display().to_string());
+        let output = shell.args(["-ec", &line]).current_dir(self.path("")).output().expect("runs");
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
     /// Waits until the log of the server has `words`.

@@ -16,7 +16,10 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use mainstay_disaster_recovery::{MemberRecord, OfflineCheck, ProgressReporter};
-use mainstay_etcd_migration::data_dir::revert::{Revert, write_snapshot};
+use mainstay_etcd_migration::data_dir::{
+    layout::{Layout, LayoutError, data_dir_of, find_node_dir},
+    revert::{Revert, write_snapshot},
+};
 use mainstay_world::DataDirLock;
 use serde_json::json;
 
@@ -68,15 +71,22 @@ struct KeptState {
     digest: String,
 }
 
-pub(crate) async fn run(arguments: RevertEtcdArguments, output: Output) -> anyhow::Result<Exit> {
+pub(crate) async fn run(
+    mut arguments: RevertEtcdArguments,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    arguments.data_dir = data_dir_of(&arguments.data_dir).to_path_buf();
     let RevertEtcdArguments { data_dir, wal_dir, dry_run, .. } = &arguments;
     let keeps_writes = arguments.later_writes == LaterWrites::Keep;
-    let _lock = DataDirLock::take_existing(data_dir)?;
-    let revert =
-        Revert::of(data_dir, wal_dir.as_deref(), keeps_writes, OfflineCheck::is_node_file)?;
+    if let Err(refusal @ LayoutError::IsMember(_)) = Layout::of(data_dir, false) {
+        return Err(refusal.into());
+    }
+    let node_dir = find_node_dir(data_dir)?;
+    let _lock = DataDirLock::take_existing(&node_dir)?;
+    let revert = Revert::of(data_dir, wal_dir.as_deref(), keeps_writes)?;
     let mut state = None;
     if keeps_writes && !revert.is_resumed() {
-        let restored = Box::pin(restore(&arguments, &revert)).await;
+        let restored = Box::pin(restore(&arguments, &node_dir, &revert)).await;
         state =
             Some(restored.context("the directory is still the node's, with its data unchanged")?);
     }
@@ -109,10 +119,14 @@ pub(crate) async fn run(arguments: RevertEtcdArguments, output: Output) -> anyho
 }
 
 /// Makes a directory of etcd from the node's store, beside the files that are in use.
-async fn restore(arguments: &RevertEtcdArguments, revert: &Revert) -> anyhow::Result<KeptState> {
+async fn restore(
+    arguments: &RevertEtcdArguments,
+    node_dir: &Path,
+    revert: &Revert,
+) -> anyhow::Result<KeptState> {
     let program = arguments.etcdutl.clone().map_or_else(find_restorer, Ok)?;
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
-    let (node_id, mut state) = OfflineCheck::read_state(&arguments.data_dir, &progress).await?;
+    let (node_id, mut state) = OfflineCheck::read_state(node_dir, &progress).await?;
     let Some(own) = state.members.get(&node_id).filter(|_own| state.is_voter(node_id)).cloned()
     else {
         let why = "this node has no vote; revert the voters, and add it to etcd as a new member";

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::Args;
 use mainstay_disaster_recovery::KeptWrites;
+use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 
 use crate::{
     exit::{CommandRefused, Exit},
@@ -26,7 +27,8 @@ pub(crate) struct LostWritesArguments {
 pub(crate) async fn run(arguments: LostWritesArguments) -> anyhow::Result<Exit> {
     let directory = arguments.data_dir.display();
     let failed = || format!("the lost writes in {directory} cannot be listed; nothing was changed");
-    let Some(mut writes) = KeptWrites::open(&arguments.data_dir).await.with_context(failed)? else {
+    let node_dir = find_node_dir(&arguments.data_dir)?;
+    let Some(mut writes) = KeptWrites::open(&node_dir).await.with_context(failed)? else {
         let why = format!(
             "the node of {directory} has reported no lost writes; mainstay repairs names the member \
              that has"

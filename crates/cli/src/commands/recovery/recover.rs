@@ -25,6 +25,7 @@ use mainstay_disaster_recovery::{
     ProgressReporter,
     quorum_loss::{QuorumRecovery, RecoveryReport, RunningMember},
 };
+use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_world::Net;
 
 use crate::{
@@ -93,12 +94,17 @@ pub(crate) async fn run(
         return Err(UsageError(why.to_owned()).into());
     }
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
+    let node_dirs = arguments.data_dirs.iter().map(|path| find_node_dir(path));
+    let node_dirs = node_dirs.collect::<Result<Vec<_>, _>>()?;
     let survey = if arguments.accept_loss {
-        QuorumRecovery::of_intact_prefixes(&arguments.data_dirs, &progress).await?
+        QuorumRecovery::of_intact_prefixes(&node_dirs, &progress).await?
     } else {
-        QuorumRecovery::of(&arguments.data_dirs, &progress).await?
+        QuorumRecovery::of(&node_dirs, &progress).await?
     };
-    let findings = survey.report();
+    let mut findings = survey.report();
+    for (found, given) in findings.directories.iter_mut().zip(&arguments.data_dirs) {
+        found.path.clone_from(given);
+    }
     let damage = findings::damage(&findings).filter(|_damage| !arguments.accept_loss);
     if relocates {
         if let Some(damage) = damage {

@@ -315,7 +315,7 @@ async fn etcds_files_are_never_ignored() {
     assert!(matches!(node.inspect(true).await, Err(ConversionError::Marker { .. })));
     fs::remove_file(node.path().join(marker::NAME)).expect("is removed");
     assert!(matches!(node.inspect(true).await, Err(ConversionError::Unrelated { .. })));
-    fs::remove_dir_all(node.path().join(MEMBER)).expect("is removed");
+    fs::remove_dir_all(node.path().join("member/snap")).expect("is removed");
     assert_eq!(node.inspect(true).await.expect("may start"), DataDirKind::Native);
 }
 

@@ -25,6 +25,8 @@ pub(in crate::data_dir) fn etcd_fails(data_dir: &Path) -> bool {
 
 fn assert_fenced(data_dir: &Path) {
     assert!(hides(&data_dir.join("member/snap/db")) && !data_dir.join(GUARD).exists());
+    // What makes releases up to 0.1.2 refuse the directory.
+    assert!(data_dir.join(LOG).is_dir() && !data_dir.join(UNRENAMED_DATABASE).exists());
     assert_eq!(steps_to_raise(data_dir, None).expect("is read"), []);
 }
 
@@ -38,7 +40,7 @@ fn after_any_step_etcd_fails_and_the_next_start_completes_the_fence() {
         assert!(etcd_fails(data_dir), "after {done} of {steps:?}");
         raise(data_dir, None).expect("is completed");
         assert_fenced(data_dir);
-        assert_eq!(fs::read(data_dir.join(KEPT).join("db")).expect("is kept"), b"old");
+        assert_eq!(fs::read(data_dir.join(KEPT_DATABASE)).expect("is kept"), b"old");
         if done == steps.len() {
             return assert!(done >= 4);
         }
@@ -46,7 +48,7 @@ fn after_any_step_etcd_fails_and_the_next_start_completes_the_fence() {
 }
 
 #[test]
-fn a_directory_whose_member_was_deleted_is_fenced_again() {
+fn a_directory_without_member_is_fenced_too() {
     let directory = tempfile::tempdir().expect("a directory");
     raise(directory.path(), None).expect("is raised");
     assert_fenced(directory.path());

@@ -1,23 +1,27 @@
 //! Stops the way back after each of its steps.
 
 use super::*;
-use crate::data_dir::fence::tests::{etcd_directory, etcd_fails, write};
+use crate::data_dir::{
+    fence::tests::{etcd_directory, etcd_fails, write},
+    marker,
+};
 
 fn read(path: &Path) -> Option<String> {
     fs::read_to_string(path).ok()
 }
 
 fn open(data_dir: &Path, keeps_writes: bool) -> Result<Revert, RevertError> {
-    Revert::of(data_dir, None, keeps_writes, |name| name == "folder")
+    Revert::of(data_dir, None, keeps_writes)
 }
 
 /// Interrupts the way back after `done` steps and repeats it. Returns whether steps were left.
-fn is_completed_after(done: usize, keeps_writes: bool, has_wal_dir: bool) -> bool {
+fn is_completed_after(done: usize, keeps_writes: bool, has_wal_dir: bool, node_dir: &str) -> bool {
     let directory = etcd_directory();
     let data_dir = directory.path();
     let log = data_dir.join(if has_wal_dir { "elsewhere" } else { LOG });
-    for name in ["folder", marker::NAME, "foreign"] {
-        write(&data_dir.join(name), name);
+    let node_dir = data_dir.join(node_dir);
+    for path in [node_dir.join("folder"), node_dir.join(marker::NAME), data_dir.join("foreign")] {
+        write(&path, "");
     }
     for name in ["0-0.wal", "1-9.wal"] {
         write(&log.join(name), "old");
@@ -36,14 +40,15 @@ fn is_completed_after(done: usize, keeps_writes: bool, has_wal_dir: bool) -> boo
     let is_whole = || {
         [data_dir.join("member/snap/db"), log.join("0-0.wal")].iter().all(|it| read(it) == expected)
             && log.join("1-9.wal").exists() != keeps_writes
-            && !data_dir.join("folder").exists()
+            && !node_dir.join("folder").exists()
+            && !data_dir.join(LEAVING).exists()
     };
 
     let steps = begin().steps().expect("is read");
     steps::run(&steps[..done]).expect("runs");
     let context = format!("after {done} of {steps:?}");
     assert!(etcd_fails(data_dir) || is_whole(), "{context}");
-    let is_untouched = data_dir.join("folder").exists() && data_dir.join(marker::NAME).exists();
+    let is_untouched = node_dir.join("folder").exists() && node_dir.join(marker::NAME).exists();
     let is_refused = is_interrupted(data_dir).expect("is read");
     assert!(is_refused || is_untouched || done == steps.len(), "a node would start {context}");
     if is_refused {
@@ -68,8 +73,11 @@ fn is_completed_after(done: usize, keeps_writes: bool, has_wal_dir: bool) -> boo
 #[test]
 fn after_any_step_etcd_fails_or_has_all_its_files_and_a_second_run_completes_them() {
     for (keeps_writes, has_wal_dir) in [(false, true), (true, false), (true, true)] {
-        let steps = (1..).take_while(|done| is_completed_after(*done, keeps_writes, has_wal_dir));
-        assert!(steps.count() > 8);
+        for node_dir in ["", NODE_DIR] {
+            let is_left =
+                |done: &usize| is_completed_after(*done, keeps_writes, has_wal_dir, node_dir);
+            assert!((1..).take_while(is_left).count() > 8);
+        }
     }
 }
 

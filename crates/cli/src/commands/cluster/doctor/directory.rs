@@ -5,6 +5,7 @@ use std::{path::Path, sync::Arc};
 use mainstay_client::diagnosis::text::count;
 use mainstay_client::doctor::Finding;
 use mainstay_disaster_recovery::{OfflineCheck, ProgressReporter};
+use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 
 use crate::commands::recovery::recover::RecoveryProgressBar;
 
@@ -13,7 +14,11 @@ use crate::commands::recovery::recover::RecoveryProgressBar;
 pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let subject = data_dir.display().to_string();
-    match OfflineCheck::of(data_dir, &progress).await {
+    let node_dir = match find_node_dir(data_dir) {
+        Ok(node_dir) => node_dir,
+        Err(error) => return vec![Finding::fail("folder", &subject, error.to_string(), "")],
+    };
+    match OfflineCheck::of(&node_dir, &progress).await {
         Ok(examination) => findings(&subject, &examination),
         Err(error) => {
             let remedy = if error.is_in_use() {

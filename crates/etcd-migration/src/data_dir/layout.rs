@@ -1,0 +1,295 @@
+//! Where in a data directory the files of the node are; ADR 38 has the reasons.
+//!
+//! etcd keeps everything in `member`, and its operators copy, restore and remove just that. So a node
+//! in etcd's place keeps everything in `member/mainstay`. Any other node uses the data directory
+//! itself, as did releases up to 0.1.2, `mainstay restore` and `mainstay recover`; such files move
+//! when the node starts in etcd's place.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use mainstay_storage::{NODE_RECORD_FILE, PEER_SECRET_FILE, is_node_file, is_state_file};
+use tracing::info;
+
+use crate::data_dir::{
+    fence, marker,
+    steps::{self, Step, exists},
+};
+
+pub(super) const NODE_DIR: &str = "member/mainstay";
+
+/// Its name until it has all files, so that no copy of `member` has a part of them under the other.
+const UNFINISHED: &str = "member/mainstay.moving";
+
+/// It moves last, and so shows whether all files have moved.
+const LOCK: &str = "LOCK";
+
+const HISTORY: &str = "history";
+
+/// The beginnings of the names of what a node keeps besides its storage and its history.
+const KEPT_BY_THE_NODE: [&str; 5] =
+    [marker::NAME, "forced", "before-forced-", "damaged-", "removed-"];
+
+/// Why a data directory has no place for a node. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum LayoutError {
+    /// A node has run there, and its files are missing.
+    #[error(
+        "{} has a part of a Mainstay node, and lacks its log, vote and snapshot in \
+         `member/mainstay`; nothing was changed. A copy of `member` that was made under release 0.1.2 \
+         has none of them: they were beside `member`. Restore a whole copy; or remove `member` to \
+         begin as a new member; or, for etcd's older data if it is still there, run `mainstay \
+         revert-etcd --later-writes discard`",
+        directory.display()
+    )]
+    Incomplete {
+        /// The data directory.
+        directory: PathBuf,
+    },
+    /// There are files of a node in both places.
+    #[error(
+        "{} has the files of two nodes, one in `member/mainstay` and one beside `member`; nothing \
+         was changed. To go on with the first, move everything but `member` away; for the second, \
+         move `member` away",
+        directory.display()
+    )]
+    TwoNodes {
+        /// The data directory.
+        directory: PathBuf,
+    },
+    /// It has what belongs into `member`.
+    #[error(
+        "{0} is a copy of `member`, and not a data directory; nothing was changed. Move it to \
+         DIR/member, and give DIR as the data directory"
+    )]
+    IsMember(String),
+    /// An interrupted move has left the files in two places.
+    #[error(
+        "the node of {} was interrupted while it moved its files into `member`; start it once, which \
+         completes that",
+        directory.display()
+    )]
+    Moving {
+        /// The data directory.
+        directory: PathBuf,
+    },
+    /// A file cannot be examined or moved.
+    #[error(
+        "the files in {} cannot be examined, or moved into `member/mainstay`; nothing is lost, and \
+         the next start continues",
+        directory.display()
+    )]
+    Files {
+        /// The data directory.
+        directory: PathBuf,
+        /// The error of the OS.
+        #[source]
+        source: io::Error,
+    },
+}
+
+/// Where a starting node finds its files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    /// In the data directory itself.
+    Flat,
+    /// There, and they belong into `member`: see [`move_into_member`].
+    ToBeMoved,
+    /// The same, and some have moved already.
+    PartlyMoved,
+    /// In `member/mainstay`, which may not exist yet.
+    InMember,
+}
+
+impl Layout {
+    /// Examines `data_dir`, and changes nothing. `replaces_etcd` says whether the node may convert.
+    ///
+    /// # Errors
+    /// [`LayoutError`] if a node would found a new cluster there, or serve old data.
+    pub fn of(data_dir: &Path, replaces_etcd: bool) -> Result<Self, LayoutError> {
+        // The lock of the directory has the better message.
+        if !data_dir.is_dir() {
+            let is_new = replaces_etcd && !data_dir.exists();
+            return Ok(if is_new { Self::InMember } else { Self::Flat });
+        }
+        Contents::read(data_dir).map_err(in_directory(data_dir))?.layout(data_dir, replaces_etcd)
+    }
+
+    /// The directory with the node's files.
+    #[must_use]
+    pub fn node_dir(self, data_dir: &Path) -> PathBuf {
+        match self {
+            Self::InMember => data_dir.join(NODE_DIR),
+            Self::Flat | Self::ToBeMoved | Self::PartlyMoved => data_dir.to_path_buf(),
+        }
+    }
+}
+
+/// The directory with the files of the stopped node whose data directory, or copy of `member`, is
+/// `path`. Whether they are all there is not checked.
+///
+/// # Errors
+/// [`LayoutError`] if they are in two places.
+pub fn find_node_dir(path: &Path) -> Result<PathBuf, LayoutError> {
+    let has_node_dir = path.join(NODE_DIR).is_dir();
+    match Layout::of(path, has_node_dir) {
+        Ok(Layout::PartlyMoved) => Err(LayoutError::Moving { directory: path.to_path_buf() }),
+        Ok(layout) => Ok(layout.node_dir(path)),
+        Err(LayoutError::IsMember(_)) if path.join("mainstay").is_dir() => {
+            Ok(path.join("mainstay"))
+        }
+        Err(LayoutError::Incomplete { .. }) if has_node_dir => Ok(path.join(NODE_DIR)),
+        Err(error @ LayoutError::TwoNodes { .. }) => Err(error),
+        // Reading the directory says what is wrong with it.
+        Err(_other) => Ok(path.to_path_buf()),
+    }
+}
+
+/// The data directory around `path` if that is a `member/mainstay`, and otherwise `path`.
+#[must_use]
+pub fn data_dir_of(path: &Path) -> &Path {
+    match path.ancestors().nth(2).filter(|_around| path.ends_with(NODE_DIR)) {
+        Some(around) if around.as_os_str().is_empty() => Path::new("."),
+        Some(around) => around,
+        None => path,
+    }
+}
+
+/// Moves the node's files from `data_dir` into `member`, or completes that. The caller holds the
+/// lock of `data_dir`, and has raised the fence if the node has data.
+///
+/// # Errors
+/// [`LayoutError::Files`].
+pub fn move_into_member(data_dir: &Path) -> Result<(), LayoutError> {
+    let to = data_dir.join(NODE_DIR);
+    let run = || {
+        // What a start has left that was refused, or waited for other members.
+        if exists(&to.join(HISTORY))? {
+            fs::remove_dir_all(to.join(HISTORY))?;
+        }
+        steps::run(&steps_to_move(data_dir)?)
+    };
+    run().map_err(in_directory(data_dir))?;
+    info!(directory = %to.display(), "the node's files have moved, so that a copy of `member` has them");
+    Ok(())
+}
+
+fn steps_to_move(data_dir: &Path) -> io::Result<Vec<Step>> {
+    let (unfinished, to) = (data_dir.join(UNFINISHED), data_dir.join(NODE_DIR));
+    let mut steps = vec![Step::MakeDirectory(data_dir.join("member"))];
+    steps.push(Step::MakeDirectory(unfinished.clone()));
+    // The votes go first: without them, an earlier release does not use the rest.
+    let names = own_names(data_dir)?.into_iter().rev().chain([LOCK.to_owned()]);
+    steps.extend(names.map(|name| Step::Move(data_dir.join(&name), unfinished.join(name))));
+    if exists(&to)? {
+        steps.push(Step::Remove(to.join(LOCK)));
+    }
+    steps.push(Step::Rename(unfinished, to));
+    Ok(steps)
+}
+
+/// The sorted names of what belongs to the node in `directory`, without its lock.
+pub(super) fn own_names(directory: &Path) -> io::Result<Vec<String>> {
+    let mut names = steps::names(directory)?;
+    names.retain(|name| {
+        is_node_file(name)
+            || name == HISTORY
+            || KEPT_BY_THE_NODE.iter().any(|beginning| name.starts_with(beginning))
+    });
+    Ok(names)
+}
+
+/// How much of a node a directory has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum NodeFiles {
+    None,
+    /// Files that no new node has, but none by which a start knows that it is not new.
+    Traces,
+    /// Enough that its start finds out what is missing.
+    Identified,
+}
+
+impl NodeFiles {
+    fn of(directory: &Path) -> io::Result<Self> {
+        let of_name = |name: String| match name.as_str() {
+            // Or the node was interrupted while it replaced its files.
+            NODE_RECORD_FILE | "forced-moving" => Self::Identified,
+            name if name.starts_with("removed-") => Self::Identified,
+            PEER_SECRET_FILE | marker::NAME => Self::Traces,
+            name if name.starts_with("values-") => Self::Traces,
+            name if is_state_file(name) => Self::Identified,
+            _ => Self::None,
+        };
+        Ok(steps::names(directory)?.into_iter().map(of_name).max().unwrap_or(Self::None))
+    }
+}
+
+/// What decides the layout.
+struct Contents {
+    outer: NodeFiles,
+    inner: NodeFiles,
+    etcd: fence::EtcdState,
+    is_partly_moved: bool,
+    is_converted: bool,
+    is_member: bool,
+}
+
+impl Contents {
+    fn read(data_dir: &Path) -> io::Result<Self> {
+        let has = |name: &str| exists(&data_dir.join(name));
+        Ok(Self {
+            outer: NodeFiles::of(data_dir)?,
+            inner: NodeFiles::of(&data_dir.join(NODE_DIR))?,
+            etcd: fence::EtcdState::of(data_dir)?,
+            // A copy of `member` that was made meanwhile has neither lock.
+            is_partly_moved: has(UNFINISHED)?
+                && (has(LOCK)? || exists(&data_dir.join(UNFINISHED).join(LOCK))?),
+            is_converted: has(marker::NAME)?,
+            is_member: has("snap/db")? || fence::is_fence(&data_dir.join("snap")),
+        })
+    }
+
+    fn layout(&self, data_dir: &Path, replaces_etcd: bool) -> Result<Layout, LayoutError> {
+        use fence::EtcdState::{Absent, Fenced};
+
+        let directory = data_dir.to_path_buf();
+        let found = self.outer.max(self.inner);
+        if self.outer > NodeFiles::None && self.inner > NodeFiles::None {
+            return Err(LayoutError::TwoNodes { directory });
+        }
+        if self.is_partly_moved && self.inner == NodeFiles::None {
+            return Ok(Layout::PartlyMoved);
+        }
+        match (found, self.etcd) {
+            (NodeFiles::None | NodeFiles::Traces, Fenced) => {
+                return Err(LayoutError::Incomplete { directory });
+            }
+            (NodeFiles::Traces, Absent) if replaces_etcd || self.inner == found => {
+                return Err(LayoutError::Incomplete { directory });
+            }
+            (NodeFiles::None, Absent) if self.is_member => {
+                return Err(LayoutError::IsMember(directory.display().to_string()));
+            }
+            _ => {}
+        }
+        let belongs_into_member = replaces_etcd
+            || self.is_converted
+            || self.etcd == Fenced
+            || self.inner > NodeFiles::None;
+        Ok(match (belongs_into_member, self.outer) {
+            (false, _) => Layout::Flat,
+            (true, NodeFiles::None) => Layout::InMember,
+            (true, NodeFiles::Traces | NodeFiles::Identified) => Layout::ToBeMoved,
+        })
+    }
+}
+
+fn in_directory(data_dir: &Path) -> impl Fn(io::Error) -> LayoutError {
+    move |source| LayoutError::Files { directory: data_dir.to_path_buf(), source }
+}
