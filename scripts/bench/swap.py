@@ -231,7 +231,8 @@ def main() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
     cluster = Cluster(etcd, mainstay, Path(work), int(port))
     try:
-        is_right = {"killed": killed, "large": large}[mode](cluster, *map(int, numbers))
+        modes: dict[str, Callable[..., bool]] = {"killed": killed, "large": large}
+        is_right = modes[mode](cluster, *map(int, numbers))
     except Refused as why:
         sys.exit(str(why))
     finally:

@@ -16,7 +16,12 @@ class DebianMachine:
         self.units = sandbox.directory(f"{name}/units")
         self.process: Process
         self._sandbox = sandbox
-        self._command = self._own_command = f"{etcd} $DAEMON_ARGS"
+        self._own_unit = {
+            "ExecStart": f"{etcd} $DAEMON_ARGS",
+            "Restart": "on-abnormal",
+            "TimeoutStartSec": "90",
+        }
+        self.unit = dict(self._own_unit)
         self._notifications = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self._notifications.bind(str(sandbox.root / f"{name}.notify"))
         self._notifications.settimeout(WAIT_SECONDS)
@@ -34,7 +39,8 @@ class DebianMachine:
         }
 
     def start(self) -> None:
-        command = shlex.split(self._command.replace("$DAEMON_ARGS", self.variables["DAEMON_ARGS"]))
+        line = self.unit["ExecStart"].replace("$DAEMON_ARGS", self.variables["DAEMON_ARGS"])
+        command = shlex.split(line)
         self.process = self._sandbox.start(self.name, command, self.variables)
 
     def wait_until_started(self) -> None:
@@ -44,14 +50,14 @@ class DebianMachine:
 
     def systemctl(self, arguments: str) -> None:
         if arguments == "daemon-reload":
-            self._command = self._own_command
+            self.unit = dict(self._own_unit)
             for drop_in in self.units.glob("etcd.service.d/*.conf"):
-                section, reset, start = drop_in.read_text().splitlines()
+                section, reset, *lines = drop_in.read_text().splitlines()
                 expect(
                     (section, reset) == ("[Service]", "ExecStart="),
                     f"{drop_in} keeps the old command",
                 )
-                self._command = start.removeprefix("ExecStart=")
+                self.unit |= dict(line.split("=", 1) for line in lines)
         elif arguments == "stop etcd":
             self.process.stop()
         elif arguments == "start --no-block etcd":

@@ -7,6 +7,8 @@ of a block marked `sh until` is repeated until it succeeds.
 import os
 import re
 from collections.abc import Callable, Mapping
+from functools import partial
+from itertools import groupby
 
 from debian import DebianMachine
 from kubeadm import Kubeadm, Store
@@ -42,7 +44,7 @@ def _shell(sandbox: Sandbox, replacements: Mapping[str, object]) -> Callable[[st
 
 
 def _repeat(shell: Callable[[str], str], block: str) -> list[str]:
-    return [until(command, lambda: shell(command)) for command in block.splitlines()]
+    return [until(command, partial(shell, command)) for command in block.splitlines()]
 
 
 def _way_back() -> list[str]:
@@ -50,11 +52,14 @@ def _way_back() -> list[str]:
 
 
 def _on(machine: DebianMachine, shell: Callable[[str], str], block: str) -> None:
-    for command in block.splitlines():
-        if command.startswith("systemctl "):
-            machine.systemctl(command.removeprefix("systemctl "))
+    """Runs the lines between two calls of systemctl together, since they may be a here-document."""
+    lines = groupby(block.splitlines(), lambda line: line.startswith("systemctl "))
+    for is_systemctl, commands in lines:
+        if is_systemctl:
+            for command in commands:
+                machine.systemctl(command.removeprefix("systemctl "))
         else:
-            shell(command)
+            shell("\n".join(commands))
 
 
 def _kubeadm(sandbox: Sandbox) -> None:
@@ -130,6 +135,7 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
             {
                 "/etc/systemd/system": machine.units,
                 "/etc/default/etcd": machine.units / "default",
+                "/var/backups": sandbox.directory(f"{machine.name}/backups"),
                 "/var/lib/etcd/default": machine.variables["ETCD_DATA_DIR"],
                 "runuser -u etcd -- ": "",
                 "/usr/bin/mainstay": sandbox.mainstay,
@@ -143,13 +149,15 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
     expect(shells[0](uses_v3) == "db1\n", "the leader is not printed")
 
     for shell in shells:
-        until("the check", lambda: "all 3 are in reach" in shell(check))
+        until("the check", lambda shell=shell: "all 3 are in reach" in shell(check))
     for machine, shell in zip(machines, shells):
         _on(machine, shell, change)
     for machine, shell in zip(machines, shells):
         machine.wait_until_started()
         _repeat(shell, verify)
         expect("mainstay" in machine.client.call("/version"), f"{machine.name} is still an etcd")
+        expect(machine.unit["Restart"] == "on-failure", "a node with the exit code 74 stays down")
+        expect(machine.unit["TimeoutStartSec"] == "infinity", "a long conversion is ended")
     passed("Debian's package: three members are replaced by a drop-in of the unit")
 
     (shown,) = _repeat(shells[0], shows_leader)
@@ -167,14 +175,15 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
     leader = {"key": encoded("/service/demo/leader")}
     # A linearizable read also makes each member apply the last write.
     latest = [machine.client.call("/v3/kv/range", leader)["kvs"] for machine in machines]
-    for block in (stop, keep, start):
+    (copy,) = _blocks("Copying and restoring `member`", "sh")
+    for block in (stop, copy, keep, start):
         for machine, shell in zip(machines, shells):
             _on(machine, shell, block)
     for machine, pairs in zip(machines, latest):
-        expect("mainstay" not in until("etcd", lambda: machine.client.call("/version")), "no etcd")
-        found = until("the key", lambda: machine.client.call("/v3/kv/range", leader))
+        expect("mainstay" not in until("etcd", partial(machine.client.call, "/version")), "no etcd")
+        found = until("the key", partial(machine.client.call, "/v3/kv/range", leader))
         expect(found["kvs"] == pairs, f"{machine.name} lacks the later writes: {found}")
-    passed("the way back: three members of etcd have the later writes")
+    passed("copies of `member` are sound; the way back: three members have the later writes")
 
 
 def _claim_leader(member: Server, target: str, name: str, lease: str) -> bool:
