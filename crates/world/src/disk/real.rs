@@ -46,8 +46,8 @@ struct DiskThread {
     /// The directory itself, opened at start, so that syncing it never fails for lack of a
     /// descriptor.
     directory: File,
-    /// Whether its file system counts the links of a directory, which are 0 after its removal.
-    counts_links: bool,
+    /// Its device and inode.
+    identity: (u64, u64),
     files: Arc<OpenFiles>,
     /// The files that are read with direct I/O.
     direct: BTreeSet<FileId>,
@@ -88,7 +88,7 @@ impl RealDisk {
         let opened = File::open(directory)?;
         let mut directory = DiskThread {
             path: directory.to_path_buf(),
-            counts_links: opened.metadata()?.nlink() > 0,
+            identity: identity_of(directory)?,
             directory: opened,
             files: Arc::clone(&files),
             direct: BTreeSet::new(),
@@ -209,29 +209,29 @@ impl Disk for RealDisk {
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
-        self.submit(|directory| {
-            directory.check_not_removed()?;
-            directory.directory.sync_all()
-        })
+        self.submit(|directory| directory.path().and_then(|_path| directory.directory.sync_all()))
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {
         let (from, to) = (from.to_owned(), to.to_owned());
         self.submit(move |directory| {
-            std::fs::rename(directory.path.join(from), directory.path.join(to))
+            let path = directory.path()?;
+            std::fs::rename(path.join(from), path.join(to))
         })
     }
 
     fn remove(&self, name: &str) -> DiskFuture<()> {
         let name = name.to_owned();
-        self.submit(move |directory| directory.removal.remove(&directory.path.join(name)))
+        self.submit(move |directory| {
+            let path = directory.path()?.join(name);
+            directory.removal.remove(&path)
+        })
     }
 
     fn list(&self) -> DiskFuture<Vec<String>> {
         self.submit(|directory| {
-            directory.check_not_removed()?;
             let mut names = Vec::new();
-            for entry in std::fs::read_dir(&directory.path)? {
+            for entry in std::fs::read_dir(directory.path()?)? {
                 let entry = entry?;
                 if entry.file_type()?.is_file() {
                     names.push(entry.file_name().to_string_lossy().into_owned());
@@ -248,16 +248,17 @@ impl Disk for RealDisk {
 }
 
 impl DiskThread {
-    /// A new directory at the same path is neither locked nor synced, so it does not count.
-    fn check_not_removed(&self) -> io::Result<()> {
-        if self.counts_links && self.directory.metadata()?.nlink() == 0 {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "the directory was removed"));
+    /// The path of the directory, if it still leads there. Another directory at that path, such as a
+    /// restored backup, is neither locked nor synced, and must not be changed.
+    fn path(&self) -> io::Result<&Path> {
+        if identity_of(&self.path)? != self.identity {
+            return Err(io::Error::new(io::ErrorKind::NotFound, "the directory was replaced"));
         }
-        Ok(())
+        Ok(&self.path)
     }
 
     fn open(&mut self, name: &str, options: &OpenOptions) -> io::Result<FileId> {
-        let file = options.open(self.path.join(name))?;
+        let file = options.open(self.path()?.join(name))?;
         let id = FileId(self.next_file);
         self.next_file += 1;
         self.files.lock_mut().insert(id, Arc::new(file));
@@ -278,6 +279,10 @@ impl OpenFiles {
     fn lock_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<FileId, Arc<File>>> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn identity_of(path: &Path) -> io::Result<(u64, u64)> {
+    path.metadata().map(|found| (found.dev(), found.ino()))
 }
 
 fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Bytes> {
@@ -413,6 +418,19 @@ mod tests {
         std::fs::create_dir(directory.path()).expect("is created");
         let errors = [disk.list().await.err(), disk.sync_directory().await.err()];
         assert_eq!(errors.map(|error| Some(error?.kind())), [Some(io::ErrorKind::NotFound); 2]);
+    }
+
+    #[tokio::test]
+    async fn a_directory_that_has_taken_the_place_of_the_own_is_not_changed() {
+        let around = tempfile::tempdir().expect("a directory");
+        let [own, moved] = ["own", "moved"].map(|name| around.path().join(name));
+        std::fs::create_dir(&own).expect("is created");
+        let disk = RealDisk::start(&own, "disk").expect("a thread");
+        std::fs::rename(&own, moved).and_then(|()| std::fs::create_dir(&own)).expect("is replaced");
+        std::fs::write(own.join("a"), "").expect("is written");
+        assert!(disk.create("b").await.is_err() && disk.open("a").await.is_err());
+        assert!(disk.rename("a", "b").await.is_err() && disk.remove("a").await.is_err());
+        assert!(own.join("a").exists());
     }
 
     #[tokio::test]
