@@ -81,7 +81,7 @@ impl StartRepair {
     }
 
     /// Reads what is left. A member that has lost its vote cannot know what it has promised, unless it
-    /// is the only one: it has then voted for nobody else.
+    /// is the only one: it has then voted for nobody else, and needs only the whole log.
     pub(super) async fn survey(
         &self,
         own: &LocalIdentity,
@@ -105,7 +105,9 @@ impl StartRepair {
         };
         match survey(true).await {
             Ok(directory)
-                if directory.is_log_usable() && is_sole_member(own.node_id, &directory) =>
+                if directory.is_log_usable()
+                    && !directory.may_lack_later_segments()
+                    && is_sole_member(own.node_id, &directory) =>
             {
                 Ok(directory)
             }

@@ -276,6 +276,17 @@ impl DamagedDirectory {
         self.log.is_end_known
     }
 
+    /// Whether later segments may be missing together with the vote file, which records the end of the
+    /// log. They are not if the spare that follows the last used segment is there.
+    #[must_use]
+    pub fn may_lack_later_segments(&self) -> bool {
+        let FileInventory { votes, segments, leftovers, .. } = &self.inventory;
+        let spare = self.log.segment.saturating_add(1);
+        votes.is_empty()
+            && !segments.contains(&spare)
+            && !leftovers.iter().any(|name| name.starts_with(&segment_name(spare)))
+    }
+
     /// Whether what looks like a torn write follows the last sound frame.
     #[must_use]
     pub const fn has_torn_tail(&self) -> bool {

@@ -51,8 +51,9 @@ pub(crate) struct LogSurvey {
     pub(crate) committed: Option<LogPosition>,
     /// The highest index that a sound record purges.
     pub(crate) purged: Option<u64>,
-    /// The sequence of the last sound frame.
+    /// The sequence of the last sound frame, and its segment.
     pub(crate) sequence: u64,
+    pub(crate) segment: u64,
     /// The entries that the caller asked for, unless they are known to be truncated.
     pub(crate) notable: Vec<LogEntry>,
     pub(crate) damage: Vec<DamagedRange>,
@@ -173,6 +174,7 @@ impl Surveyor {
         self.before =
             Some(LogEnd { segment: segment.id, sequence, end: bytes.end, checksum: head.checksum });
         self.survey.sequence = self.survey.sequence.max(sequence);
+        self.survey.segment = segment.id;
         for record in records {
             match record {
                 WalRecord::Base(base) => {
