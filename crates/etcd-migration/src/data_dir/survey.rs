@@ -210,8 +210,9 @@ fn members(
     let log = (1..LOG_ATTEMPTS).find_map(|_attempt| read_log().ok()).map_or_else(read_log, Ok)?;
     let name = format!("member/snap/{:016x}-{:016x}.snap", log.snapshot.term, log.snapshot.index);
     let snapshot_file = read_whole(&data_dir.join(name)).ok();
-    let committed = position.index.max(log.state.commit);
-    let members = Members::of((table, position.index), &log, snapshot_file, committed)
+    // An idle etcd does not record that its last entry is committed; a conversion applies it, too.
+    let last = position.index.max(log.last_index());
+    let members = Members::of((table, position.index), &log, snapshot_file, last)
         .map_err(|why| ConversionError::damaged(&data_dir.join("member"), why))?;
     let member_id = log.owner.member_id;
     if !members.present.contains_key(&member_id) {

@@ -41,6 +41,8 @@ async fn a_move_to_tls_that_began_under_etcd_is_checked_swapped_completed_and_ta
     }
     let [first, second, third] = &mut machines[..] else { unreachable!("there are three") };
     update(first, second, &certificates, "https").await;
+    // No write has followed the update.
+    assert_finds(&check(second, "", "", 1).await, "fail", "members", "is not reached at https://");
     first.start_etcd();
     first.put("under etcd").await;
     assert_eq!(second.value().await, "under etcd");
@@ -49,7 +51,9 @@ async fn a_move_to_tls_that_began_under_etcd_is_checked_swapped_completed_and_ta
         assert_finds(&check(machine, "", "", 0).await, "ok", "members", "all 3 are in reach");
     }
     let unreached = format!("is not reached at https://{}", first.peer_address);
-    for flags in [&foreign, "--peer-trusted-ca-file="] {
+    let untrusted =
+        format!("{foreign} {}", &certificates[certificates.rfind("--").expect("has flags")..]);
+    for flags in [&foreign, &untrusted, "--peer-trusted-ca-file="] {
         assert_finds(&check(second, "", flags, 1).await, "fail", "members", &unreached);
     }
     let plain = format!(

@@ -124,8 +124,9 @@ impl Peers {
         if is_due && !absent.is_empty() {
             warn!(
                 "this node serves once every member of etcd's cluster runs Mainstay, and waits for \
-                 {absent}. Stop etcd there and start Mainstay on its data directory; to go back, or \
-                 to remove a member that is gone, start etcd here again"
+                 {absent}. Stop etcd there and start Mainstay on its data directory; if it runs, \
+                 compare the scheme of its peer URL and the certificates. To go back, or to remove a \
+                 member that is gone, start etcd here again"
             );
             self.reported = Some((absent, Instant::now()));
         }

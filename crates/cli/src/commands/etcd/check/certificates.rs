@@ -52,7 +52,7 @@ pub(super) async fn check(
         findings.extend(tried.unwrap_or_else(|error| vec![refused(error)]));
     }
     if findings.is_empty() {
-        findings.push(Finding::new(Status::Ok, CHECK, "the flags name none"));
+        findings.push(Finding::new(Status::Ok, CHECK, "no listener has TLS"));
     }
     findings
 }

@@ -4,13 +4,14 @@
 //! etcd tries all URLs of a member, follows HTTP proxies, and accepts more certificates. A node dials
 //! the first URL, with a protocol of its own.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_etcd_migration::data_dir::survey::SurveyedMember;
 use mainstay_node::Config;
 use mainstay_tls::Protocol;
-use mainstay_world::{Net, RealNet, timeout, with_causes};
+use mainstay_world::{Net, RealNet, Stream, timeout, with_causes};
+use tokio::io::AsyncReadExt as _;
 
 use super::finding::{Finding, Status};
 
@@ -18,6 +19,9 @@ const CHECK: &str = "members";
 
 /// The time limit for connecting to another member.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+
+/// How long a member is given to refuse this one's certificate.
+const REFUSAL_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn check(config: &Config, members: &[SurveyedMember]) -> Vec<Finding> {
     if members.len() == 1 {
@@ -82,7 +86,8 @@ async fn other(config: &Config, member: &SurveyedMember) -> Option<Finding> {
         Err(why) => {
             format!("{why}; all members wait for it, so start it, or run `etcdctl member remove`")
         }
-        Ok(()) => {
+        Ok(stream) => {
+            drop(stream);
             // etcd speaks HTTP there, and a member that was replaced already does not.
             let as_etcd = handshake(config, member, has_https, Protocol::Http1).await.err()?;
             handshake(config, member, has_https, Protocol::Peer).await.err()?;
@@ -103,7 +108,16 @@ async fn handshake(
     match config.peer_net(Arc::new(RealNet), protocol) {
         Ok(Some(net)) => {
             net.set_peer_urls(member.peer_urls.clone());
-            connect(&net, member).await
+            let mut stream = connect(&net, member).await?;
+            // TLS 1.3 refuses a client only after the handshake. etcd also closes connections for
+            // their source address, which a node does not check.
+            if !has_https {
+                return Ok(());
+            }
+            match timeout(REFUSAL_WAIT, stream.read_u8()).await {
+                Ok(Err(error)) if is_of_tls(&error) => Err(with_causes(&error)),
+                _accepted => Ok(()),
+            }
         }
         Ok(None) | Err(_) if !has_https => Ok(()),
         Ok(None) => Err("this member would dial it in plain text; give it --peer-cert-file, \
@@ -113,9 +127,13 @@ async fn handshake(
     }
 }
 
-async fn connect(net: &dyn Net, member: &SurveyedMember) -> Result<(), String> {
+fn is_of_tls(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData)
+}
+
+async fn connect(net: &dyn Net, member: &SurveyedMember) -> Result<Stream, String> {
     match timeout(CONNECT_DEADLINE, net.connect(&member.address)).await {
-        Ok(connected) => connected.map(drop).map_err(|error| with_causes(&error)),
+        Ok(connected) => connected.map_err(|error| with_causes(&error)),
         Err(_elapsed) => Err("it does not respond".to_owned()),
     }
 }
