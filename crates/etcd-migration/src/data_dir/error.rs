@@ -45,8 +45,8 @@ pub enum ConversionError {
     /// The directory has etcd's database without its log.
     #[error(
         "{} has no log of etcd, so the member's id and its last writes are unknown; if etcd ran \
-         with --wal-dir, give this node the same flag; to use the database alone, \
-         run `mainstay restore --from member/snap/db` into another directory",
+         with --wal-dir, give this node and `etcdutl snapshot restore` the same flag; to use the database \
+         alone, run `mainstay restore --from member/snap/db` into another directory",
         path.display()
     )]
     NoLog {
@@ -57,7 +57,7 @@ pub enum ConversionError {
     #[error(
         "etcd's log in {} does not belong to {}: {why}; nothing was changed; if etcd ran with \
          --wal-dir, give this node the same flag; otherwise replace this member under etcd (etcdctl \
-         member remove and add), or restore a snapshot",
+         member remove and add), or restore a snapshot, with that flag if there is one",
         log.display(),
         database.display()
     )]

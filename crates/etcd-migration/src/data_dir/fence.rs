@@ -148,6 +148,11 @@ impl EtcdState {
     }
 }
 
+/// Whether a copy of `member` from release 0.1.2 was laid over this one.
+pub(super) fn is_overlaid(data_dir: &Path) -> io::Result<bool> {
+    Ok(exists(&data_dir.join(KEPT_DATABASE))? && exists(&data_dir.join(UNRENAMED_DATABASE))?)
+}
+
 /// Whether `path` is a file with the content of a fence.
 pub(super) fn is_fence(path: &Path) -> bool {
     let is_record = |bytes: Vec<u8>| serde_json::from_slice::<FenceRecord>(&bytes).is_ok();
@@ -177,10 +182,12 @@ pub fn raise(data_dir: &Path, wal_dir: Option<&Path>) -> Result<(), FenceError> 
     raise().map_err(FenceError::in_directory(data_dir))
 }
 
-/// Whether `path` is that of etcd's database in a directory that is fenced.
+/// Whether `path` is a fenced data directory, its `member`, or the place of etcd's database there.
 #[must_use]
 pub fn hides(path: &Path) -> bool {
     path.parent().is_some_and(|parent| parent.ends_with(FENCE) && parent.is_file())
+        || is_fence(&path.join(FENCE))
+        || is_fence(&path.join("snap"))
 }
 
 /// Finds what would prevent the fence, while etcd's quorum may still be kept. Nothing is changed.

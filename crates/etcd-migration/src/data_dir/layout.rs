@@ -5,6 +5,7 @@
 //! itself, as did releases up to 0.1.2, `mainstay restore` and `mainstay recover`; such files move
 //! when the node starts in etcd's place.
 
+mod start_count;
 #[cfg(test)]
 mod tests;
 
@@ -14,10 +15,12 @@ use std::{
 };
 
 use mainstay_storage::{NODE_RECORD_FILE, PEER_SECRET_FILE, is_node_file, is_state_file};
-use tracing::info;
+use tracing::{info, warn};
 
 use crate::data_dir::{
-    fence, marker,
+    fence,
+    files::MEMBER,
+    marker,
     steps::{self, Step, exists},
 };
 
@@ -32,8 +35,8 @@ const LOCK: &str = "LOCK";
 const HISTORY: &str = "history";
 
 /// The beginnings of the names of what a node keeps besides its storage and its history.
-const KEPT_BY_THE_NODE: [&str; 5] =
-    [marker::NAME, "forced", "before-forced-", "damaged-", "removed-"];
+const KEPT_BY_THE_NODE: [&str; 6] =
+    [marker::NAME, start_count::NAME, "forced", "before-forced-", "damaged-", "removed-"];
 
 /// Why a data directory has no place for a node. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
@@ -69,6 +72,27 @@ pub enum LayoutError {
          DIR/member, and give DIR as the data directory"
     )]
     IsMember(String),
+    /// `member` has what belongs beside it or into `member/mainstay`.
+    #[error(
+        "{0} is a data directory itself, or a copy of `member/mainstay`; nothing was changed. Give it \
+         as the data directory, or put it in the place of the present one"
+    )]
+    MemberIsDataDir(String),
+    /// It has the files of two times.
+    #[error(
+        "an older copy of `member` was laid over the node's newer files in {}, and replaces only some \
+         of them; nothing was changed. To restore the copy, remove `member` first, and copy it again; \
+         to go on with the newer data, remove `member/mainstay/start-count`, and \
+         `member/snap.fenced/db` if that is there",
+        directory.display()
+    )]
+    Overlaid {
+        /// The data directory.
+        directory: PathBuf,
+    },
+    /// `member` is a link to nothing.
+    #[error("{0} is a symbolic link to nothing; mount or restore what it points to")]
+    Dangling(String),
     /// An interrupted move has left the files in two places.
     #[error(
         "the node of {} was interrupted while it moved its files into `member`; start it once, which \
@@ -118,6 +142,10 @@ impl Layout {
             let is_new = replaces_etcd && !data_dir.exists();
             return Ok(if is_new { Self::InMember } else { Self::Flat });
         }
+        let member = data_dir.join(MEMBER);
+        if member.is_symlink() && !member.exists() {
+            return Err(LayoutError::Dangling(member.display().to_string()));
+        }
         Contents::read(data_dir).map_err(in_directory(data_dir))?.layout(data_dir, replaces_etcd)
     }
 
@@ -135,7 +163,7 @@ impl Layout {
 /// `path`. Whether they are all there is not checked.
 ///
 /// # Errors
-/// [`LayoutError`] if they are in two places.
+/// [`LayoutError`] if there are none, or they are in two places or of two times.
 pub fn find_node_dir(path: &Path) -> Result<PathBuf, LayoutError> {
     let has_node_dir = path.join(NODE_DIR).is_dir();
     match Layout::of(path, has_node_dir) {
@@ -145,9 +173,9 @@ pub fn find_node_dir(path: &Path) -> Result<PathBuf, LayoutError> {
             Ok(path.join("mainstay"))
         }
         Err(LayoutError::Incomplete { .. }) if has_node_dir => Ok(path.join(NODE_DIR)),
-        Err(error @ LayoutError::TwoNodes { .. }) => Err(error),
         // Reading the directory says what is wrong with it.
-        Err(_other) => Ok(path.to_path_buf()),
+        Err(LayoutError::Files { .. }) => Ok(path.to_path_buf()),
+        Err(error) => Err(error),
     }
 }
 
@@ -170,8 +198,12 @@ pub fn move_into_member(data_dir: &Path) -> Result<(), LayoutError> {
     let to = data_dir.join(NODE_DIR);
     let run = || {
         // What a start has left that was refused, or waited for other members.
-        if exists(&to.join(HISTORY))? {
-            fs::remove_dir_all(to.join(HISTORY))?;
+        for name in steps::names(&to)? {
+            if name == HISTORY {
+                fs::remove_dir_all(to.join(name))?;
+            } else if name == LOCK || name.starts_with(start_count::NAME) {
+                fs::remove_file(to.join(name))?;
+            }
         }
         steps::run(&steps_to_move(data_dir)?)
     };
@@ -180,16 +212,22 @@ pub fn move_into_member(data_dir: &Path) -> Result<(), LayoutError> {
     Ok(())
 }
 
+/// Counts a start in `member/mainstay`, whose lock the caller holds. A full disk does not prevent it.
+pub fn count_start(data_dir: &Path) {
+    let steps = start_count::steps_to_count(&data_dir.join(NODE_DIR));
+    if let Err(error) = steps.and_then(|steps| steps::run(&steps)) {
+        warn!(%error, "this start is not counted, so an older copy over `member` may go unnoticed");
+    }
+}
+
 fn steps_to_move(data_dir: &Path) -> io::Result<Vec<Step>> {
     let (unfinished, to) = (data_dir.join(UNFINISHED), data_dir.join(NODE_DIR));
-    let mut steps = vec![Step::MakeDirectory(data_dir.join("member"))];
+    let mut steps = vec![Step::MakeDirectory(data_dir.join(MEMBER))];
     steps.push(Step::MakeDirectory(unfinished.clone()));
     // The votes go first: without them, an earlier release does not use the rest.
     let names = own_names(data_dir)?.into_iter().rev().chain([LOCK.to_owned()]);
     steps.extend(names.map(|name| Step::Move(data_dir.join(&name), unfinished.join(name))));
-    if exists(&to)? {
-        steps.push(Step::Remove(to.join(LOCK)));
-    }
+
     steps.push(Step::Rename(unfinished, to));
     Ok(steps)
 }
@@ -238,6 +276,8 @@ struct Contents {
     is_partly_moved: bool,
     is_converted: bool,
     is_member: bool,
+    is_member_a_data_dir: bool,
+    is_overlaid: bool,
 }
 
 impl Contents {
@@ -252,6 +292,9 @@ impl Contents {
                 && (has(LOCK)? || exists(&data_dir.join(UNFINISHED).join(LOCK))?),
             is_converted: has(marker::NAME)?,
             is_member: has("snap/db")? || fence::is_fence(&data_dir.join("snap")),
+            is_member_a_data_dir: has("member/member")? || has("member/folder")?,
+            is_overlaid: start_count::is_overlaid(&data_dir.join(NODE_DIR))?
+                || fence::is_overlaid(data_dir)?,
         })
     }
 
@@ -262,6 +305,9 @@ impl Contents {
         let found = self.outer.max(self.inner);
         if self.outer > NodeFiles::None && self.inner > NodeFiles::None {
             return Err(LayoutError::TwoNodes { directory });
+        }
+        if self.is_overlaid {
+            return Err(LayoutError::Overlaid { directory });
         }
         if self.is_partly_moved && self.inner == NodeFiles::None {
             return Ok(Layout::PartlyMoved);
@@ -275,6 +321,11 @@ impl Contents {
             }
             (NodeFiles::None, Absent) if self.is_member => {
                 return Err(LayoutError::IsMember(directory.display().to_string()));
+            }
+            (NodeFiles::None, Absent) if self.is_member_a_data_dir => {
+                return Err(LayoutError::MemberIsDataDir(
+                    data_dir.join(MEMBER).display().to_string(),
+                ));
             }
             _ => {}
         }

@@ -44,6 +44,9 @@ pub(crate) async fn lock_node_dir(config: &Config) -> Result<(PathBuf, DataDirLo
     }
     let node_dir = layout.node_dir(data_dir);
     let lock = DataDirLock::take(&node_dir)?;
+    if layout == Layout::InMember {
+        layout::count_start(data_dir);
+    }
     Ok((node_dir, lock))
 }
 

@@ -55,6 +55,7 @@ async fn copying_restoring_and_removing_member_have_the_effect_that_they_have_un
         value_after(&mut machine, "rm -r data/member; mv moved data/member").await,
         "copied"
     );
+    machine.script("cp -a data/member later");
     let before_the_swap = "rm -r data/member; cp -a of-etcd data/member";
     assert_eq!(value_after(&mut machine, before_the_swap).await, "of etcd");
     let peer = format!("http://{}", machine.peer_address);
@@ -68,6 +69,12 @@ async fn copying_restoring_and_removing_member_have_the_effect_that_they_have_un
         ("mv copy/mainstay node; cp -a copy data/member; mv node copy/mainstay", INCOMPLETE),
         ("mkdir data/member; cp -a copy/snap copy/wal data/member", INCOMPLETE),
         ("cp -a copy/. data", "is a copy of `member`"),
+        ("cp -a copy/mainstay data/member", "is a data directory itself"),
+        (
+            "cp -a copy data/member; cd data/member/mainstay; rm vote-* $(ls log-* | tail -n 1)",
+            "recover",
+        ),
+        ("cp -a later data/member; cp -a copy/. data/member", "was laid over"),
         (
             "cp -a copy data/member; rm data/member/snap; cp -a of-etcd/snap data/member",
             "two databases",

@@ -81,11 +81,16 @@ pub(crate) async fn run(
     if let Err(refusal @ LayoutError::IsMember(_)) = Layout::of(data_dir, false) {
         return Err(refusal.into());
     }
-    let node_dir = find_node_dir(data_dir)?;
+    // The old data needs no files of the node, and neither does a run that was interrupted.
+    let (node_dir, incomplete) = match find_node_dir(data_dir) {
+        Err(error @ LayoutError::Incomplete { .. }) => (data_dir.clone(), Err(error)),
+        found => (found?, Ok(())),
+    };
     let _lock = DataDirLock::take_existing(&node_dir)?;
     let revert = Revert::of(data_dir, wal_dir.as_deref(), keeps_writes)?;
     let mut state = None;
     if keeps_writes && !revert.is_resumed() {
+        incomplete?;
         let restored = Box::pin(restore(&arguments, &node_dir, &revert)).await;
         state =
             Some(restored.context("the directory is still the node's, with its data unchanged")?);

@@ -58,6 +58,9 @@ fn a_part_of_a_node_is_never_taken_for_a_new_directory_or_for_etcds() {
         ("folder member/mainstay/folder", "TwoNodes"),
         ("snap mainstay/folder", "IsMember"),
         ("snap/db wal/0.wal", "IsMember"),
+        ("member/folder", "MemberIsDataDir"),
+        ("member/member/snap", "MemberIsDataDir"),
+        ("member/snap.fenced/db member/snap.fenced/db.fenced member/mainstay/folder", "Overlaid"),
     ] {
         assert_eq!(layouts(names), [refusal; 2], "{names}");
     }
@@ -82,10 +85,11 @@ fn commands_find_the_node_in_a_data_directory_and_in_a_copy_of_member() {
 fn after_any_step_of_the_move_a_copy_of_member_is_whole_or_refused_and_a_start_completes_it() {
     let own = ["folder", VOTE, "etcd-conversion", "history/db", "damaged-1-folder"];
     for done in 1.. {
-        let others = "LOCK ca.crt member/snap member/mainstay/LOCK";
+        let others = "LOCK ca.crt member/snap";
         let directory = directory(&format!("{} {others}", own.join(" ")));
         let data_dir = directory.path();
         let steps = steps_to_move(data_dir).expect("is read");
+
         steps::run(&steps[..done]).expect("runs");
 
         let copy = tempfile::tempdir().expect("a directory");
@@ -111,5 +115,36 @@ fn after_any_step_of_the_move_a_copy_of_member_is_whole_or_refused_and_a_start_c
         if done == steps.len() {
             return assert!(done > own.len());
         }
+    }
+}
+
+#[test]
+fn what_a_waiting_start_has_left_in_member_gives_way_to_the_files_that_move_in() {
+    let directory =
+        directory("LOCK folder history/new member/mainstay/LOCK member/mainstay/history/old");
+    count_start(directory.path());
+    move_into_member(directory.path()).expect("moves");
+    let history = steps::names(&directory.path().join(NODE_DIR).join(HISTORY));
+    assert_eq!(history.expect("lists"), ["new"]);
+}
+
+#[test]
+fn an_older_copy_over_a_newer_one_is_refused_but_not_the_opposite_or_an_interrupted_count() {
+    let [older, newer, backup] = [1, 2, 1].map(|starts| {
+        let directory = directory("member/snap member/mainstay/folder");
+        (0..starts).for_each(|_start| count_start(directory.path()));
+        directory
+    });
+    let lay_over = |from: &TempDir, to: &TempDir| {
+        let mut cp = std::process::Command::new("cp");
+        let copied = cp.arg("-r").arg(from.path().join(MEMBER)).arg(to.path()).status();
+        assert!(copied.expect("runs").success());
+        Layout::of(to.path(), true)
+    };
+    assert!(matches!(lay_over(&newer, &backup), Ok(Layout::InMember)));
+    assert!(matches!(lay_over(&older, &newer), Err(LayoutError::Overlaid { .. })));
+    for step in start_count::steps_to_count(&backup.path().join(NODE_DIR)).expect("is read") {
+        step.run().expect("runs");
+        assert!(matches!(Layout::of(backup.path(), true), Ok(Layout::InMember)), "after {step:?}");
     }
 }
