@@ -44,17 +44,17 @@ async fn open_all(config: &Config) -> Result<(), RunError> {
         .map_err(|source| RunError::Disk { folder: directory.display().to_string(), source })?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
     // Where the node's directory is missing, the one above it has no files of a node either.
-    let kind = if existing.starts_with(data_dir) && layout != Layout::PartlyMoved {
-        inspect(data_dir, &disk, config.etcd_data == EtcdData::Convert).await
-    } else {
-        Ok(DataDirKind::Native)
+    let kind = match layout {
+        // It had passed these checks before its files began to move.
+        Layout::PartlyMoved => Ok(None),
+        _ if !data_dir.exists() => Ok(Some(DataDirKind::Native)),
+        _ => inspect(data_dir, &disk, config.etcd_data == EtcdData::Convert).await.map(Some),
     };
     match kind {
-        Ok(DataDirKind::Unconverted) => {}
-        Ok(_) if layout == Layout::PartlyMoved => {}
+        Ok(None | Some(DataDirKind::Unconverted)) => {}
         Err(ConversionError::InUse { .. }) => is_running = true,
         Err(refusal) => return Err(refusal.into()),
-        Ok(DataDirKind::Native | DataDirKind::Converted) => {
+        Ok(Some(DataDirKind::Native | DataDirKind::Converted)) => {
             let record =
                 if existing == directory { NodeRecord::load(&disk).await } else { Ok(None) };
             check_identity(config, record.map_err(StartError::from)?)?;

@@ -5,6 +5,7 @@
 //! itself, as did releases up to 0.1.2, `mainstay restore` and `mainstay recover`; such files move
 //! when the node starts in etcd's place.
 
+mod error;
 mod start_count;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use std::{
 use mainstay_storage::{NODE_RECORD_FILE, PEER_SECRET_FILE, is_node_file, is_state_file};
 use tracing::{info, warn};
 
+pub use self::error::LayoutError;
 use crate::data_dir::{
     fence,
     files::MEMBER,
@@ -37,86 +39,6 @@ const HISTORY: &str = "history";
 /// The beginnings of the names of what a node keeps besides its storage and its history.
 const KEPT_BY_THE_NODE: [&str; 6] =
     [marker::NAME, start_count::NAME, "forced", "before-forced-", "damaged-", "removed-"];
-
-/// Why a data directory has no place for a node. Nothing was changed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum LayoutError {
-    /// A node has run there, and its files are missing.
-    #[error(
-        "{} has a part of a Mainstay node, and lacks its log, vote and snapshot in \
-         `member/mainstay`; nothing was changed. A copy of `member` that was made under release 0.1.2 \
-         has none of them: they were beside `member`. Restore a whole copy; or remove `member` to \
-         begin as a new member; or, for etcd's older data if it is still there, run `mainstay \
-         revert-etcd --later-writes discard`",
-        directory.display()
-    )]
-    Incomplete {
-        /// The data directory.
-        directory: PathBuf,
-    },
-    /// There are files of a node in both places.
-    #[error(
-        "{} has the files of two nodes, one in `member/mainstay` and one beside `member`; nothing \
-         was changed. To go on with the first, move everything but `member` away; for the second, \
-         move `member` away",
-        directory.display()
-    )]
-    TwoNodes {
-        /// The data directory.
-        directory: PathBuf,
-    },
-    /// It has what belongs into `member`.
-    #[error(
-        "{0} is a copy of `member`, and not a data directory; nothing was changed. Move it to \
-         DIR/member, and give DIR as the data directory"
-    )]
-    IsMember(String),
-    /// `member` has what belongs beside it or into `member/mainstay`.
-    #[error(
-        "{0} is a data directory itself, or a copy of `member/mainstay`; nothing was changed. Give it \
-         as the data directory, or put it in the place of the present one"
-    )]
-    MemberIsDataDir(String),
-    /// It has the files of two times.
-    #[error(
-        "an older copy of `member` was laid over the node's newer files in {}, and replaces only some \
-         of them; nothing was changed. To restore the copy, remove `member` first, and copy it again; \
-         to go on with the newer data, remove `member/mainstay/start-count`, and \
-         `member/snap.fenced/db` if that is there",
-        directory.display()
-    )]
-    Overlaid {
-        /// The data directory.
-        directory: PathBuf,
-    },
-    /// `member` is a link to nothing.
-    #[error("{0} is a symbolic link to nothing; mount or restore what it points to")]
-    Dangling(String),
-    /// An interrupted move has left the files in two places.
-    #[error(
-        "the node of {} was interrupted while it moved its files into `member`; start it once, which \
-         completes that",
-        directory.display()
-    )]
-    Moving {
-        /// The data directory.
-        directory: PathBuf,
-    },
-    /// A file cannot be examined or moved.
-    #[error(
-        "the files in {} cannot be examined, or moved into `member/mainstay`; nothing is lost, and \
-         the next start continues",
-        directory.display()
-    )]
-    Files {
-        /// The data directory.
-        directory: PathBuf,
-        /// The error of the OS.
-        #[source]
-        source: io::Error,
-    },
-}
 
 /// Where a starting node finds its files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,7 +66,7 @@ impl Layout {
         }
         let member = data_dir.join(MEMBER);
         if member.is_symlink() && !member.exists() {
-            return Err(LayoutError::Dangling(member.display().to_string()));
+            return Err(LayoutError::Dangling(member));
         }
         Contents::read(data_dir).map_err(in_directory(data_dir))?.layout(data_dir, replaces_etcd)
     }
@@ -227,7 +149,6 @@ fn steps_to_move(data_dir: &Path) -> io::Result<Vec<Step>> {
     // The votes go first: without them, an earlier release does not use the rest.
     let names = own_names(data_dir)?.into_iter().rev().chain([LOCK.to_owned()]);
     steps.extend(names.map(|name| Step::Move(data_dir.join(&name), unfinished.join(name))));
-
     steps.push(Step::Rename(unfinished, to));
     Ok(steps)
 }
@@ -258,9 +179,11 @@ impl NodeFiles {
         let of_name = |name: String| match name.as_str() {
             // Or the node was interrupted while it replaced its files.
             NODE_RECORD_FILE | "forced-moving" => Self::Identified,
-            name if name.starts_with("removed-") => Self::Identified,
+            name if name.strip_prefix("removed-").is_some_and(|id| id.parse::<u64>().is_ok()) => {
+                Self::Identified
+            }
             PEER_SECRET_FILE | marker::NAME => Self::Traces,
-            name if name.starts_with("values-") => Self::Traces,
+            name if is_state_file(name) && name.starts_with("values-") => Self::Traces,
             name if is_state_file(name) => Self::Identified,
             _ => Self::None,
         };
@@ -320,12 +243,10 @@ impl Contents {
                 return Err(LayoutError::Incomplete { directory });
             }
             (NodeFiles::None, Absent) if self.is_member => {
-                return Err(LayoutError::IsMember(directory.display().to_string()));
+                return Err(LayoutError::IsMember(directory));
             }
             (NodeFiles::None, Absent) if self.is_member_a_data_dir => {
-                return Err(LayoutError::MemberIsDataDir(
-                    data_dir.join(MEMBER).display().to_string(),
-                ));
+                return Err(LayoutError::MemberIsDataDir(data_dir.join(MEMBER)));
             }
             _ => {}
         }

@@ -64,12 +64,14 @@ impl Marker {
             disk.sync_directory().await?;
             bytes.map(Some)
         };
-        let path = layout::find_node_dir(data_dir).unwrap_or_default().join(NAME);
-        let Some(bytes) = read.await.map_err(ConversionError::reading(&path))? else {
+        let path = || layout::find_node_dir(data_dir).unwrap_or_default().join(NAME);
+        let Some(bytes) =
+            read.await.map_err(|source| ConversionError::Read { path: path(), source })?
+        else {
             return Ok(None);
         };
         let marker = serde_json::from_slice(&bytes).ok().filter(|it: &Self| it.format == FORMAT);
-        marker.map(Some).ok_or(ConversionError::Marker { path })
+        marker.map(Some).ok_or_else(|| ConversionError::Marker { path: path() })
     }
 
     /// Writes the marker; it is durable when this returns.

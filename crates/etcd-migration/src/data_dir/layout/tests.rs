@@ -31,7 +31,7 @@ fn layouts(names: &str) -> [String; 2] {
 fn a_whole_node_is_found_and_belongs_into_member_if_it_is_in_etcds_place() {
     for (names, expected) in [
         ("", ["InMember", "Flat"]),
-        ("LOCK history/db lost+found/1", ["InMember", "Flat"]),
+        ("LOCK history/db lost+found/1 values-prod.yaml removed-certs/a", ["InMember", "Flat"]),
         ("member/snap/db member/wal/0.wal", ["InMember", "Flat"]),
         ("member/snap/db member/mainstay/etcd-conversion", ["InMember", "InMember"]),
         ("member/snap member/mainstay/folder", ["InMember", "InMember"]),
