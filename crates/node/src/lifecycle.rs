@@ -8,20 +8,12 @@
 //! [`start`] starts consensus, also on damaged files, and [`restarts`] runs the node again when a
 //! repair needs that.
 
+mod last_write;
 mod memory_check;
 mod restarts;
 mod start;
 
-use std::{
-    convert::Infallible,
-    fmt,
-    future::Future,
-    io,
-    path::Path,
-    pin::Pin,
-    sync::Arc,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::{convert::Infallible, fmt, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
 use mainstay_consensus::{AppliedPosition, BootstrapMode, Consensus};
 use mainstay_console::Console;
@@ -50,6 +42,7 @@ use tracing::{error, info, warn};
 
 pub use self::start::StartedNode;
 use self::{
+    last_write::last_write,
     restarts::{KeptSockets, Sockets},
     start::Start,
 };
@@ -651,13 +644,4 @@ fn consensus_options(
         ),
         versions: config.versions,
     }
-}
-
-/// When a file of the data directory was last written, as time since 1970; zero if unknown. A
-/// running node writes its log or its probe at least once an hour, unless the probe is off.
-fn last_write(data_dir: &Path) -> Duration {
-    let entries = data_dir.read_dir().into_iter().flatten().flatten();
-    let files = entries.filter_map(|entry| entry.metadata().ok()).filter(|found| found.is_file());
-    let newest = files.filter_map(|file| file.modified().ok()).max();
-    newest.and_then(|time| time.duration_since(UNIX_EPOCH).ok()).unwrap_or_default()
 }
