@@ -53,8 +53,6 @@ use self::{
     marker::{Marker, Stage},
 };
 
-const INNER_MARKER: &str = "member/mainstay/etcd-conversion";
-
 /// What a data directory has to do with etcd.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DataDirKind {
@@ -77,21 +75,13 @@ pub async fn inspect(
     may_convert: bool,
 ) -> Result<DataDirKind, ConversionError> {
     let marker = Marker::load(data_dir, disk).await?;
-    let has =
-        |name| steps::exists(&data_dir.join(name)).map_err(ConversionError::reading(data_dir));
-    let etcd = EtcdState::of(data_dir).map_err(ConversionError::reading(data_dir))?;
-    let (has_database, owner) =
-        (EtcdFiles::has_database(data_dir)?, DirectoryOwner::of(disk).await);
-    // Beside the fence or a node, a log alone is what remains of an etcd that was replaced.
-    let is_log_unexplained = etcd != EtcdState::Fenced
-        && matches!(owner, Ok(DirectoryOwner::Nobody))
-        && has(files::LOG)?;
-    if marker.is_none() && !has_database && !is_log_unexplained {
+    let has_database = EtcdFiles::has_database(data_dir)?;
+    if marker.is_none() && !has_database && !has_unexplained_log(data_dir, disk).await? {
         return Ok(DataDirKind::Native);
     }
     let directory = data_dir.to_path_buf();
     let is_finished = marker.as_ref().is_some_and(|marker| marker.stage == Stage::Finished);
-    let owner = match owner {
+    let owner = match DirectoryOwner::of(disk).await {
         // The start of the node repairs or reports a record that is damaged or missing.
         Ok(DirectoryOwner::Unrecorded) | Err(_) if is_finished => {
             DirectoryOwner::Node { cluster_id: 0 }
@@ -102,7 +92,9 @@ pub async fn inspect(
         (Some(marker), DirectoryOwner::Node { .. }) => {
             // Inside `member`, a node has the guard until the fence stands. Without both, somebody has
             // put the database back.
-            let is_put_back = is_finished && has(INNER_MARKER)? && !has(fence::GUARD)?;
+            let is_in_member = files::exists(&data_dir.join(layout::NODE_DIR).join(marker::NAME))?;
+            let is_put_back =
+                is_finished && is_in_member && !files::exists(&data_dir.join(fence::GUARD))?;
             if has_database
                 && (EtcdFiles::open(data_dir)?.fingerprint()? != marker.etcd_files || is_put_back)
             {
@@ -127,6 +119,18 @@ pub async fn inspect(
         _ if may_convert => EtcdFiles::open(data_dir).map(|_unused| DataDirKind::Unconverted),
         _ => Err(ConversionError::NotAllowed { directory }),
     }
+}
+
+/// Whether there is a `member/wal`, and neither the fence nor a node: beside one of these, it is what
+/// remains of an etcd that was replaced.
+async fn has_unexplained_log(
+    data_dir: &Path,
+    disk: &Arc<dyn Disk>,
+) -> Result<bool, ConversionError> {
+    Ok(files::exists(&data_dir.join(files::LOG))?
+        && EtcdState::of(data_dir).map_err(ConversionError::reading(data_dir))?
+            != EtcdState::Fenced
+        && matches!(DirectoryOwner::of(disk).await, Ok(DirectoryOwner::Nobody)))
 }
 
 /// Refuses a directory on its way back to etcd, and one with two databases. Nothing is changed.

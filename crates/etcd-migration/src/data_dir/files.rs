@@ -1,7 +1,7 @@
 //! Finds, locks and reads the files of an etcd member. They are opened for reading only.
 
 use std::{
-    fs::{self, File, TryLockError},
+    fs::{File, TryLockError},
     io::{self, Read as _},
     os::unix::fs::FileExt as _,
     path::{Path, PathBuf},
@@ -23,6 +23,7 @@ use crate::{
         error::ConversionError,
         members::Members,
         progress::DatabasePosition,
+        steps,
         wal::{self, Log},
     },
     db_file::reader::{
@@ -230,23 +231,13 @@ pub(super) fn read_position<S: FileBytes<Error = io::Error>>(
 
 /// A path that cannot be examined is an error, and a link to nowhere exists: neither must lead to
 /// an empty cluster.
-fn exists(path: &Path) -> Result<bool, ConversionError> {
-    use io::ErrorKind::{NotADirectory, NotFound};
-    match path.symlink_metadata() {
-        Ok(_found) => Ok(true),
-        Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(false),
-        Err(source) => Err(ConversionError::Read { path: path.to_path_buf(), source }),
-    }
+pub(super) fn exists(path: &Path) -> Result<bool, ConversionError> {
+    steps::exists(path).map_err(ConversionError::reading(path))
 }
 
 /// The names in a directory; none if it is missing.
 fn names(directory: &Path) -> Result<Vec<String>, ConversionError> {
-    if !exists(directory)? {
-        return Ok(Vec::new());
-    }
-    let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().display().to_string());
-    let names = fs::read_dir(directory).and_then(|entries| entries.map(name).collect());
-    names.map_err(ConversionError::reading(directory))
+    steps::names(directory).map_err(ConversionError::reading(directory))
 }
 
 pub(super) fn read_whole(path: &Path) -> Result<Bytes, ConversionError> {

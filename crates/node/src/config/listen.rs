@@ -140,8 +140,7 @@ impl ListenConfig {
             ));
         }
         let requires_tls = security.peer.as_ref().is_some_and(|tls| tls.mode == Mode::Require);
-        let dialled = self.for_peers_at(&config.advertise_peer_addr).or(self.peer.first());
-        if let Some(url) = dialled.filter(|url| !url.serves_tls)
+        if let Some(url) = config.advertised_peer_listener().filter(|url| !url.serves_tls)
             && requires_tls
             && !security.dials_by_url
         {
@@ -222,12 +221,14 @@ impl Config {
         or_single(&self.listen.peer, ListenUrl::single("peer_addr", &self.peer_addr, has_tls))
     }
 
+    /// The one of `listen_peer_urls` to which the advertised address leads.
+    fn advertised_peer_listener(&self) -> Option<&ListenUrl> {
+        self.listen.for_peers_at(&self.advertise_peer_addr).or(self.listen.peer.first())
+    }
+
     /// Whether peers find TLS at the address that this node advertises.
     pub(crate) fn is_dialled_with_tls(&self) -> bool {
-        let dialled = self.listen.for_peers_at(&self.advertise_peer_addr);
-        dialled
-            .or(self.listen.peer.first())
-            .map_or(self.security.peer.is_some(), |it| it.serves_tls)
+        self.advertised_peer_listener().map_or(self.security.peer.is_some(), |it| it.serves_tls)
     }
 
     /// The sockets for probes and metrics.

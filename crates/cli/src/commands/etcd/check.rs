@@ -12,7 +12,6 @@ mod pause;
 use std::{env, ffi::OsString, time::Duration};
 
 use clap::Args;
-
 use mainstay_etcd_migration::data_dir::{
     fence,
     survey::{Survey, SurveyError},
@@ -93,7 +92,6 @@ async fn examine(
     findings.push(start(config).await);
 
     let survey = Survey::of(&config.data_dir, config.etcd_wal_dir.as_deref());
-
     let own = survey.iter().flat_map(|survey| &survey.members).find(|member| member.is_own);
     let peer_address = own.map_or(&config.advertise_peer_addr, |own| &own.address);
     findings.extend(certificates::check(config, peer_address, &cluster.certificates).await);

@@ -109,11 +109,11 @@ async fn handshake(
         Ok(Some(net)) => {
             net.set_peer_urls(member.peer_urls.clone());
             let mut stream = connect(&net, member).await?;
-            // TLS 1.3 refuses a client only after the handshake. etcd also closes connections for
-            // their source address, which a node does not check.
             if !has_https {
                 return Ok(());
             }
+            // TLS 1.3 refuses a client only after the handshake. etcd also closes connections for
+            // their source address, which a node does not check.
             match timeout(REFUSAL_WAIT, stream.read_u8()).await {
                 Ok(Err(error)) if is_of_tls(&error) => Err(with_causes(&error)),
                 _accepted => Ok(()),

@@ -86,7 +86,10 @@ impl Keys {
     pub(super) fn txn(&mut self, txn: &TxnRequest) -> Result<(), NotApplied> {
         let mut writes = Vec::new();
         self.choose(txn, &mut writes)?;
-        let is_doubtful = |write: &Write<'_>| matches!(write, Write::Put(put) if self.doubtful_leases.contains(&put.lease));
+        let is_doubtful = |write: &Write<'_>| match write {
+            Write::Put(put) => self.doubtful_leases.contains(&put.lease),
+            Write::Delete(_) => false,
+        };
         if writes.iter().any(is_doubtful) {
             return Err(NotApplied::Undecided);
         }
