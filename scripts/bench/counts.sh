@@ -1,23 +1,27 @@
-# Counts the instructions, allocations, system calls and written bytes of a put, a get and an event.
+# Counts what a request costs under load, and what an idle second and a lone request cost a cluster.
 #
-#   scripts/bench.sh counts [--earlier MAINSTAY] [--api native|etcd] [--seconds N] [--binary MAINSTAY]
+#   scripts/bench.sh counts [--only SECTIONS] [--earlier MAINSTAY] [--api native|etcd] [--seconds N]
+#                           [--binary MAINSTAY]
 #
-# Times drift on shared cores, and counts hardly do. One node serves 64 clients with values of 256 B;
+# Times drift on shared cores, and counts hardly do. SECTIONS are words of "quiet busy" (default: both).
+# With --earlier, that program is measured, too.
+#
+# quiet: the wake-ups, messages, system calls and bytes of three nodes, by their cause. A message is
+# one write to a socket. Ten requests a second go to all nodes alike, and the cost of the idle time
+# between them is subtracted. It needs strace.
+#
+# busy: the instructions, allocations, system calls and written bytes of a put, a get and an event.
+# One node serves 64 clients with values of 256 B;
 # events go from 16 writers to 100 watchers, and include their share of the puts. The node runs once
 # under callgrind, which counts the first three, and once without it, for the bytes and the CPU time.
-# A slowed node forms larger batches, so it makes fewer system calls than it does at full speed.
-# With --earlier, that program is measured, too. It needs valgrind.
+# A slowed node forms larger batches, so it makes fewer system calls than it does at full speed. It needs
+# valgrind.
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 
-api=etcd seconds=8 earlier=""
+only="quiet busy" api=etcd seconds=8 earlier=""
 read_options "$@"
-hash valgrind callgrind_control || fail "Install valgrind."
-use_ports 27590 1
-build_mainstay
-
-# The scrub's work grows with the time, and callgrind stretches that fifty times.
-export MAINSTAY_SCRUB_BYTES_PER_SECOND=0
+use_ports 27590
 
 # The median leaves out work that a node does only now and then, which can add an eighth to a round.
 ROUNDS=3
@@ -92,19 +96,43 @@ row() { # TITLE FILE DECIMALS
   echo
 }
 
-for side in mainstay ${earlier:+earlier}; do
-  count "$side"
-  time_loads "$side"
-done
-machine
-printf '%-28s %10s' "for one, API $api" present
-[[ -z "$earlier" ]] || printf ' %10s %7s' earlier ratio
-echo
-for kind in "${LOADS[@]}"; do
-  row "$kind: instructions" "$kind.instructions" 0
-  row "  allocations" "$kind.allocations" 2
-  row "  system calls" "$kind.system_calls" 3
-  row "  bytes written to disk" "$kind.bytes" 0
-  row "  CPU microseconds" "$kind.cpu" 2
-done
-print_failures
+section_quiet() {
+  local side
+  hash strace || fail "Install strace."
+  for side in mainstay ${earlier:+earlier}; do
+    start_cluster "$work" "${!side}"
+    bench --preload --keys 100 --seconds 0 >/dev/null
+    sleep 15 # until the first snapshot and the first scrub are over
+    printf '\n%s: %s\n' "$side" "$(mainstay="${!side}" machine)"
+    python3 scripts/bench/quiet_counts.py "$mainstay" "$api" "$seconds" "$work" \
+      "$(mainstay_port 0) $(mainstay_port 1) $(mainstay_port 2)" "${mainstay_pids[*]}"
+    remove_cluster
+  done
+}
+
+section_busy() {
+  local side kind
+  hash valgrind callgrind_control || fail "Install valgrind."
+  use_ports "$MAINSTAY_PORT" 1
+  # The scrub's work grows with the time, and callgrind stretches that fifty times.
+  export MAINSTAY_SCRUB_BYTES_PER_SECOND=0
+  for side in mainstay ${earlier:+earlier}; do
+    count "$side"
+    time_loads "$side"
+  done
+  unset MAINSTAY_SCRUB_BYTES_PER_SECOND
+  use_ports "$MAINSTAY_PORT"
+  printf '\n%s\n%-28s %10s' "$(machine)" "for one, API $api" present
+  [[ -z "$earlier" ]] || printf ' %10s %7s' earlier ratio
+  echo
+  for kind in "${LOADS[@]}"; do
+    row "$kind: instructions" "$kind.instructions" 0
+    row "  allocations" "$kind.allocations" 2
+    row "  system calls" "$kind.system_calls" 3
+    row "  bytes written to disk" "$kind.bytes" 0
+    row "  CPU microseconds" "$kind.cpu" 2
+  done
+  print_failures
+}
+
+run_sections "$only"

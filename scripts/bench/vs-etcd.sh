@@ -7,17 +7,18 @@
 # Both systems run three nodes on loopback with default flags and data in a temporary directory. Each
 # gets load through its own API; the generator's CPU time is printed. They are measured in turns,
 # each alone on the machine, and the table has medians. SECTIONS are words of "load memory failover
-# start idle api clients watchers large watches" (default: all). The last five use etcd's API and
-# one generator for both systems; that of clients is the public crate etcd-client, as ordinary
-# programs use it. large stores 2,000 MB in values of 10 kB under a raised quota, idle watches each
-# system for 60 s, and watches opens 100,000 on one node; these three run once.
+# start idle quiet api clients watchers large watches" (default: all). The last six use etcd's API
+# and one generator for both systems; that of clients is the public crate etcd-client, as ordinary
+# programs use it. quiet measures a new cluster at rest and at 100 requests a second. large stores
+# 2,000 MB in values of 10 kB under a raised quota, idle counts the bytes that each system writes in
+# 60 s, and watches opens 100,000 on one node; these three run once.
 # --profiled measures the program as it is shipped, built by scripts/build-dist.sh; --built uses the
 # directory that such a build has printed; otherwise the profile release is built. --earlier lets an
 # earlier version take turns, too, and prints a second table against it.
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 
-rounds=3 seconds=10 only="load memory failover start idle api clients watchers large watches"
+rounds=3 seconds=10 only="load memory failover start idle quiet api clients watchers large watches"
 large_mb=2000 idle_seconds=60 watches=100000
 etcd="" profiled="" built="" earlier=""
 operands=etcd read_options "$@"
@@ -114,19 +115,30 @@ section_idle() {
   MAINSTAY_DISK_PROBE=false on_each_side 1 idle
   local sides=("${sides[@]:1}")
   name=idle-probe on_each_side 1 idle
-  cp "$work/etcd.idle.cpu" "$work/etcd.idle-probe.cpu"
-  cp "$work/etcd.idle.bytes" "$work/etcd.idle-probe.bytes"
+    cp "$work/etcd.idle.bytes" "$work/etcd.idle-probe.bytes"
 }
 
 idle() {
-  local cpu bytes file="$work/$side.${name:-idle}"
+  local bytes file="$work/$side.${name:-idle}"
   # Mainstay's error budget records the first write within a minute, and its probe backs off.
   if [[ "$side" == etcd ]]; then sleep 5; else sleep 65; fi
-  cpu="$(cpu_us "${mainstay_pids[@]}")" bytes="$(written_bytes "${mainstay_pids[@]}")"
+  bytes="$(written_bytes "${mainstay_pids[@]}")"
   sleep "$idle_seconds"
-  calculate "($(cpu_us "${mainstay_pids[@]}") - $cpu) / 3 / $idle_seconds / 10000" 3 >"$file.cpu"
   calculate "($(written_bytes "${mainstay_pids[@]}") - $bytes) / 3 * 60 / $idle_seconds" >"$file.bytes"
-  echo "  $side: $(<"$file.cpu") % of a core and $(<"$file.bytes") B a minute for each node" >&2
+  echo "  $side:  $(<"$file.bytes") B a minute for each node" >&2
+}
+
+section_quiet() { api=etcd on_each_side "$rounds" quiet; }
+quiet() {
+  local cpu
+  sleep 12 # until the work of the start is over
+  calculate "$(written_bytes "${mainstay_pids[@]}") / 2 ^ 20" 2 >>"$work/$side.quiet.mib"
+  cpu="$(cpu_us "${mainstay_pids[@]}")"
+  sleep "$seconds"
+  calculate "($(cpu_us "${mainstay_pids[@]}") - $cpu) / 1000 / $seconds" 2 >>"$work/$side.quiet.cpu"
+  echo "  $side idle: $(tail -n 1 "$work/$side.quiet.cpu") ms of CPU a second" >&2
+  run quiet-put put --clients 3 --rate 100 --keys 100
+  run quiet-get get --clients 3 --rate 100 --keys 100
 }
 
 section_api() { api=etcd on_each_side "$rounds" etcd_api; }
@@ -211,6 +223,7 @@ row() { # TITLE FILE WANTED DECIMALS [STATISTIC]: a figure of `other` and of Mai
 
 cpu_seconds() { calculate "$(median) / 10" 4; } # for 100,000 operations, from microseconds for one
 
+
 rows() { # NAME TITLE WANTED-RATE [WANTED-CPU [WANTED-P99]]: the figures stored by `run`
   row "$2/s" "$1.throughput" "$3" 0
   row "  p99 ms" "$1.p99" "${5:-}" 2
@@ -237,11 +250,17 @@ table() { # SIDE: the one that Mainstay is compared with
   if [[ -e "$work/mainstay.start" ]]; then
     row "start to first write, median ms" start "< 1000 ms" 0
   fi
-  if [[ -e "$work/mainstay.idle.cpu" ]]; then
-    row "idle, % of a core for a node" idle-probe.cpu "<= 1" 2
-    row "  bytes written in a minute" idle-probe.bytes "" 0
-    row "  without the probe, % of a core" idle.cpu "<= 1" 2
-    row "  without the probe, bytes" idle.bytes "0 bytes" 0
+  if [[ -e "$work/mainstay.idle.bytes" ]]; then
+    row "idle, bytes of a node in a minute" idle-probe.bytes "" 0
+    row "  without the probe" idle.bytes "0 bytes" 0
+  fi
+  if [[ -e "$work/mainstay.quiet.cpu" ]]; then
+    row "MiB written by a first start" quiet.mib "< 8 MiB" 1
+    row "idle, CPU ms a second" quiet.cpu "<= 0.5" 1
+    row "100 puts/s, CPU ms a second" quiet-put.cpu "<= 0.5" 0 cpu_seconds
+    row "  p50 ms" quiet-put.p50 "<= 0.6" 2
+    row "100 gets/s, CPU ms a second" quiet-get.cpu "<= 0.3" 0 cpu_seconds
+    row "  p50 ms" quiet-get.p50 "" 2
   fi
   if [[ -e "$work/mainstay.api-put.cpu" ]]; then
     echo "through etcd's API, one generator for both"
