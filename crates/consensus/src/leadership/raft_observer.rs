@@ -27,21 +27,29 @@ pub(crate) async fn follow(
 ) {
     let mut metrics = raft.server_metrics();
     let mut claims = detector.claims();
+    let mut seen = None;
     loop {
         let claim = *claims.borrow_and_update();
-        let (next, members) = {
+        let now = {
             let metrics = metrics.borrow_watched();
-            let members = Arc::new((*metrics.membership_config).clone().into_message());
-            let before = *leadership.borrow();
-            let (mut term, mut leader) = (metrics.vote.leader_id.term, metrics.current_leader);
-            let mut role = role(metrics.state, &members, node_id);
+            let state = (claim, metrics.vote.leader_id.term, metrics.current_leader, metrics.state);
+            (state, Arc::clone(&metrics.membership_config))
+        };
+        // The metrics also change with each append that a follower gets.
+        if !seen
+            .as_ref()
+            .is_some_and(|(state, members)| *state == now.0 && Arc::ptr_eq(members, &now.1))
+        {
+            let ((claim, mut term, mut leader, state), members) = seen.insert(now).clone();
+            let members = Arc::new((*members).clone().into_message());
+            let mut role = role(state, &members, node_id);
             if claim.term > term && members.record(claim.leader).is_some() {
                 (term, leader) = (claim.term, Some(claim.leader));
                 if matches!(role, Role::Leader | Role::Candidate) {
                     role = Role::Follower;
                 }
             }
-            let changed = leader != before.leader;
+            let before = *leadership.borrow();
             let next = KnownLeader {
                 term,
                 leader,
@@ -49,27 +57,16 @@ pub(crate) async fn follow(
                 leads: role == Role::Leader,
                 alone: members.voter_ids().all(|id| id == node_id),
                 role,
-                changes: before.changes + u64::from(changed && leader.is_some()),
+                changes: before.changes + u64::from(leader != before.leader && leader.is_some()),
             };
-            (next, members)
-        };
-        if **membership.borrow() != *members {
-            links.set_peer_urls(members.records().map(|(_id, record)| record));
-            for (id, record) in members.records().filter(|(id, _record)| **id != node_id) {
-                links.to(*id, record);
+            if **membership.borrow() != *members {
+                follow_members(&members, node_id, &links, &detector);
+                membership.send_replace(members);
             }
-            links.retain(|id| members.record(id).is_some());
-            links.peer_versions().retain(
-                |id| members.record(id).is_some(),
-                |address| members.records().any(|(_id, record)| record.peer_address == address),
-            );
-            let peers = members.records().map(|(id, _record)| *id);
-            detector.watch_only(peers.filter(|id| *id != node_id));
-            membership.send_replace(members);
-        }
-        let before = leadership.send_replace(next);
-        if before.leader != next.leader {
-            note_change(next);
+            leadership.send_replace(next);
+            if before.leader != next.leader {
+                note_change(next);
+            }
         }
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { return },
@@ -77,6 +74,26 @@ pub(crate) async fn follow(
             _changed = claims.changed() => {}
         }
     }
+}
+
+/// Links to and watches exactly the other `members`.
+fn follow_members(
+    members: &StoredMembership,
+    node_id: u64,
+    links: &PeerLinks,
+    detector: &PeerMonitor,
+) {
+    links.set_peer_urls(members.records().map(|(_id, record)| record));
+    for (id, record) in members.records().filter(|(id, _record)| **id != node_id) {
+        links.to(*id, record);
+    }
+    links.retain(|id| members.record(id).is_some());
+    links.peer_versions().retain(
+        |id| members.record(id).is_some(),
+        |address| members.records().any(|(_id, record)| record.peer_address == address),
+    );
+    let peers = members.records().map(|(id, _record)| *id);
+    detector.watch_only(peers.filter(|id| *id != node_id));
 }
 
 /// openraft has ended although nobody stopped it: the node must report that.
