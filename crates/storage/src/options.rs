@@ -14,8 +14,8 @@ const LOG_BYTES_BESIDE_COLD_MAX: u64 = 512 * MIB;
 pub struct StorageOptions {
     /// The size limit of a segment in bytes. A batch that needs more gets a larger segment.
     pub segment_bytes: u64,
-    /// The size of the first segment after a start, in bytes. Each further segment is twice as
-    /// large, up to `segment_bytes`. So a start is quick, and frequent restarts waste little space.
+    /// The room of the first segment of a new or short log, in bytes. Each further segment is twice
+    /// as large, up to `segment_bytes`. So the files grow with their use.
     pub first_segment_bytes: u64,
     /// New segments of a slow log are filled with zeros in steps of this many bytes.
     pub preallocate_step_bytes: u64,
@@ -86,7 +86,7 @@ impl Default for StorageOptions {
     fn default() -> Self {
         Self {
             segment_bytes: 16 * MIB,
-            first_segment_bytes: 8 * MIB,
+            first_segment_bytes: MIB / 2,
             preallocate_step_bytes: MIB,
             batch_bytes_max: 2 * 1024 * 1024,
             cache_bytes: 16 * 1024 * 1024,
@@ -125,6 +125,12 @@ impl StorageOptions {
     pub(crate) fn reserve(&self, bytes: u64, has_values: bool) -> u64 {
         let for_values = self.values.file_bytes + self.values.cache_bytes / 4;
         self.snapshot_reserve_bytes.max(bytes + bytes / 4) + if has_values { for_values } else { 0 }
+    }
+
+    /// The room of the segment that a start creates for a log of `log_bytes`. It stays below that of
+    /// a full segment, so that a start is quick.
+    pub(crate) fn start_segment_bytes(&self, log_bytes: u64) -> u64 {
+        log_bytes.min(self.segment_bytes / 2).max(self.first_segment_bytes)
     }
 
     /// The size of the segment that follows one of `len` bytes.

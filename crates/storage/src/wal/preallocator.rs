@@ -7,12 +7,12 @@
 //! the log. If the log grows fast, zeros would double what the disk has to write, so the space is
 //! only reserved.
 //!
-//! It also monitors the free space. The reserve is the spare segment and space for one snapshot;
-//! the task publishes when the reserve is being used up, and when it is restored.
+//! It also monitors the free space. The reserve is a full segment, of which the spare one is a part,
+//! and space for one snapshot; the task publishes when the reserve is being used up, and when it is restored.
 
 use std::{io, sync::Arc, time::Duration};
 
-use mainstay_world::{CrashPoint, FileId, Instant, random_u64, sleep, timeout};
+use mainstay_world::{CrashPoint, FileId, Instant, random_u64, sleep, sleep_aligned};
 
 use crate::{
     disk::{record_file::TEMPORARY, retrying_disk::TransientRetry},
@@ -28,7 +28,7 @@ const PIECE_BYTES: u64 = 64 * 1024;
 const PIECE_PAUSE: Duration = Duration::from_millis(2);
 /// The spare segment is filled at least this many times as fast as the active one.
 const LEAD: u64 = 3;
-/// While a segment lasts less than this, the next one is not filled with zeros.
+/// While a full segment lasts less than this, the next one is not filled with zeros.
 const SHORT_SEGMENT_LIFE: Duration = Duration::from_secs(1);
 
 /// The task that keeps the next segment ready.
@@ -75,9 +75,11 @@ impl Preallocator {
                 }
             };
             self.publish_space(has_spare_room).await;
-            let wait = self.shared.options.space_check_interval;
-            // On timeout, check again anyway.
-            let _ = timeout(wait, self.shared.wake_preallocator.notified()).await;
+            tokio::select! {
+                biased;
+                () = self.shared.wake_preallocator.notified() => {}
+                () = sleep_aligned(self.shared.options.space_check_interval) => {}
+            }
         }
     }
 
@@ -102,7 +104,9 @@ impl Preallocator {
         self.next_id += 1;
         let name = segment_name(id);
         let last = self.begun_at.replace(Instant::now());
-        let is_log_fast = last.is_some_and(|last| last.elapsed() < SHORT_SEGMENT_LIFE);
+        let shorter_by = u32::try_from(self.shared.options.segment_bytes / len).unwrap_or(u32::MAX);
+        let is_log_fast =
+            last.is_some_and(|last| last.elapsed() < SHORT_SEGMENT_LIFE / shorter_by.max(1));
         let made = match self.make_segment(id, &name, len, is_log_fast).await {
             Ok(spare) => spare,
             Err(file_error) => {
@@ -227,13 +231,18 @@ impl Preallocator {
                 u64::MAX
             }
         };
-        let is_disk_full = self.shared.state().is_disk_full;
+        let (is_disk_full, spare_bytes) = {
+            let state = self.shared.state();
+            (state.is_disk_full, state.spare_bytes)
+        };
         let (unfinished, newest) = {
             let state = self.shared.snapshots.state();
             (state.unfinished_bytes, state.current.as_ref().map_or(0, |newest| newest.info.bytes))
         };
         let has_values = !self.shared.value_files.all().is_empty();
-        let reserve = self.shared.options.reserve(newest, has_values);
+        let options = &self.shared.options;
+        let reserve =
+            options.reserve(newest, has_values) + options.segment_bytes.saturating_sub(spare_bytes);
         let is_intact =
             has_spare_room && !is_disk_full && free.saturating_add(unfinished) >= reserve;
         let now = if is_intact { FreeSpaceState::Ok } else { FreeSpaceState::ReserveUsed };

@@ -38,6 +38,30 @@ fn a_spare_segment_is_filled_slowly_unless_the_log_needs_it() {
 }
 
 #[test]
+fn the_files_of_a_new_log_are_small_and_a_start_makes_room_by_the_length_of_the_log() {
+    let disk = FaultyDisk::new(1);
+    let largest = || disk.directory().files().values().map(Vec::len).max().unwrap_or(0) as u64;
+    run_process(async {
+        let (storage, _) = open_as(&disk, OURS, StorageOptions::default()).await.expect("opens");
+        sleep(Duration::from_secs(5)).await;
+        assert!(largest() < 2 * MIB, "{} bytes", largest());
+        for index in 1..=16 {
+            let entry = LogEntry { index, term: 1, payload: vec![1; 1 << 18].into() };
+            append(&storage, vec![entry]).await.expect("is stored");
+        }
+    });
+    let before = disk.directory().files();
+    run_process(async {
+        let _running = open_as(&disk, OURS, StorageOptions::default()).await.expect("opens");
+        let mut new = disk.directory().files();
+        new.retain(|name, _| name.starts_with("log-") && !before.contains_key(name));
+        let active = new.values().next().expect("a start makes a segment");
+        let room = active.iter().rev().take_while(|byte| **byte == 0).count() as u64;
+        assert!(room >= 4 * MIB, "{room} bytes");
+    });
+}
+
+#[test]
 fn a_refused_start_leaves_an_unfinished_segment_in_place() {
     let mut files = directory_after(async |_storage| {});
     files.insert("log-00000000000000000009.tmp".to_owned(), vec![0; 512]);

@@ -59,7 +59,7 @@ pub(crate) async fn rewrite_tail(
             replay.frames.push_empty(len);
         }
     }
-    image.store(target).await
+    image.store(target, target.options.start_segment_bytes(replay.frames.bytes())).await
 }
 
 /// Where and how the new segment is created.
@@ -115,8 +115,9 @@ impl SegmentImage {
     async fn store(
         self,
         target: &TailRewriteTarget<'_>,
+        room: u64,
     ) -> Result<(ActiveSegment, LogEnd), OpenError> {
-        let (disk, options) = (target.disk, target.options);
+        let disk = target.disk;
         let name = segment_name(self.id);
         let temporary = format!("{name}{TEMPORARY}");
         let failed = |action| {
@@ -125,7 +126,7 @@ impl SegmentImage {
         };
         // Leave room for some batches, so that there is time to prepare the next segment.
         let used = self.bytes.len() as u64;
-        let len = (used + options.first_segment_bytes).next_multiple_of(SECTOR_LEN as u64);
+        let len = (used + room).next_multiple_of(SECTOR_LEN as u64);
         let file = disk.create(&temporary).await.map_err(failed(FileAction::Create))?;
         disk.allocate(file, len).await.map_err(failed(FileAction::Fill))?;
         disk.write_at(file, 0, self.bytes.freeze()).await.map_err(failed(FileAction::Write))?;

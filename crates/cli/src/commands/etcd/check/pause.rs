@@ -20,7 +20,7 @@ const START: Duration = Duration::from_millis(20);
 
 /// The syncs of a conversion and of the start that follows it, and the bytes of their new files.
 const SYNCS: u32 = 60;
-const EMPTY_FILES_BYTES: u64 = 24 * 1024 * 1024;
+const EMPTY_FILES_BYTES: u64 = 1536 * 1024;
 
 /// The store is built twice, for its hash and for its snapshot. Copying the versions and encoding the
 /// snapshot take as long again.
