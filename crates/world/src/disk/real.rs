@@ -7,11 +7,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt,
     fs::{File, OpenOptions},
     io,
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
-    sync::{Arc, PoisonError, RwLock, RwLockWriteGuard, mpsc},
+    sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard, mpsc},
 };
 
 use bytes::{Bytes, BytesMut};
@@ -58,10 +59,17 @@ struct DiskThread {
 }
 
 /// A directory of the file system.
-#[derive(Debug)]
 pub struct RealDisk {
     jobs: mpsc::Sender<Job>,
+    /// A write that is sent to the thread together with the next call.
+    held: Mutex<Option<Job>>,
     files: Arc<OpenFiles>,
+}
+
+impl fmt::Debug for RealDisk {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("RealDisk").field("files", &self.files).finish_non_exhaustive()
+    }
 }
 
 impl RealDisk {
@@ -101,25 +109,45 @@ impl RealDisk {
                 job(&mut directory);
             }
         })?;
-        Ok(Self { jobs, files })
+        Ok(Self { jobs, held: Mutex::default(), files })
     }
 
     fn submit<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut DiskThread) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
-        let (sender, outcome) = oneshot::channel();
-        let job: Job = Box::new(move |directory| {
-            // The caller may have stopped waiting; the call is executed anyway.
-            let _ = sender.send(work(directory));
-        });
-        let sent = self.jobs.send(job);
-        Box::pin(async move {
-            let gone = || io::Error::other("the disk thread has ended");
-            sent.map_err(|_closed| gone())?;
-            outcome.await.map_err(|_closed| gone())?
-        })
+        let (job, outcome) = job_of(work);
+        self.send(Some(job), None);
+        outcome
     }
+
+    /// Sends the held write and then `job` to the thread, and holds `hold`. If the thread has ended,
+    /// the jobs are dropped, which fails their calls.
+    fn send(&self, job: Option<Job>, hold: Option<Job>) {
+        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let job: Job = match (std::mem::replace(&mut *held, hold), job) {
+            (Some(first), Some(second)) => Box::new(move |directory| {
+                first(directory);
+                second(directory);
+            }),
+            (Some(only), None) | (None, Some(only)) => only,
+            (None, None) => return,
+        };
+        drop(self.jobs.send(job));
+    }
+}
+
+/// The job that runs `work`, and its result.
+fn job_of<T: Send + 'static>(
+    work: impl FnOnce(&mut DiskThread) -> io::Result<T> + Send + 'static,
+) -> (Job, DiskFuture<T>) {
+    let (sender, outcome) = oneshot::channel();
+    let job: Job = Box::new(move |directory| {
+        // The caller may have stopped waiting; the call is executed anyway.
+        let _ = sender.send(work(directory));
+    });
+    let gone = |_closed| io::Error::other("the disk thread has ended");
+    (job, Box::pin(async move { outcome.await.map_err(gone)? }))
 }
 
 impl Disk for RealDisk {
@@ -151,6 +179,13 @@ impl Disk for RealDisk {
 
     fn write_at(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
         self.submit(move |directory| directory.file(file)?.write_all_at(&data, offset))
+    }
+
+    fn write_before_sync(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
+        let (job, outcome) =
+            job_of(move |directory| directory.file(file)?.write_all_at(&data, offset));
+        self.send(None, Some(job));
+        outcome
     }
 
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
@@ -400,6 +435,16 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = RealDisk::start(directory.path(), "disk").expect("a thread");
         (directory, disk)
+    }
+
+    #[tokio::test]
+    async fn a_write_before_a_sync_is_executed_before_any_later_call() {
+        let (_directory, disk) = disk();
+        let file = disk.create("a").await.expect("creates");
+        let first = disk.write_before_sync(file, 0, Bytes::from_static(b"ab"));
+        let second = disk.write_before_sync(file, 1, Bytes::from_static(b"cd"));
+        assert_eq!(disk.read_at(file, 0, 9).await.expect("reads"), "acd");
+        first.await.and(second.await).expect("both are written");
     }
 
     #[tokio::test]
