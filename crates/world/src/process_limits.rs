@@ -1,8 +1,16 @@
 //! The resource limits of the process: open files and memory.
 
-use std::{fs, path::Path};
+use std::{
+    fs::{self, File},
+    os::unix::fs::FileExt as _,
+    path::Path,
+    sync::OnceLock,
+};
 
-use rustix::process::{Resource, Rlimit, getrlimit, nice, setrlimit};
+use rustix::{
+    param::page_size,
+    process::{Resource, Rlimit, getrlimit, nice, setrlimit},
+};
 
 use crate::clock::is_simulated;
 
@@ -96,8 +104,21 @@ pub fn memory_bytes_used() -> Option<u64> {
     if is_simulated() {
         return None;
     }
-    let status = Path::new("/proc/self/status");
-    bytes_in(status, "RssAnon:").or_else(|| bytes_in(status, "VmRSS:"))
+    // It stays open, since a busy node asks ten times a second.
+    static STATM: OnceLock<File> = OnceLock::new();
+    if STATM.get().is_none() {
+        drop(STATM.set(File::open("/proc/self/statm").ok()?));
+    }
+    let mut text = [0; 160];
+    let len = STATM.get()?.read_at(&mut text, 0).ok()?;
+    Some(anonymous_pages(str::from_utf8(&text[..len]).ok()?)? * page_size() as u64)
+}
+
+/// The resident pages that no file backs, from the text of `/proc/self/statm`.
+fn anonymous_pages(statm: &str) -> Option<u64> {
+    let mut fields = statm.split_whitespace().skip(1).map(str::parse::<u64>);
+    let (resident, shared) = (fields.next()?.ok()?, fields.next()?.ok()?);
+    Some(resident.saturating_sub(shared))
 }
 
 fn machine_memory(root: &Path) -> Option<u64> {
@@ -143,6 +164,12 @@ fn number(file: &Path) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pages_of_files_do_not_count_as_used_memory() {
+        assert_eq!(anonymous_pages("4000 900 250 10 0 700 0\n"), Some(650));
+        assert_eq!(anonymous_pages("4000 900"), None);
+    }
 
     fn machine(files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().expect("a directory");
