@@ -146,6 +146,7 @@ fn sentence(change: &MemberChange) -> String {
             let old = old.map_or_else(String::new, |old| format!(" of node {old}"));
             format!("{name} (node {id}) has a vote, in the place{old}")
         }
+        ("removed", _) if change.dry_run => format!("{name} (node {id}) would be removed"),
         ("removed", _) => format!("{name} (node {id}) is no member any more"),
         (other, _) => format!("{name} (node {id}): {other}"),
     };
@@ -258,7 +259,7 @@ mod tests {
             ),
             (
                 MemberChange { dry_run: true, ..change("removed", None) },
-                "dry run: n4 (node 4) is no member any more; failures tolerated: 0 before, 1 after",
+                "dry run: n4 (node 4) would be removed; failures tolerated: 0 before, 1 after",
             ),
         ] {
             assert_eq!(sentence(&change), said);

@@ -24,14 +24,14 @@ pub(super) fn encryption<'a>(nodes: impl Iterator<Item = (String, &'a Backup)>) 
             let found =
                 format!("its key file lacks the entry {written}, with which {writer} writes");
             let remedy = "give every node the same archive_key_file and restart it; \
-                          docs/guides/security.md";
+                          docs/guides/encrypted-backups.md";
             return Some(Finding::fail(CHECK, reader, found, remedy));
         }
     }
     if nodes.iter().any(|(_name, entries)| entries[0] == CLEAR_ENTRY) {
         let found = "the archive holds values and password hashes in the clear".to_owned();
         let remedy = "make a key with mainstay backup key new FILE, and set archive_key_file; \
-                      docs/guides/security.md";
+                      docs/guides/encrypted-backups.md";
         return Some(Finding::warn(CHECK, "-", found, remedy));
     }
     let mut found = format!("new objects of the archive are encrypted with the key {key}");
