@@ -112,8 +112,13 @@ impl<T: Trial> Search<T> {
         for _halving in 0..3 {
             self.attempt(2, |it| it.tail_ms = (it.tail_ms / 2).max(it.tail_ms.min(GAP_MS)));
         }
+        // A fault that fits between two calls would have no effect with some seeds, which fails a run.
+        let shortest_ms = 2 * self.best.base.workload.pause_ms.end();
         for at in 0..self.best.faults.len() {
-            self.attempt(2, |it| it.faults[at].for_ms /= 2);
+            self.attempt(2, |it| {
+                let for_ms = &mut it.faults[at].for_ms;
+                *for_ms = (*for_ms / 2).max(shortest_ms.min(*for_ms));
+            });
         }
     }
 }
