@@ -205,6 +205,12 @@ impl Cluster {
         &self.bucket
     }
 
+    /// The number of writes to all connections so far.
+    #[must_use]
+    pub fn messages(&self) -> u64 {
+        self.trace.messages()
+    }
+
     /// The random numbers of the scenario.
     pub const fn rng(&mut self) -> &mut Rng {
         &mut self.rng

@@ -125,7 +125,7 @@ impl AsyncWrite for TracedStream {
         }
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
         if let Poll::Ready(Ok(written)) = &polled {
-            self.net.trace.record("sent", self.net.host, &self.ports, &bytes[..*written]);
+            self.net.trace.record_message(self.net.host, &self.ports, &bytes[..*written]);
         }
         polled
     }

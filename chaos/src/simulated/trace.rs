@@ -24,6 +24,7 @@ struct TraceState {
     hasher: Xxh3,
     now_us: u64,
     events: u64,
+    messages: u64,
     log: Option<String>,
 }
 
@@ -66,6 +67,18 @@ impl Trace {
             // Writing to a string cannot fail.
             let _ = writeln!(log, "{now_us} {kind} {host} {numbers:?} {len} {hash:016x}");
         }
+    }
+
+    /// Adds a write of `host` to the connection between `ports`.
+    pub fn record_message(&self, host: u32, ports: &[u64], bytes: &[u8]) {
+        self.state().messages += 1;
+        self.record("sent", host, ports, bytes);
+    }
+
+    /// The number of writes to all connections so far.
+    #[must_use]
+    pub fn messages(&self) -> u64 {
+        self.state().messages
     }
 
     /// Adds an event that the code of a node has reported.

@@ -226,6 +226,8 @@ rules! {
     RequestsBounded => "requests-bounded",
     /// Without the probe, a cluster that gets no requests writes nothing to its disks.
     IdleWritesNothing => "idle-writes-nothing",
+    /// An idle cluster sends little more than its heartbeats, and Raft's leave with the detector's.
+    IdleSendsLittle => "idle-sends-little",
     /// A node calls itself healthy only while it takes writes and knows of no damage.
     HealthIsTrue => "health-is-true",
     /// A member that stays down is named by the diagnosis of every other member.

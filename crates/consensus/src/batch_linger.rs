@@ -22,6 +22,8 @@ const WANTED_MAX: usize = 128;
 #[derive(Debug, Default)]
 pub(crate) struct BatchLinger {
     largest: Option<(usize, Instant)>,
+    /// When the last batch began, if it had only one request.
+    lone_at: Option<Instant>,
 }
 
 impl BatchLinger {
@@ -47,9 +49,13 @@ impl BatchLinger {
             };
             let _filled = world::timeout(LINGER_MAX, filling).await;
         }
-        // Yields, so that requests that have already arrived at a socket can join the batch.
-        tokio::task::yield_now().await;
+        // Yields, so that requests that have already arrived at a socket can join the batch. That
+        // takes a system call, and is in vain while requests come one by one.
+        if !queue.is_empty() || self.lone_at.is_none_or(|at| at.elapsed() < LINGER_MAX) {
+            tokio::task::yield_now().await;
+        }
         let size = batch.len() + queue.len();
+        self.lone_at = (size == 1).then(Instant::now);
         if size >= LARGE.max(largest) {
             self.largest = Some((size, Instant::now()));
         }
@@ -64,6 +70,11 @@ pub(crate) async fn acquire_permit(
     all: u32,
     wait: Duration,
 ) -> OwnedSemaphorePermit {
+    if permits.available_permits() == all as usize
+        && let Ok(permit) = Arc::clone(permits).try_acquire_owned()
+    {
+        return permit;
+    }
     let permit = match world::timeout(wait, Arc::clone(permits).acquire_many_owned(all)).await {
         Ok(all) => all.ok().and_then(|mut all| all.split(1)),
         Err(_elapsed) => Arc::clone(permits).acquire_owned().await.ok(),

@@ -1,7 +1,7 @@
 //! Decides when to request an election, and when and to whom to hand leadership over.
 //!
-//! [`heartbeats`] reports this node's health to the others, [`failure_detection`] judges what they
-//! report, [`local_health`] and [`partial_partition`] judge this node, and [`campaign`] acts on
+//! [`heartbeats`] reports this node's health to the others, as often as [`heartbeat_schedule`] says.
+//! [`failure_detection`] judges what they report, [`local_health`] and [`partial_partition`] judge this node, and [`campaign`] acts on
 //! both. [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
 //! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
 //! [`placement`] exchanges [`placement_reports`], and moves the leader as [`slowness`] and
@@ -15,6 +15,7 @@ pub(crate) mod campaign;
 pub(crate) mod election_history;
 mod election_timing;
 pub(crate) mod failure_detection;
+mod heartbeat_schedule;
 pub(crate) mod heartbeats;
 pub(crate) mod local_health;
 pub(crate) mod option_exchange;

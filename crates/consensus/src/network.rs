@@ -223,13 +223,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            let (link, force_purge) = (self.link(), self.links.forced_purges());
+            let link = self.link();
             let follower = &self.follower;
             let term = self.storage.vote().map_or(0, |vote| vote.term);
             let before = follower.acknowledged.of(follower.id);
             let purged = self.storage.purged().map_or(0, |purged| purged.index);
             let responses =
-                log_stream::run(&mut self.connection, &link, force_purge, purged, input)
+                log_stream::run(&mut self.connection, &link, &self.links, purged, input)
                     .await
                     .map_err(stream_error)?;
             let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));

@@ -1,8 +1,8 @@
 //! The parts of a running node that most of its tasks need.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use mainstay_peer::{peers::Peers, timeouts::Timeouts};
+use mainstay_peer::{membership::StoredMembership, peers::Peers, timeouts::Timeouts};
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::Buggify;
@@ -26,5 +26,37 @@ impl NodeHandle {
     /// The age of an unfinished sync from which on a disk with these `timeouts` counts as stalled.
     pub(crate) fn stall_budget(&self, timeouts: Timeouts) -> Duration {
         timeouts.stall_budget(self.storage.sync_stats().recent_p99)
+    }
+}
+
+/// What the periodic tasks of consensus wait for while they have nothing to do.
+pub(crate) struct ClusterChanges {
+    leadership: watch::Receiver<KnownLeader>,
+    membership: watch::Receiver<Arc<StoredMembership>>,
+    applied: watch::Receiver<u64>,
+    peers: watch::Receiver<()>,
+}
+
+impl ClusterChanges {
+    pub(crate) fn of(node: &NodeHandle) -> Self {
+        Self {
+            leadership: node.leadership.clone(),
+            membership: node.peers.membership.clone(),
+            applied: node.store.applied_index(),
+            peers: node.peers.links.peer_changes(),
+        }
+    }
+
+    /// Returns when the leader, the members or the store have changed since the last return, or a
+    /// peer has started or come back.
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            biased;
+            Ok(()) = self.leadership.changed() => {}
+            Ok(()) = self.membership.changed() => {}
+            Ok(()) = self.applied.changed() => {}
+            Ok(()) = self.peers.changed() => {}
+            else => std::future::pending().await,
+        }
     }
 }

@@ -16,11 +16,19 @@
 //! Confirmations are not counted by openraft alone, see
 //! [`ReadAcks`](mainstay_peer::read_acks::ReadAcks).
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::{FutureExt as _, future};
-use mainstay_peer::message::{FollowedLeader, PeerRequest, PeerResponse};
+use futures_util::{
+    FutureExt as _,
+    future::{self, maybe_done},
+};
+use mainstay_peer::{
+    link::PeerLink,
+    message::{FollowedLeader, PeerRequest, PeerResponse},
+    peers::Peers,
+    quorum::has_quorum,
+};
 use mainstay_world::{self as world, planted};
 use openraft::{ReadPolicy, async_runtime::WatchReceiver};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -46,6 +54,10 @@ const ROUNDS_MAX: u32 = 8;
 
 /// How long a round in flight delays the next.
 const STAGGER: Duration = Duration::from_millis(5);
+
+/// A leader asks the nearest voters that form a quorum with it, and the others only if these have not
+/// responded after two round trips and this time.
+const HEDGE_MIN: Duration = Duration::from_millis(2);
 
 /// The numbers of readers whose keys are prefetched together, so that their cache misses overlap.
 /// Fewer gain nothing, and more would be evicted before they are read.
@@ -260,12 +272,18 @@ impl ReadTask {
             return self.index_by_heartbeats(began).await;
         };
         let here = FollowedLeader { term: read.term, leader: self.node.peers.node_id };
-        let voters = read.membership.voter_ids().filter(|voter| *voter != self.node.peers.node_id);
-        let confirmations = future::join_all(voters.map(|voter| self.confirm_with(voter, here)));
+        let (nearest, others) = self.nearest_quorum(&read.membership);
+        let round_trip = nearest.iter().filter_map(|link| link.times().round_trip()).max();
+        let mut first = pin!(maybe_done(self.confirm_with(&nearest, here)));
         tokio::select! {
             biased;
             () = self.confirmed(began, &read) => return Some(read.index),
-            _all = confirmations => {}
+            _all_or_late = world::timeout(HEDGE_MIN + 2 * round_trip.unwrap_or_default(), &mut first) => {}
+        }
+        tokio::select! {
+            biased;
+            () = self.confirmed(began, &read) => return Some(read.index),
+            _all = future::join(first, self.confirm_with(&others, here)) => {}
         }
         // The last response may have completed the quorum.
         match self.confirmed(began, &read).now_or_never() {
@@ -282,14 +300,31 @@ impl ReadTask {
         Some(read.index)
     }
 
-    /// Asks a voter whether it still follows this leader.
-    async fn confirm_with(&self, voter: u64, here: FollowedLeader) {
-        let number = self.node.peers.links.read_acks.next_number();
-        let Some(link) = self.node.peers.links.find(voter) else { return };
-        let response = link.control.call(&PeerRequest::Confirm(here)).await;
-        if matches!(response, Ok(PeerResponse::Confirmed(true))) {
-            self.node.peers.links.read_acks.acknowledged(voter, here.term, number);
-        }
+    /// The links to the other voters: the nearest that form a quorum with this node, and the rest.
+    fn nearest_quorum(&self, membership: &StoredMembership) -> (Vec<PeerLink>, Vec<PeerLink>) {
+        let Peers { node_id, links, .. } = &self.node.peers;
+        let mut voters: Vec<_> = membership.voter_ids().filter_map(|id| links.find(id)).collect();
+        voters.sort_by_cached_key(|link| (!link.is_healthy(), link.times().round_trip()));
+        let is_quorum = |count: &usize| {
+            let is_asked =
+                |id| id == *node_id || voters[..*count].iter().any(|it| it.node_id == id);
+            has_quorum(membership.get_joint_config(), is_asked)
+        };
+        let others = voters.split_off((0..voters.len()).find(is_quorum).unwrap_or(voters.len()));
+        (voters, others)
+    }
+
+    /// Asks voters whether they still follow this leader.
+    async fn confirm_with(&self, voters: &[PeerLink], here: FollowedLeader) {
+        let acks = &self.node.peers.links.read_acks;
+        let confirm = |link: PeerLink| async move {
+            let number = acks.next_number();
+            let response = link.control.call(&PeerRequest::Confirm(here)).await;
+            if matches!(response, Ok(PeerResponse::Confirmed(true))) {
+                acks.acknowledged(link.node_id, here.term, number);
+            }
+        };
+        future::join_all(voters.iter().cloned().map(confirm)).await;
     }
 
     /// Returns when a quorum has followed this leader since `began`.

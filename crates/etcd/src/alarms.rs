@@ -5,7 +5,7 @@
 //! others, each for a member and a kind of problem. The store has no command for that, so such an
 //! alarm is stored as a lease without keys, with the longest time to live and an id from a reserved
 //! range. That makes it replicated and part of snapshots. Each member reads the alarms twice a
-//! second and refuses writes accordingly.
+//! second while its store changes, and refuses writes accordingly.
 
 use std::{
     sync::{
@@ -27,7 +27,7 @@ use tonic::Status;
 
 use crate::error;
 
-/// The interval at which the alarms are read.
+/// The pause between two readings of the alarms.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The kinds of alarms.
@@ -131,9 +131,12 @@ impl AlarmGate {
 /// Keeps the gate up to date for as long as it exists.
 pub(crate) async fn refresh_periodically(gate: Weak<AlarmGate>) {
     while let Some(gate) = gate.upgrade() {
+        let mut applied = gate.consensus.applied();
+        applied.mark_unchanged();
         gate.refresh();
         drop(gate);
         mainstay_world::sleep_aligned(POLL_INTERVAL).await;
+        let _ends_with_the_store = applied.changed().await;
     }
 }
 

@@ -21,7 +21,8 @@ pub const FRAME_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The length of the header.
 const HEAD_LEN: usize = 9;
 
-/// Bytes read from a stream at once.
+/// The room for reading from a stream, in bytes. It is renewed when less than a quarter is left:
+/// frames that are still in use share the buffer, so renewing it allocates.
 const READ_BYTES: usize = 64 * 1024;
 
 /// A buffer that grew larger than this is freed after it was written.
@@ -76,7 +77,9 @@ impl FrameReader {
             if let Some(frame) = self.take()? {
                 return Ok(frame);
             }
-            self.buffer.reserve(READ_BYTES);
+            if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 4 {
+                self.buffer.reserve(READ_BYTES);
+            }
             let read = self.stream.read_buf(&mut self.buffer).await?;
             self.received += read as u64;
             self.traffic.received(read);
@@ -131,6 +134,8 @@ impl FrameReader {
 pub struct FrameWriter {
     stream: WriteHalf<Stream>,
     buffer: Vec<u8>,
+    /// The bytes of the buffer that an unfinished flush has written.
+    written: usize,
     traffic: Arc<PeerTraffic>,
 }
 
@@ -182,12 +187,18 @@ impl FrameWriter {
         self.buffer.len()
     }
 
-    /// Writes everything that was added.
+    /// Writes everything that was added. Cancel safe: the next call goes on where this one stopped.
     pub async fn flush(&mut self) -> Result<(), FrameError> {
-        self.stream.write_all(&self.buffer).await?;
+        while self.written < self.buffer.len() {
+            match self.stream.write(&self.buffer[self.written..]).await? {
+                0 => return Err(io::Error::from(io::ErrorKind::WriteZero).into()),
+                count => self.written += count,
+            }
+        }
         self.stream.flush().await?;
         self.traffic.sent(self.buffer.len());
         self.buffer.clear();
+        self.written = 0;
         self.buffer.shrink_to(WRITE_BUFFER_KEPT);
         Ok(())
     }
@@ -203,7 +214,7 @@ pub fn split(stream: Stream) -> (FrameReader, FrameWriter) {
             received: 0,
             traffic: Arc::default(),
         },
-        FrameWriter { stream: write, buffer: Vec::new(), traffic: Arc::default() },
+        FrameWriter { stream: write, buffer: Vec::new(), written: 0, traffic: Arc::default() },
     )
 }
 
@@ -229,6 +240,21 @@ mod tests {
             let frame = reader.next().await.expect("a frame");
             assert_eq!((frame.kind, &frame.body[..]), (kind, &[kind; 5][..]));
         }
+    }
+
+    #[tokio::test]
+    async fn a_flush_that_was_cancelled_goes_on_where_it_stopped() {
+        use futures_util::FutureExt as _;
+
+        let (near, far) = pair();
+        let ((_, mut writer), (mut reader, _)) = (split(near), split(far));
+        writer.push(1, |body| body.extend([1; 100_000])).expect("fits");
+        assert!(writer.flush().now_or_never().is_none(), "the stream is full");
+        writer.push(2, |body| body.push(2)).expect("fits");
+        let reading = async { [reader.next().await, reader.next().await] };
+        let (flushed, frames) = tokio::join!(writer.flush(), reading);
+        flushed.expect("writes");
+        assert_eq!(frames.map(|frame| frame.expect("is whole").body.len()), [100_000, 1]);
     }
 
     #[tokio::test]

@@ -36,9 +36,11 @@ use crate::{
 /// so this need not cover a round trip.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(1);
 
-/// One peer.
-#[derive(Clone)]
-pub struct PeerLink {
+/// A shared handle to the link to one peer.
+pub type PeerLink = Arc<Link>;
+
+/// The connections to one peer, and what is known of it.
+pub struct Link {
     /// The peer.
     pub node_id: u64,
     /// For heartbeats, votes and other short calls.
@@ -46,12 +48,12 @@ pub struct PeerLink {
     /// For proposals, reads and calls that may take long.
     pub forward: RpcChannel,
     /// The newest round trips of heartbeats.
-    pub round_trip_samples: Arc<SampleBuffer>,
+    pub round_trip_samples: SampleBuffer,
     log_route: Dialer,
-    last_heartbeat: Arc<Mutex<LastHeartbeat>>,
-    round_trips: Arc<DurationHistogram>,
-    has_failed_proof: Arc<AtomicBool>,
-    early_log_dial: Arc<Mutex<Option<EarlyDial>>>,
+    last_heartbeat: Mutex<LastHeartbeat>,
+    round_trips: DurationHistogram,
+    has_failed_proof: AtomicBool,
+    early_log_dial: Mutex<Option<EarlyDial>>,
 }
 
 /// A connection that is dialled before it is needed.
@@ -71,7 +73,7 @@ pub struct LastHeartbeat {
     pub pong: Option<HeartbeatResponse>,
 }
 
-impl PeerLink {
+impl Link {
     /// The parameters for a connection of `kind`.
     pub fn route(&self, kind: ConnectionKind) -> Dialer {
         Dialer { kind, ..self.log_route.clone() }
@@ -154,6 +156,11 @@ impl PeerLink {
         self.has_failed_proof.store(true, Ordering::Relaxed);
     }
 
+    /// Whether a failed proof was recorded and not taken yet.
+    pub fn has_failed_proof(&self) -> bool {
+        self.has_failed_proof.load(Ordering::Relaxed)
+    }
+
     /// Whether a failed proof was recorded since the last call.
     pub fn take_failed_proof(&self) -> bool {
         self.has_failed_proof.swap(false, Ordering::Relaxed)
@@ -182,6 +189,7 @@ pub struct PeerLinks {
     /// Entries up to this index are purged even if a peer needs them.
     force_purge: watch::Sender<u64>,
     links: Mutex<BTreeMap<u64, (String, PeerLink)>>,
+    peer_changes: watch::Sender<()>,
 }
 
 impl PeerLinks {
@@ -200,7 +208,18 @@ impl PeerLinks {
             snapshots: Arc::default(),
             force_purge: watch::Sender::new(0),
             links: Mutex::default(),
+            peer_changes: watch::Sender::new(()),
         }
+    }
+
+    /// Notes that a peer has started, is heard again, or has failed to prove the secret.
+    pub fn note_peer_change(&self) {
+        self.peer_changes.send_replace(());
+    }
+
+    /// Changes with each [`Self::note_peer_change`].
+    pub fn peer_changes(&self) -> watch::Receiver<()> {
+        self.peer_changes.subscribe()
     }
 
     /// Records that a snapshot with the last entry `last` is being sent to a peer, until the
@@ -282,17 +301,17 @@ impl PeerLinks {
             peer_versions: self.peer_versions.clone(),
             traffic: self.traffic.clone(),
         };
-        let link = PeerLink {
+        let link = Arc::new(Link {
             node_id,
             control: RpcChannel::start(route(ConnectionKind::Control)),
             forward: RpcChannel::start(route(ConnectionKind::Forward)),
             log_route: route(ConnectionKind::Log),
-            last_heartbeat: Arc::default(),
-            round_trips: Arc::default(),
-            has_failed_proof: Arc::default(),
-            early_log_dial: Arc::default(),
-            round_trip_samples: Arc::default(),
-        };
+            last_heartbeat: Mutex::default(),
+            round_trips: DurationHistogram::default(),
+            has_failed_proof: AtomicBool::default(),
+            early_log_dial: Mutex::default(),
+            round_trip_samples: SampleBuffer::default(),
+        });
         links.insert(node_id, (address.clone(), link.clone()));
         link
     }

@@ -77,6 +77,8 @@ pub(crate) const SNAPSHOT_END: u8 = 9;
 pub const SNAPSHOT_RESPONSE: u8 = 10;
 /// Frame kind of a compressed chunk of a snapshot, from replicated format 5 on.
 pub(crate) const SNAPSHOT_COMPRESSED_CHUNK: u8 = 13;
+/// Frame kind of an append without entries that gets no response, from protocol 6 on.
+pub const COMMIT_NOTICE: u8 = 14;
 
 /// A request to a peer.
 #[derive(Debug, Serialize, Deserialize)]

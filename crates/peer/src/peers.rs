@@ -39,8 +39,8 @@ impl Peers {
         let mut voters: Vec<_> =
             membership.voter_ids().filter_map(|id| self.links.find(id)).collect();
         let quorum = membership.voter_ids().count() / 2 + 1;
-        if voters.iter().any(PeerLink::is_healthy) {
-            voters.retain(PeerLink::is_healthy);
+        if voters.iter().any(|link| link.is_healthy()) {
+            voters.retain(|link| link.is_healthy());
         }
         let of = |link: &PeerLink| link.times().timeouts();
         let leader = voters.iter().find(|link| Some(link.node_id) == leader).map(of);

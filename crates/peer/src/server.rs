@@ -2,14 +2,15 @@
 //!
 //! Every accepted connection is a task: a handshake within a deadline, then the one purpose it was
 //! opened for. Invalid input closes its own connection and nothing else. Calls on a connection are
-//! processed concurrently, up to a limit, and completed as they finish. What follows from a call is
-//! left to a [`PeerHandler`].
+//! processed concurrently in its task, up to a limit, and the responses that are ready together leave
+//! in one write. What follows from a call is left to a [`PeerHandler`].
 
 use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Buf;
-use mainstay_world::{self as world, Listener, Stream, with_causes};
-use tokio::sync::{Semaphore, mpsc};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use mainstay_world::{self as world, BoxFuture, Listener, Stream, with_causes};
+use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
 use crate::{
@@ -30,6 +31,9 @@ const CONNECTIONS_MAX: usize = 256;
 
 /// The number of calls of one connection that are processed at the same time.
 const CALLS_MAX: usize = 256;
+
+/// No further call is read while this many bytes of responses wait to be written.
+const UNWRITTEN_BYTES_MAX: usize = 1024 * 1024;
 
 /// A connection without any traffic for this long is closed; heartbeats are far more frequent.
 const IDLE_DEADLINE: Duration = Duration::from_secs(300);
@@ -132,7 +136,11 @@ impl<H: PeerHandler> PeerServer<H> {
         }
         match caller.kind {
             ConnectionKind::Control | ConnectionKind::Forward => {
-                self.serve_calls(&caller, reader, writer).await?;
+                let mut calls = FuturesUnordered::new();
+                let served = self.serve_calls(&caller, (reader, writer), &mut calls).await;
+                // A call that has begun is completed, although nobody gets its response.
+                while calls.next().await.is_some() {}
+                served?;
             }
             ConnectionKind::Log | ConnectionKind::Snapshot | ConnectionKind::SnapshotFetch => {
                 self.handler.serve_stream(&caller, (reader, writer)).await?;
@@ -174,8 +182,11 @@ impl<H: PeerHandler> PeerServer<H> {
             && !authentication::challenge_caller(reader, writer, &ours, &theirs).await?
         {
             rejections::log_missing_proof(&self.log_throttle, &from, &theirs);
-            if let Some(link) = self.handler.links().and_then(|links| links.find(theirs.node_id)) {
+            if let Some(links) = self.handler.links()
+                && let Some(link) = links.find(theirs.node_id)
+            {
                 link.record_failed_proof();
+                links.note_peer_change();
             }
             return Ok(None);
         }
@@ -187,61 +198,62 @@ impl<H: PeerHandler> PeerServer<H> {
         Ok(Some(theirs))
     }
 
-    async fn serve_calls(
-        &self,
+    /// Serves calls until the connection ends; those that are unfinished then stay in `calls`.
+    async fn serve_calls<'a>(
+        &'a self,
         theirs: &Hello,
-        mut reader: FrameReader,
-        mut writer: FrameWriter,
+        (mut reader, mut writer): Connection,
+        calls: &mut FuturesUnordered<RunningCall<'a>>,
     ) -> Result<(), FrameError> {
         // A node without a cluster cannot prove anything, and may only ask to found or join one.
         let peer = (theirs.cluster_id != 0).then_some(theirs.node_id);
         let newest_protocol = self.handler.local_identity().versions.protocols.1;
-        let (responses, mut ready) = mpsc::channel::<(u64, PeerResponse, InFlightGuard)>(CALLS_MAX);
-        let permits = Arc::new(Semaphore::new(CALLS_MAX));
+        // A call is over when its response is written.
+        let mut unwritten = Vec::new();
         loop {
+            let has_room = calls.len() < CALLS_MAX && writer.waiting() < UNWRITTEN_BYTES_MAX;
+            // Raft's heartbeat comes with the detector's, and its response takes one more task.
+            let awaits_more = theirs.kind == ConnectionKind::Control && !calls.is_empty();
+            let flush = async {
+                if awaits_more {
+                    tokio::task::yield_now().await;
+                }
+                writer.flush().await
+            };
             tokio::select! {
                 biased;
-                response = ready.recv() => {
-                    // The sender is ours, so the channel never closes here.
-                    let Some((number, response, call)) = response else { return Ok(()) };
-                    // A call is over when its response is written.
-                    let mut over = vec![call];
+                Some((number, response, call)) = calls.next() => {
                     push_response(&mut writer, number, &response)?;
-                    while let Ok((number, response, call)) = ready.try_recv() {
-                        push_response(&mut writer, number, &response)?;
-                        over.push(call);
-                    }
-                    writer.flush().await?;
-                    drop(over);
+                    unwritten.push(call);
                 }
-                frame = next_frame(&mut reader) => {
-                    let mut body = frame?;
-                    if body.kind != REQUEST || body.body.len() < 8 {
-                        return Err(FrameError::malformed());
-                    }
-                    let number = body.body.get_u64_le();
-                    let call: PeerRequest = mainstay_codec::decode(&body.body, FRAME_BYTES_MAX)
-                        .map_err(|_malformed| FrameError::malformed())?;
-                    if call.first_protocol() > newest_protocol {
-                        return Err(FrameError::malformed());
-                    }
-                    let permit = Arc::clone(&permits)
-                        .acquire_owned()
-                        .await
-                        .expect("the semaphore is never closed");
-                    let handler = Arc::clone(&self.handler);
-                    let responses = responses.clone();
+                frame = next_frame(&mut reader), if has_room => {
+                    let (number, call) = take_call(frame?, newest_protocol)?;
                     let in_flight = self.in_flight.enter();
-                    #[expect(clippy::disallowed_methods, reason = "a task for one call")]
-                    world::spawn(async move {
-                        let response = handler.respond(peer, call).await;
-                        // If the connection is gone, the response is not needed.
-                        let _ = responses.send((number, response, in_flight)).await;
-                        drop(permit);
-                    });
+                    calls.push(Box::pin(async move {
+                        (number, self.handler.respond(peer, call).await, in_flight)
+                    }));
+                }
+                flushed = flush, if !unwritten.is_empty() => {
+                    flushed?;
+                    unwritten.clear();
                 }
             }
         }
+    }
+}
+
+/// A call that is being served; it ends with its number and its response.
+type RunningCall<'a> = BoxFuture<'a, (u64, PeerResponse, InFlightGuard)>;
+
+/// The number and the request of a call, which must exist in `newest_protocol`.
+fn take_call(mut frame: Frame, newest_protocol: u16) -> Result<(u64, PeerRequest), FrameError> {
+    if frame.kind != REQUEST || frame.body.len() < 8 {
+        return Err(FrameError::malformed());
+    }
+    let number = frame.body.get_u64_le();
+    match mainstay_codec::decode::<PeerRequest>(&frame.body, FRAME_BYTES_MAX) {
+        Ok(call) if call.first_protocol() <= newest_protocol => Ok((number, call)),
+        Ok(_) | Err(_) => Err(FrameError::malformed()),
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use mainstay_consensus::{Consensus, ReadOnlyReason, Role};
 use mainstay_kv::SiteRole;
-use mainstay_world::sleep;
+use mainstay_world::sleep_aligned;
 use tokio::sync::watch;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -98,6 +98,6 @@ async fn check(monitor: Weak<ContactMonitor>) {
             _ => LeaderContact::Lost,
         });
         drop(monitor);
-        sleep(CHECK_INTERVAL).await;
+        sleep_aligned(CHECK_INTERVAL).await;
     }
 }

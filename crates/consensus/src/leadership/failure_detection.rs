@@ -137,8 +137,14 @@ impl PeerMonitor {
         }
     }
 
-    /// Processes a heartbeat of `peer` that has just arrived.
-    pub(crate) fn on_heartbeat(&self, peer: u64, beat: &HeartbeatRequest, faults: FaultReport) {
+    /// Processes a heartbeat of `peer` that has just arrived. Returns whether the peer is new, has
+    /// restarted, or is heard again.
+    pub(crate) fn on_heartbeat(
+        &self,
+        peer: u64,
+        beat: &HeartbeatRequest,
+        faults: FaultReport,
+    ) -> bool {
         let now = self.now();
         let heartbeat = Heartbeat {
             incarnation: beat.incarnation,
@@ -184,6 +190,7 @@ impl PeerMonitor {
                 info!(peer, silence_ms, "a peer is heard again");
             }
         }
+        heard.is_ok_and(|heard| heard.new_incarnation || heard.was != Level::Alive)
     }
 
     /// The newest leader that claimed leadership in its own heartbeat, of any term.
@@ -275,9 +282,9 @@ impl PeerMonitor {
         self.0.sent.load(Ordering::Relaxed)
     }
 
-    /// Counts a heartbeat to this number of peers.
-    pub(crate) fn count_sent(&self, peers: usize) {
-        self.0.sent.fetch_add(peers as u64, Ordering::Relaxed);
+    /// Counts a heartbeat to one peer.
+    pub(crate) fn count_sent(&self) {
+        self.0.sent.fetch_add(1, Ordering::Relaxed);
     }
 
     /// What the members report about their latencies and the preferred zone.

@@ -6,7 +6,7 @@
 //! nearly full and how many voters the node does not hear.
 //!
 //! On a leader this task also triggers openraft's heartbeats, which renew the leader lease. So both
-//! kinds leave together, and openraft's timer, which fires five times a period, can be off.
+//! kinds leave in one write, and openraft's timer, which fires five times a period, can be off.
 
 use std::{sync::Arc, time::Duration};
 
@@ -24,7 +24,10 @@ use openraft::{ServerState, async_runtime::WatchReceiver as _};
 use crate::{
     apply_lag::ApplyLag,
     leader::KnownLeader,
-    leadership::{election_history::ElectionHistory, failure_detection::PeerMonitor},
+    leadership::{
+        election_history::ElectionHistory, failure_detection::PeerMonitor,
+        heartbeat_schedule::HeartbeatSchedule,
+    },
     log::disk_space::DiskSpace,
     node_handle::NodeHandle,
 };
@@ -46,11 +49,12 @@ impl HeartbeatTask {
     pub(crate) async fn run(self) {
         let failure = self.node.storage.failure();
         let server = self.node.raft.server_metrics();
-        let mut sequence = 0;
+        let mut changes = self.node.leadership.clone();
+        let mut schedule = HeartbeatSchedule::new(self.period);
         let mut won: Option<(u64, Instant)> = None;
         let mut next = Instant::now();
         while failure.borrow().is_none() {
-            let leadership = *self.node.leadership.borrow();
+            let leadership = *changes.borrow_and_update();
             // Reported by the winner even if it has lost leadership since: no other node knows the
             // cause.
             let newest = self.elections.newest_won();
@@ -62,12 +66,12 @@ impl HeartbeatTask {
                 won = Some((newest.term, since));
                 since.elapsed() < REPORT_FOR
             });
-            sequence += 1;
+
             let faults = FaultReport {
                 disk_pressure: self.disk_pressure(leadership),
                 unheard: self.node.peers.unheard_voters(),
             };
-            let beat = self.heartbeat(sequence, leadership, reported);
+            let beat = self.heartbeat(leadership, reported);
             let peers = &self.node.peers;
             peers
                 .links
@@ -75,15 +79,37 @@ impl HeartbeatTask {
                 .observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
             peers.update_timeouts(leadership.leader);
             self.sample_commit();
-            self.beat(beat, faults);
+            // Before the tasks of `beat` start, so that its calls are queued together with theirs.
             if server.borrow_watched().state == ServerState::Leader {
-                // Skipped if openraft's queue is full: the heartbeats above must not wait for it.
+                // Skipped if openraft's queue is full: the other heartbeats must not wait for it.
                 let _queued = self.node.raft.trigger().heartbeat().now_or_never();
             }
+            let is_calm = self.is_calm_follower(leadership, &beat, faults);
+            let round = schedule.begin_round(Instant::now(), is_calm);
+            self.beat(&mut schedule, leadership, &beat, faults);
             // Keeps the period on average, without catching up after a pause.
-            next = world::aligned((next + self.period).max(Instant::now()), self.period);
-            world::sleep_until(next).await;
+            next = world::aligned((next + round).max(Instant::now()), round);
+            tokio::select! {
+                biased;
+                () = world::sleep_until(next) => {}
+                Ok(()) = changes.changed(), if schedule.is_slowed() => next = Instant::now(),
+            }
         }
+    }
+
+    /// Whether this node hears a leader on time and has nothing to report. The others measure a
+    /// slow disk by its heartbeats, so they need all of them.
+    fn is_calm_follower(
+        &self,
+        leadership: KnownLeader,
+        beat: &HeartbeatRequest,
+        faults: FaultReport,
+    ) -> bool {
+        let leader = leadership.leader.and_then(|leader| self.detector.peer_health(leader));
+        let usual_sync = self.node.peers.links.own_times.sync().unwrap_or_default();
+        leader.is_some_and(|leader| leader.leads && leader.at.elapsed() < self.period * 5 / 2)
+            && faults == FaultReport::default()
+            && usual_sync.max(Duration::from_millis(beat.oldest_sync_ms)) < self.period / 2
     }
 
     fn sample_commit(&self) {
@@ -93,12 +119,8 @@ impl HeartbeatTask {
         self.apply_lag.record(Instant::now(), committed, applied);
     }
 
-    fn heartbeat(
-        &self,
-        sequence: u64,
-        leadership: KnownLeader,
-        election: Option<Election>,
-    ) -> HeartbeatRequest {
+    /// The state of this node; the sequence and the period are set for each peer.
+    fn heartbeat(&self, leadership: KnownLeader, election: Option<Election>) -> HeartbeatRequest {
         let metrics = self.node.raft.data_metrics();
         let last = metrics
             .borrow_watched()
@@ -107,8 +129,8 @@ impl HeartbeatTask {
             .map_or((0, 0), |last| (last.leader_id.term, last.index));
         HeartbeatRequest {
             incarnation: self.detector.incarnation(),
-            sequence,
-            period_ms: whole_ms(self.period),
+            sequence: 0,
+            period_ms: 0,
             oldest_sync_ms: self.node.storage.progress().oldest_unfinished.map_or(0, whole_ms),
             lag_ms: whole_ms(self.detector.own_health().scheduling_lag),
             term: leadership.term,
@@ -141,11 +163,20 @@ impl HeartbeatTask {
         disk_space.check(leadership.leads, has_space)
     }
 
-    fn beat(&self, beat: HeartbeatRequest, faults: FaultReport) {
-        let links = self.node.peers.links.all();
-        self.detector.count_sent(links.len());
-        for link in links {
-            let mut beat = beat.clone();
+    fn beat(
+        &self,
+        schedule: &mut HeartbeatSchedule,
+        leadership: KnownLeader,
+        beat: &HeartbeatRequest,
+        faults: FaultReport,
+    ) {
+        let now = Instant::now();
+        for link in self.node.peers.links.all() {
+            let leads = leadership.leader == Some(link.node_id);
+            let Some(due) = schedule.take(now, link.node_id, leads) else { continue };
+            self.detector.count_sent();
+            let (sequence, period_ms) = (due.sequence, whole_ms(due.period));
+            let mut beat = HeartbeatRequest { sequence, period_ms, ..beat.clone() };
             let protocol = self.node.peers.links.peer_versions().protocol(link.node_id);
             if let Some(election) = &mut beat.election {
                 election.cause = election.cause.for_peer(protocol);

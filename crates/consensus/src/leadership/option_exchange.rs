@@ -23,9 +23,10 @@ use crate::{
     leadership::{
         election_history::ElectionHistory, failure_detection::PeerMonitor, transfer::LeaderTransfer,
     },
+    node_handle::ClusterChanges,
 };
 
-/// How often the task looks for restarted peers.
+/// The pause between two checks, unless the leader changes.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// A leader that took over from one with a fault stays for this long, so that leadership does not
@@ -72,13 +73,18 @@ pub(crate) struct OptionExchangeTask {
     pub(crate) elections: ElectionHistory,
     pub(crate) leadership: watch::Receiver<KnownLeader>,
     pub(crate) transfer: LeaderTransfer,
+    pub(crate) changes: ClusterChanges,
 }
 
 impl OptionExchangeTask {
     /// Runs until the node stops.
     pub(crate) async fn run(mut self) {
         let mut term = (0, Instant::now());
+        let mut is_settled = false;
         loop {
+            if is_settled {
+                self.changes.next().await;
+            }
             tokio::select! {
                 biased;
                 changed = self.leadership.changed() => if changed.is_err() { return },
@@ -93,11 +99,12 @@ impl OptionExchangeTask {
             let is_held = won.is_some_and(|won| won.cause.is_leader_fault())
                 && term.1.elapsed() < AFTER_FAULT_HOLD;
             let cause = ElectionCause::Options;
-            if seen.leads
-                && !is_held
-                && self.options.obstacle(self.options.peers.node_id).is_some()
-                && self.transfer.has_candidate(cause)
-            {
+            let has_obstacle =
+                seen.leads && self.options.obstacle(self.options.peers.node_id).is_some();
+            let links = self.options.peers.links.all();
+            is_settled =
+                !has_obstacle && links.iter().all(|link| self.options.of(link.node_id).is_some());
+            if has_obstacle && !is_held && self.transfer.has_candidate(cause) {
                 // The transfer logs its outcome, and is tried again in the next interval.
                 let _logged = self.transfer.run(None, cause).await;
             }

@@ -58,6 +58,7 @@ impl Autopilot {
     /// Runs the periodic checks until the node stops.
     pub(crate) async fn run(self) {
         let mut leadership = self.node.leadership.clone();
+        let mut membership = self.node.peers.membership.clone();
         let mut next_advice = Instant::now();
         let mut led = None;
         loop {
@@ -80,7 +81,16 @@ impl Autopilot {
                 next_advice = Instant::now() + ADVICE_INTERVAL;
                 self.work(now.term).await;
             }
-            world::sleep_aligned(INTERVAL).await;
+            if self.learners().is_empty() {
+                tokio::select! {
+                    biased;
+                    Ok(()) = leadership.changed() => {}
+                    Ok(()) = membership.changed() => {}
+                    () = world::sleep_aligned(next_advice.since(Instant::now()) + world::ALIGNMENT / 2) => {}
+                }
+            } else {
+                world::sleep_aligned(INTERVAL).await;
+            }
         }
     }
 

@@ -19,7 +19,7 @@ use mainstay_replica::versions::PROOFS_SINCE;
 use mainstay_world as world;
 use tracing::{info, warn};
 
-use crate::node_handle::NodeHandle;
+use crate::node_handle::{ClusterChanges, NodeHandle};
 
 /// How often a node checks.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -37,7 +37,11 @@ impl SecretDistributor {
     pub(crate) async fn run(self) {
         // The members that are known to demand the secret, in the present term.
         let (mut term, mut informed) = (0, BTreeSet::new());
+        let mut changes = ClusterChanges::of(&self.node);
         loop {
+            if self.is_settled(term, &informed) {
+                changes.next().await;
+            }
             world::sleep_aligned(INTERVAL).await;
             if self.secret.is_in_force() {
                 self.inform_refused_voters(&mut informed).await;
@@ -63,6 +67,15 @@ impl SecretDistributor {
                 }
             }
         }
+    }
+
+    /// Whether nobody has to be told of the secret, after those in `informed` were told in `term`.
+    fn is_settled(&self, term: u64, informed: &BTreeSet<u64>) -> bool {
+        let leadership = *self.node.leadership.borrow();
+        let has_informed_all = || term == leadership.term && self.others().is_subset(informed);
+        self.secret.is_in_force()
+            && (!leadership.leads || has_informed_all())
+            && !self.node.peers.links.all().iter().any(|link| link.has_failed_proof())
     }
 
     /// The other members, voters and learners, without reservations that no node has claimed.

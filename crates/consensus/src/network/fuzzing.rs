@@ -7,8 +7,8 @@ use mainstay_peer::{
     frame::{self, FRAME_BYTES_MAX, Frame},
     handshake::{Hello, HelloResponse},
     message::{
-        APPEND, APPEND_RESPONSE, PeerRequest, PeerResponse, REQUEST, RESPONSE, SNAPSHOT_BEGIN,
-        SNAPSHOT_RESPONSE,
+        APPEND, APPEND_RESPONSE, COMMIT_NOTICE, PeerRequest, PeerResponse, REQUEST, RESPONSE,
+        SNAPSHOT_BEGIN, SNAPSHOT_RESPONSE,
     },
     snapshot_stream::{SnapshotBegin, SnapshotReply},
 };
@@ -31,7 +31,7 @@ pub async fn decode_frames(stream: Stream) -> usize {
         valid += usize::from(match kind {
             REQUEST => round_trip::<PeerRequest>(&body),
             RESPONSE => round_trip::<PeerResponse>(&body),
-            APPEND => round_trip_append(body),
+            APPEND | COMMIT_NOTICE => round_trip_append(body),
             APPEND_RESPONSE => take_append_outcome(body).is_ok(),
             SNAPSHOT_BEGIN => round_trip::<SnapshotBegin>(&body),
             SNAPSHOT_RESPONSE => round_trip::<SnapshotReply>(&body),

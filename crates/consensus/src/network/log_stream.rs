@@ -5,6 +5,9 @@
 //! follower delays only its own stream. When the stream ends cleanly, the connection is kept for
 //! the next one; otherwise it is dropped.
 //!
+//! A request that only says how much of the sent entries is committed needs no response: it
+//! acknowledges nothing new, and the next heartbeat says the same if it is lost.
+//!
 //! openraft purges no entry that a stream may still send, and a stream to a follower that responds
 //! never ends by itself. One that falls ever further behind would keep the whole log, so the stream
 //! ends when retention gives up the entries that it needs.
@@ -14,10 +17,11 @@ use std::{io, sync::Arc};
 use futures_util::{Stream, StreamExt, stream};
 use mainstay_peer::{
     frame::{FrameReader, FrameWriter},
-    link::PeerLink,
+    link::{PeerLink, PeerLinks},
     link_times::LinkTimes,
-    message::{APPEND, APPEND_RESPONSE},
+    message::{APPEND, APPEND_RESPONSE, COMMIT_NOTICE},
 };
+use mainstay_replica::versions::COMMIT_NOTICES_SINCE;
 use mainstay_world::{self as world, Instant};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -71,7 +75,7 @@ struct LogStreamState<'a> {
 pub(crate) async fn run<'a, S>(
     idle: &'a mut Option<IdleReplicationConnection>,
     link: &PeerLink,
-    force_purge: watch::Receiver<u64>,
+    links: &PeerLinks,
     purged: u64,
     mut requests: S,
 ) -> Result<impl Stream<Item = Result<AppendOutcome, LogStreamError>> + Send + 'a, LogStreamError>
@@ -92,16 +96,17 @@ where
             IdleReplicationConnection { reader, writer }
         }
     };
+    let takes_notices = links.peer_versions().speaks(link.node_id, COMMIT_NOTICES_SINCE);
     let (sent_tx, sent) = mpsc::channel(REQUESTS_MAX);
     #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
-    let writing = AbortOnDrop(world::spawn(write(requests, writer, sent_tx)));
+    let writing = AbortOnDrop(world::spawn(write(requests, writer, sent_tx, takes_notices)));
     let session = LogStreamState {
         idle,
         reader,
         sent,
         writing,
         times: link.times().clone(),
-        force_purge,
+        force_purge: links.forced_purges(),
         matched,
         over: false,
     };
@@ -164,28 +169,42 @@ async fn write<S>(
     mut requests: S,
     mut writer: FrameWriter,
     sent: mpsc::Sender<OwnedSemaphorePermit>,
+    takes_notices: bool,
 ) -> io::Result<FrameWriter>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let window = Arc::new(Semaphore::new(WINDOW_KIB as usize));
+    // The response to the first request tells openraft where the follower's log ends.
+    let mut is_first = true;
     while let Some(request) = requests.next().await {
-        let mut failed = None;
+        let is_notice = !std::mem::take(&mut is_first) && takes_notices && only_commits(&request);
+        let (kind, mut failed) = (if is_notice { COMMIT_NOTICE } else { APPEND }, None);
         writer
-            .push(APPEND, |buffer| failed = put_append(request, buffer).err())
+            .push(kind, |buffer| failed = put_append(request, buffer).err())
             .map_err(io::Error::other)?;
         if let Some(error) = failed {
             return Err(error);
         }
-        let kib = u32::try_from(writer.waiting() / 1024 + 1).unwrap_or(u32::MAX).min(WINDOW_KIB);
-        let permit = Arc::clone(&window).acquire_many_owned(kib).await.map_err(io::Error::other)?;
-        // Recorded before the write, so that the deadline for the response also covers the write.
-        if sent.send(permit).await.is_err() {
-            break;
+        if !is_notice {
+            let kib =
+                u32::try_from(writer.waiting() / 1024 + 1).unwrap_or(u32::MAX).min(WINDOW_KIB);
+            let permit =
+                Arc::clone(&window).acquire_many_owned(kib).await.map_err(io::Error::other)?;
+            // Recorded before the write, so that the deadline for the response also covers the write.
+            if sent.send(permit).await.is_err() {
+                break;
+            }
         }
         writer.flush().await.map_err(io::Error::other)?;
     }
     Ok(writer)
+}
+
+/// Whether `request` only commits entries that were sent before it. One for a follower that is
+/// behind has no entries either if they cannot be read.
+fn only_commits(request: &AppendEntriesRequest<TypeConfig>) -> bool {
+    request.entries.is_empty() && request.leader_commit <= request.prev_log_id
 }
 
 /// A task that ends with its owner.
@@ -194,5 +213,43 @@ struct AbortOnDrop<T>(world::JoinHandle<T>);
 impl<T> Drop for AbortOnDrop<T> {
     fn drop(&mut self) {
         self.0.abort();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_peer::frame::split;
+    use mainstay_storage::LogPosition;
+
+    use super::*;
+    use crate::raft::type_config::{log_id, vote};
+
+    /// The kinds of the frames for requests without entries, each given by the index that it follows
+    /// and the one that it commits; and the number of responses that are waited for.
+    async fn written(requests: &[(u64, u64)], takes_notices: bool) -> (Vec<u8>, usize) {
+        let at = |index| Some(log_id(LogPosition { index, term: 1 }));
+        let request = |&(previous, committed): &(u64, u64)| AppendEntriesRequest {
+            vote: vote(mainstay_storage::Vote { term: 1, node_id: 1, committed: true }),
+            prev_log_id: at(previous),
+            leader_commit: at(committed),
+            entries: Vec::new(),
+        };
+        let (near, far) = tokio::io::duplex(64 * 1024);
+        let ((_, writer), (mut reader, _)) = (split(Box::new(near)), split(Box::new(far)));
+        let (sent, awaited) = mpsc::channel(REQUESTS_MAX);
+        let input = stream::iter(requests.iter().map(request).collect::<Vec<_>>());
+        write(input, writer, sent, takes_notices).await.expect("is written");
+        let mut kinds = Vec::new();
+        for _request in requests {
+            kinds.push(reader.next().await.expect("a frame").kind);
+        }
+        (kinds, awaited.len())
+    }
+
+    #[tokio::test]
+    async fn only_a_later_request_that_commits_sent_entries_gets_no_response() {
+        let requests = [(5, 4), (5, 5), (5, 9)];
+        assert_eq!(written(&requests, true).await, (vec![APPEND, COMMIT_NOTICE, APPEND], 2));
+        assert_eq!(written(&requests, false).await, (vec![APPEND; 3], 3));
     }
 }

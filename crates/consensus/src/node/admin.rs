@@ -197,7 +197,7 @@ impl Consensus {
 /// The link to the leader. A node whose address changed is not contacted by the leader, and finds
 /// it only by asking all members.
 fn leader_link(leadership: KnownLeader, running: &RaftNode) -> Option<PeerLink> {
-    let claims = || running.peers.links.all().into_iter().find(PeerLink::claims_to_lead);
+    let claims = || running.peers.links.all().into_iter().find(|link| link.claims_to_lead());
     let named = leadership.leader.and_then(|leader| running.peers.links.find(leader));
     named.or_else(claims)
 }

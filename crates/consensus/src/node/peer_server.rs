@@ -1,6 +1,6 @@
 //! What a node does with the calls and the streams of its peers.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::VecDeque, convert::Infallible, sync::Arc};
 
 use futures_util::{StreamExt, stream};
 use mainstay_peer::{
@@ -8,7 +8,7 @@ use mainstay_peer::{
     frame::{FrameError, FrameReader, FrameWriter},
     handshake::{ConnectionKind, HandshakeRefusal, Hello, LocalIdentity},
     link::PeerLinks,
-    message::{APPEND, APPEND_RESPONSE, PeerRequest, PeerResponse},
+    message::{APPEND, APPEND_RESPONSE, COMMIT_NOTICE, PeerRequest, PeerResponse},
     server::{PeerHandler, PeerServer, next_frame},
     snapshot_stream::{self, SnapshotBegin, SnapshotReply},
 };
@@ -144,13 +144,17 @@ async fn serve_log(
     });
     let responses = running.raft.stream_append(Box::pin(input));
     let mut responses = std::pin::pin!(responses);
+    // For each request that openraft has not completed, whether the leader waits for its response.
+    let mut is_awaited = VecDeque::new();
     loop {
         tokio::select! {
             biased;
             response = responses.next() => {
                 let Some(Ok(outcome)) = response else { return Ok(()) };
-                writer.push(APPEND_RESPONSE, |buffer| put_append_outcome(&outcome, buffer))?;
-                writer.flush().await?;
+                if is_awaited.pop_front() == Some(true) {
+                    writer.push(APPEND_RESPONSE, |buffer| put_append_outcome(&outcome, buffer))?;
+                    writer.flush().await?;
+                }
                 if outcome.is_err() {
                     return Ok(());
                 }
@@ -158,9 +162,10 @@ async fn serve_log(
             frame = next_frame(&mut reader), if requests.capacity() > 0 => {
                 let frame = frame?;
                 let refused = core.is_storage_failed() || core.store.is_removed(peer);
-                if frame.kind != APPEND || refused {
+                if !matches!(frame.kind, APPEND | COMMIT_NOTICE) || refused {
                     return Err(FrameError::malformed());
                 }
+                is_awaited.push_back(frame.kind == APPEND);
                 let request = take_append(frame.body).map_err(FrameError::from)?;
                 if !running.admits(&request).await {
                     return Ok(());

@@ -52,7 +52,7 @@ use crate::{
         PeerNetworkFactory, TransferCause, acknowledged::Acknowledged, snapshot_slot::SnapshotSlot,
     },
     node::{options::Options, signals::NodeWatchSenders},
-    node_handle::NodeHandle,
+    node_handle::{ClusterChanges, NodeHandle},
     propose::{
         auto_compaction::AutoCompaction,
         batcher::{BatchCounters, BatchingTask, ProposalQueue},
@@ -383,6 +383,7 @@ impl<'a> TaskSpawner<'a> {
             elections: self.elections.clone(),
             leadership: self.node.leadership.clone(),
             transfer: transfer.clone(),
+            changes: ClusterChanges::of(&self.node),
         };
         world::spawn_critical("options", task.run());
     }
@@ -418,6 +419,11 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
     let config = Config {
         cluster_name: "mainstay".to_owned(),
         heartbeat_interval: settings.heartbeat_ms,
+        // An append that was just acknowledged has renewed the lease already.
+        heartbeat_min_interval: Some(
+            (settings.heartbeat_ms / 2)
+                .min(settings.election_timeout_ms_min.saturating_sub(settings.heartbeat_ms) / 10),
+        ),
         election_timeout_min: settings.election_timeout_ms_min,
         election_timeout_max: settings.election_timeout_ms_max,
         // openraft's own policy counts entries; `retention` uses their size.

@@ -211,7 +211,7 @@ impl Consensus {
     #[must_use]
     pub fn measured_times(&self) -> Option<MeasuredTimes> {
         let peers = &self.core.running()?.peers;
-        let responding = peers.links.all().into_iter().filter(PeerLink::is_healthy);
+        let responding = peers.links.all().into_iter().filter(|link| link.is_healthy());
         let round_trip = |link: PeerLink| Some((link.node_id, link.times().round_trip()?));
         Some(MeasuredTimes {
             lease: peers.timeouts().lease(),
@@ -342,7 +342,10 @@ impl Consensus {
 fn is_electing(leadership: KnownLeader, running: &RaftNode) -> bool {
     let (peers, timeouts) = (&running.peers, running.peers.timeouts());
     let leader = leadership.leader.and_then(|leader| peers.links.find(leader));
-    let heard_at = leader.and_then(|link| link.last_heartbeat().sent_at);
+    let responded_at = leader.and_then(|link| link.last_heartbeat().sent_at);
+    // A follower asks less often than the leader sends.
+    let heard_at =
+        responded_at.map(|at| running.detector.last_append().map_or(at, |last| last.max(at)));
     let has_just_lost = leadership.changed_within(timeouts.election())
         || heard_at.is_some_and(|at| at.elapsed() <= timeouts.election());
     !leadership.leads && leadership.changed_within(timeouts.lease())

@@ -64,7 +64,7 @@ const BATCHES_MAX: u32 = 2;
 /// cost less; with long ones nobody should wait for two of them.
 const GATHERING_MAX: Duration = Duration::from_millis(10);
 
-/// How often the clock is read while nobody writes, and so the maximum delay of an expiry.
+/// How often a leader reads the clock while nobody writes, and so the maximum delay of an expiry.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// How far the store's clock may fall behind the leader's while leases exist and nobody writes. A
@@ -234,7 +234,9 @@ struct Batcher {
 impl Batcher {
     async fn run(mut self) {
         let mut next_check = Instant::now() + CLOCK_INTERVAL;
+        let mut leadership = self.task.node.leadership.clone();
         loop {
+            let leads = leadership.borrow_and_update().leads;
             let tick_done = async {
                 match &mut self.tick_in_flight {
                     Some(outcome) => matches!(outcome.await, Ok(Ok(_applied))),
@@ -258,7 +260,8 @@ impl Batcher {
                         self.settings_sent = None;
                     }
                 }
-                () = world::sleep_until(next_check) => {
+                Ok(()) = leadership.changed(), if !leads => {}
+                () = world::sleep_until(next_check), if leads => {
                     next_check = world::aligned(Instant::now() + CLOCK_INTERVAL, world::ALIGNMENT);
                     self.check().await;
                 }

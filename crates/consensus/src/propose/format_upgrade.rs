@@ -23,7 +23,10 @@ use mainstay_replica::{
 use mainstay_world::{self as world, Instant, planted};
 use tracing::{info, warn};
 
-use crate::{node_handle::NodeHandle, propose::batcher::ProposalQueue};
+use crate::{
+    node_handle::{ClusterChanges, NodeHandle},
+    propose::batcher::ProposalQueue,
+};
 
 /// How often the leader checks.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -123,6 +126,7 @@ impl FormatUpgradeTask {
     pub(crate) async fn run(self) {
         let mut warned_at = Instant::now();
         let mut applied = self.node.store.position();
+        let mut changes = ClusterChanges::of(&self.node);
         loop {
             if self.present() > 0 {
                 world::sleep_aligned(INTERVAL).await;
@@ -136,6 +140,9 @@ impl FormatUpgradeTask {
                 self.present() < self.own.formats.1 && self.node.store.site().is_primary();
             if !leadership.leads || !knows || !may_raise {
                 self.record.set(None);
+                if self.present() > 0 {
+                    changes.next().await;
+                }
                 warned_at = Instant::now();
                 continue;
             }

@@ -139,7 +139,7 @@ impl ComparisonTask {
                     is_hurried = true;
                     continue;
                 }
-                () = world::sleep(if is_hurried { HURRIED_DELAY } else { DELAY }) => {}
+                () = world::sleep_aligned(if is_hurried { HURRIED_DELAY } else { DELAY }) => {}
             }
             let pause = self.round(question).await;
             is_hurried = false;

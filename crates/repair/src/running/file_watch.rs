@@ -36,10 +36,12 @@ pub(crate) async fn damaged_secret(node: &RunningNode) -> Option<Damage> {
 /// Reports files that are removed while the node acknowledges writes.
 pub(crate) async fn follow_removals(node: &RunningNode) {
     let mut checked = None;
+    let mut applied = node.store.applied_index();
     loop {
         world::sleep_aligned(PRESENCE_INTERVAL).await;
         let synced = node.storage.progress().synced;
         if std::mem::replace(&mut checked, synced) == synced {
+            let _ends_with_the_store = applied.changed().await;
             continue;
         }
         let mut missing = missing_files(node).await.unwrap_or_default();

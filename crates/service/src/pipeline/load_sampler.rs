@@ -7,12 +7,13 @@ use mainstay_world as world;
 
 use crate::{admission::MemorySample, pipeline::Pipeline};
 
-/// The time between two measurements.
+/// The time between two measurements, and the same while no request arrives and the store keeps its
+/// size.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Asking the OS for the memory costs more than all else that an idle node does in a sample. While
-/// no request arrives and the store keeps its size, only one of this many samples asks.
-const IDLE_SAMPLES: u32 = 10;
+/// Only one of this many samples of an idle node asks the OS for the memory.
+const IDLE_SAMPLES: u32 = 4;
 
 /// Measures the node periodically, so that no request has to. Ends with the service.
 pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
@@ -37,6 +38,6 @@ pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
             .record_load(MemorySample { resident, stored }, consensus.take_queue_delay());
         pipeline.fallback.record_staleness(consensus.staleness_across_sites());
         drop(pipeline);
-        world::sleep_aligned(SAMPLE_INTERVAL).await;
+        world::sleep_aligned(if is_idle { IDLE_INTERVAL } else { SAMPLE_INTERVAL }).await;
     }
 }

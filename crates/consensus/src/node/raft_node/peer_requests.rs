@@ -132,7 +132,9 @@ impl RaftNode {
 
     /// Processes a heartbeat from a peer.
     fn on_heartbeat(&self, peer: u64, beat: HeartbeatRequest, faults: FaultReport) {
-        self.detector.on_heartbeat(peer, &beat, faults);
+        if self.detector.on_heartbeat(peer, &beat, faults) {
+            self.peers.links.note_peer_change();
+        }
         if let Some(link) = self.peers.links.find(peer) {
             link.times().observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
         }
