@@ -1,8 +1,9 @@
 //! Decides when to request an election, and when and to whom to hand leadership over.
 //!
-//! [`heartbeats`] reports this node's health to the others, as often as [`heartbeat_schedule`] says.
-//! [`failure_detection`] judges what they report, [`local_health`] and [`partial_partition`] judge this node, and [`campaign`] acts on
-//! both. [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
+//! [`heartbeats`] reports this node's health to the others, as often as [`heartbeat_schedule`]
+//! says. [`failure_detection`] judges what they report, [`local_health`] and [`partial_partition`]
+//! judge this node, and [`campaign`] acts on both.
+//! [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
 //! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
 //! [`placement`] exchanges [`placement_reports`], and moves the leader as [`slowness`] and
 //! [`preferred_zone`] advise. [`option_exchange`] moves it away from a node whose options do not

@@ -55,8 +55,8 @@ const ROUNDS_MAX: u32 = 8;
 /// How long a round in flight delays the next.
 const STAGGER: Duration = Duration::from_millis(5);
 
-/// A leader asks the nearest voters that form a quorum with it, and the others only if these have not
-/// responded after two round trips and this time.
+/// A leader asks the nearest voters that form a quorum with it, and the others only if these
+/// have not responded after two round trips and this time.
 const HEDGE_MIN: Duration = Duration::from_millis(2);
 
 /// The numbers of readers whose keys are prefetched together, so that their cache misses overlap.
@@ -274,11 +274,12 @@ impl ReadTask {
         let here = FollowedLeader { term: read.term, leader: self.node.peers.node_id };
         let (nearest, others) = self.nearest_quorum(&read.membership);
         let round_trip = nearest.iter().filter_map(|link| link.times().round_trip()).max();
+        let hedge_after = HEDGE_MIN + 2 * round_trip.unwrap_or_default();
         let mut first = pin!(maybe_done(self.confirm_with(&nearest, here)));
         tokio::select! {
             biased;
             () = self.confirmed(began, &read) => return Some(read.index),
-            _all_or_late = world::timeout(HEDGE_MIN + 2 * round_trip.unwrap_or_default(), &mut first) => {}
+            _all_or_late = world::timeout(hedge_after, &mut first) => {}
         }
         tokio::select! {
             biased;

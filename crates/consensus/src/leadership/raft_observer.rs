@@ -8,9 +8,23 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use crate::{
-    apply::RaftHandle, leader::KnownLeader, leadership::failure_detection::PeerMonitor,
-    raft::messages::Convert, status::Role,
+    apply::RaftHandle,
+    leader::KnownLeader,
+    leadership::failure_detection::{LeaderClaim, PeerMonitor},
+    raft::{messages::Convert, type_config},
+    status::Role,
 };
+
+/// What leadership and membership follow from. The metrics also change with each append that a
+/// follower gets, which must wake no other task.
+#[derive(Clone, PartialEq, Eq)]
+struct ObservedState {
+    claim: LeaderClaim,
+    term: u64,
+    leader: Option<u64>,
+    state: ServerState,
+    members: Arc<type_config::StoredMembership>,
+}
 
 /// Follows openraft's metrics for as long as it runs.
 ///
@@ -32,15 +46,17 @@ pub(crate) async fn follow(
         let claim = *claims.borrow_and_update();
         let now = {
             let metrics = metrics.borrow_watched();
-            let state = (claim, metrics.vote.leader_id.term, metrics.current_leader, metrics.state);
-            (state, Arc::clone(&metrics.membership_config))
+            ObservedState {
+                claim,
+                term: metrics.vote.leader_id.term,
+                leader: metrics.current_leader,
+                state: metrics.state,
+                members: Arc::clone(&metrics.membership_config),
+            }
         };
-        // The metrics also change with each append that a follower gets.
-        if !seen
-            .as_ref()
-            .is_some_and(|(state, members)| *state == now.0 && Arc::ptr_eq(members, &now.1))
-        {
-            let ((claim, mut term, mut leader, state), members) = seen.insert(now).clone();
+        if seen.as_ref() != Some(&now) {
+            let ObservedState { mut term, mut leader, state, members, .. } =
+                seen.insert(now).clone();
             let members = Arc::new((*members).clone().into_message());
             let mut role = role(state, &members, node_id);
             if claim.term > term && members.record(claim.leader).is_some() {

@@ -82,11 +82,13 @@ impl Autopilot {
                 self.work(now.term).await;
             }
             if self.learners().is_empty() {
+                // Rounding must not end the pause before the advice is due.
+                let pause = next_advice.since(Instant::now()) + world::ALIGNMENT / 2;
                 tokio::select! {
                     biased;
                     Ok(()) = leadership.changed() => {}
                     Ok(()) = membership.changed() => {}
-                    () = world::sleep_aligned(next_advice.since(Instant::now()) + world::ALIGNMENT / 2) => {}
+                    () = world::sleep_aligned(pause) => {}
                 }
             } else {
                 world::sleep_aligned(INTERVAL).await;

@@ -7,8 +7,9 @@
 //! the log. If the log grows fast, zeros would double what the disk has to write, so the space is
 //! only reserved.
 //!
-//! It also monitors the free space. The reserve is a full segment, of which the spare one is a part,
-//! and space for one snapshot; the task publishes when the reserve is being used up, and when it is restored.
+//! It also monitors the free space. The reserve is a full segment, of which the spare one is a
+//! part, and space for one snapshot; the task publishes when the reserve is being used up, and when
+//! it is restored.
 
 use std::{io, sync::Arc, time::Duration};
 
