@@ -115,7 +115,7 @@ section_idle() {
   MAINSTAY_DISK_PROBE=false on_each_side 1 idle
   local sides=("${sides[@]:1}")
   name=idle-probe on_each_side 1 idle
-    cp "$work/etcd.idle.bytes" "$work/etcd.idle-probe.bytes"
+  cp "$work/etcd.idle.bytes" "$work/etcd.idle-probe.bytes"
 }
 
 idle() {
@@ -125,7 +125,7 @@ idle() {
   bytes="$(written_bytes "${mainstay_pids[@]}")"
   sleep "$idle_seconds"
   calculate "($(written_bytes "${mainstay_pids[@]}") - $bytes) / 3 * 60 / $idle_seconds" >"$file.bytes"
-  echo "  $side:  $(<"$file.bytes") B a minute for each node" >&2
+  echo "  $side: $(<"$file.bytes") B a minute for each node" >&2
 }
 
 section_quiet() { api=etcd on_each_side "$rounds" quiet; }
@@ -222,7 +222,6 @@ row() { # TITLE FILE WANTED DECIMALS [STATISTIC]: a figure of `other` and of Mai
 }
 
 cpu_seconds() { calculate "$(median) / 10" 4; } # for 100,000 operations, from microseconds for one
-
 
 rows() { # NAME TITLE WANTED-RATE [WANTED-CPU [WANTED-P99]]: the figures stored by `run`
   row "$2/s" "$1.throughput" "$3" 0
