@@ -5,13 +5,16 @@
 //! versions.
 
 use std::{
-    net::TcpListener,
+    io,
+    net::Ipv4Addr,
     sync::{
         LazyLock,
         atomic::{AtomicU32, Ordering},
     },
     time::{SystemTime, UNIX_EPOCH},
 };
+
+use tokio::net::TcpSocket;
 
 const FIRST: u32 = 25_500;
 const COUNT: u32 = 6_500;
@@ -40,12 +43,26 @@ pub fn free_port_range(count: u16, step: u16) -> u16 {
         // The same modulus for every length, or stretches would overlap after the first round.
         let first = FIRST + at % COUNT;
         let first = u16::try_from(first).expect("the range ends below 32768");
-        let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-        if (first..first + len).all(is_free) {
+        if (first..first + len).all(|port| probe_port(port).is_ok()) {
             return first;
         }
     }
     panic!("no {count} free ports from {FIRST} on")
+}
+
+/// Checks that a server could listen at `port`, and returns the socket of the check.
+///
+/// The socket is bound but does not listen, so it keeps no server from the port. Closing a listener
+/// would not free the port at once: a process that another test is starting holds copies of all
+/// sockets from its `fork` to its `exec`.
+///
+/// # Errors
+/// If the port is in use.
+pub fn probe_port(port: u16) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    Ok(socket)
 }
 
 /// A random offset for each test process, so that two processes rarely try the same ports.

@@ -35,7 +35,7 @@ pub use command_line::{CommandLine, CommandOutput};
 pub use faults::log_pipe::LogPipe;
 pub use faults::peer_proxy::PeerProxy;
 pub use faults::small_disk::SmallDisk;
-pub use free_ports::{free_port, free_port_range};
+pub use free_ports::{free_port, free_port_range, probe_port};
 pub use load::write_history::{Write, WriteHistory, assert_holds};
 pub use load::writer::BackgroundWriter;
 pub use mainstay_test_support::temporary_directory;

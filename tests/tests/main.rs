@@ -6,6 +6,7 @@
 mod cluster;
 mod conformance;
 mod environment;
+mod free_ports;
 mod openapi;
 mod tidy;
 

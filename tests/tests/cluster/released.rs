@@ -12,13 +12,12 @@ mod etcd;
 use std::{
     fs::{self, File},
     io::{Read as _, Write as _},
-    net::TcpListener,
     path::Path,
 };
 
 use flate2::read::GzDecoder;
 use mainstay_tests::{
-    Client, Cluster, CommandLine, Signal, cluster_permit, free_port, from_base64, until,
+    Client, Cluster, CommandLine, Signal, cluster_permit, free_port, from_base64, probe_port, until,
 };
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -259,7 +258,7 @@ async fn released_cluster(release: &[u8]) -> (Cluster, Value) {
     let stored = unpack_release(release, cluster.directory());
     for (at, port) in PEER_PORTS.into_iter().enumerate() {
         // Another run of these tests may be using the ports.
-        until("a port of then", async || TcpListener::bind(("127.0.0.1", port))).await;
+        until("a port of then", async || probe_port(port)).await;
         cluster[at].plan.peer_port = port;
         cluster[at].plan.extra.extend(small_cache());
         // The data directory already contains the cluster.
@@ -535,7 +534,7 @@ async fn the_stored_example_of_a_loss_opens_at_its_new_addresses_with_its_alarm(
     assert!(listed.expect_exit(0).stdout.contains(r#"put "only/here" "kept""#), "{listed:?}");
 
     for (at, port) in MOVED_PEER_PORTS.into_iter().enumerate() {
-        until("a port of then", async || TcpListener::bind(("127.0.0.1", port))).await;
+        until("a port of then", async || probe_port(port)).await;
         (cluster[at].plan.peer_port, cluster[at].plan.bootstrap) = (port, String::new());
     }
     // The other two know of the loss without its holder, and the holder without them.
