@@ -419,11 +419,9 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
     let config = Config {
         cluster_name: "mainstay".to_owned(),
         heartbeat_interval: settings.heartbeat_ms,
-        // An append that was just acknowledged has renewed the lease already.
-        heartbeat_min_interval: Some(
-            (settings.heartbeat_ms / 2)
-                .min(settings.election_timeout_ms_min.saturating_sub(settings.heartbeat_ms) / 10),
-        ),
+        // A recent append has renewed the lease already. Skipping the heartbeat after it makes the
+        // longest gap between two renewals 1.2 periods.
+        heartbeat_min_interval: Some(settings.heartbeat_ms / 5),
         election_timeout_min: settings.election_timeout_ms_min,
         election_timeout_max: settings.election_timeout_ms_max,
         // openraft's own policy counts entries; `retention` uses their size.
