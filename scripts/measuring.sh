@@ -167,6 +167,7 @@ start_cluster() { # [DIRECTORY [PROGRAM]]: and waits until every node accepts wr
 remove_cluster() { # kills the nodes, and removes their data in $work
   local pid
   for pid in "${mainstay_pids[@]}"; do end_process "$pid" KILL; done
+  mainstay_pids=()
   rm -rf "$work"/m[0-9]
 }
 

@@ -231,7 +231,6 @@ section_recovery() {
   await_node has_revision 1 "$revision"
   report_step "filling a standby" 1
   remove_cluster
-  mainstay_pids=()
 
   began="$(now_ms)"
   limited 2 daemon "$work/restore.log" exec_in_group restore --from "$archive" --into "$work/m2" --yes
@@ -264,7 +263,6 @@ puts() { # NAME
 end_section() {
   local pid
   remove_cluster
-  mainstay_pids=()
   for pid in "${!running[@]}"; do end_process "$pid"; done
   rm -f "$work"/memory-*
 }
