@@ -6,6 +6,9 @@ use crate::disk::SECTOR_LEN;
 
 const MIB: u64 = 1024 * 1024;
 
+/// The smallest segment, which has room for its header and a frame.
+pub(crate) const SEGMENT_BYTES_MIN: u64 = 4 * SECTOR_LEN as u64;
+
 /// The most log that cold values justify; a start applies it in a few seconds.
 const LOG_BYTES_BESIDE_COLD_MAX: u64 = 512 * MIB;
 
@@ -108,7 +111,7 @@ impl StorageOptions {
     /// # Panics
     /// If a size or the interval is 0, or a segment cannot hold a header and a frame.
     pub(crate) fn assert_valid(&self) {
-        let smallest = 4 * SECTOR_LEN as u64;
+        let smallest = SEGMENT_BYTES_MIN;
         assert!(
             self.segment_bytes >= smallest && self.first_segment_bytes >= smallest,
             "a segment holds at least {smallest} bytes"
@@ -119,18 +122,35 @@ impl StorageOptions {
         assert!(!self.space_check_interval.is_zero(), "a full disk is looked at with pauses");
     }
 
-    /// The space that is kept free for the snapshot after one of `bytes`, which may be a quarter
-    /// larger. Beside value files it may also contain values that wait to be moved out, and sparse
+    /// The space that is kept free for the snapshot after one of `bytes`.
+    /// Beside value files it may also contain values that wait to be moved out, and sparse
     /// files are freed by copying their live values first.
     pub(crate) fn reserve(&self, bytes: u64, has_values: bool) -> u64 {
         let for_values = self.values.file_bytes + self.values.cache_bytes / 4;
-        self.snapshot_reserve_bytes.max(bytes + bytes / 4) + if has_values { for_values } else { 0 }
+        self.snapshot_reserve_bytes.max(next_snapshot_bytes(bytes))
+            + if has_values { for_values } else { 0 }
     }
 
     /// The room of the segment that a start creates for a log of `log_bytes`. It stays below that of
-    /// a full segment, so that a start is quick.
-    pub(crate) fn start_segment_bytes(&self, log_bytes: u64) -> u64 {
+    /// a full segment, so that a start is quick. With few `free_bytes` it is small, because the next
+    /// start cannot use what is left of it.
+    pub(crate) fn start_segment_bytes(&self, log_bytes: u64, free_bytes: u64) -> u64 {
+        if self.is_nearly_full(free_bytes) {
+            return self.first_segment_bytes.min(free_bytes / 2).max(SEGMENT_BYTES_MIN);
+        }
         log_bytes.min(self.segment_bytes / 2).max(self.first_segment_bytes)
+    }
+
+    /// The most log that a start copies, on a disk with `free_bytes`.
+    pub(crate) fn start_copy_bytes(&self, free_bytes: u64) -> u64 {
+        let limit =
+            if self.is_nearly_full(free_bytes) { self.first_segment_bytes } else { u64::MAX };
+        self.copy_bytes_max.min(limit)
+    }
+
+    /// Whether a start needs the space of the reserve.
+    const fn is_nearly_full(&self, free_bytes: u64) -> bool {
+        free_bytes < 2 * self.segment_bytes
     }
 
     /// The size of the segment that follows one of `len` bytes.
@@ -138,6 +158,11 @@ impl StorageOptions {
         len.saturating_mul(2)
             .clamp(self.first_segment_bytes.min(self.segment_bytes), self.segment_bytes)
     }
+}
+
+/// The size that the snapshot after one of `bytes` may have: a quarter more.
+pub(crate) const fn next_snapshot_bytes(bytes: u64) -> u64 {
+    bytes + bytes / 4
 }
 
 /// The log that causes no snapshot of a store with `cold_bytes`, whose keys make each one costly. It

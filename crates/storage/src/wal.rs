@@ -2,7 +2,8 @@
 //!
 //! - on disk: a `segment` is a file of `frame`s, and a frame is a batch of `record`s
 //! - in memory: `term_index`, `frame_index` and `entry_cache`
-//! - tasks: the `writer` drains the `write_queue`, the `preallocator` prepares segments
+//! - tasks: the `writer` drains the `write_queue`, the `preallocator` prepares segments and
+//!   holds the `reserve`
 //! - reading: `reader` while the node runs, `recovery` at start, with `known_terms` after damage
 //!
 //! One mutex protects plain values; it is held briefly and never across an await. There are two
@@ -17,6 +18,7 @@ pub(crate) mod preallocator;
 pub(crate) mod reader;
 pub(crate) mod record;
 pub(crate) mod recovery;
+pub(crate) mod reserve;
 pub(crate) mod segment;
 pub(crate) mod sync_stats;
 pub(crate) mod term_index;
@@ -97,8 +99,10 @@ pub(crate) struct WalState {
     /// Whether the last write to the log failed for lack of space, even though the file was
     /// preallocated.
     pub(crate) is_disk_full: bool,
-    /// The minimum size of the next spare segment, in bytes.
+    /// The size of the next spare segment if the disk has room, in bytes.
     pub(crate) spare_bytes: u64,
+    /// The size that the waiting writer needs for its frame; 0 if it does not wait.
+    pub(crate) spare_bytes_min: u64,
     /// The used bytes of the active segment; `u64::MAX` while the writer waits for the spare one.
     pub(crate) active_bytes: u64,
 

@@ -13,7 +13,10 @@ use crate::{
     snapshot::snapshot_number,
     values::{value_file_id, value_file_name},
     vote::{vote_name, vote_number},
-    wal::segment::{segment_id, segment_name},
+    wal::{
+        reserve::is_reserve_name,
+        segment::{segment_id, segment_name},
+    },
 };
 
 /// The files of a directory by kind. Unknown files are ignored.
@@ -27,7 +30,7 @@ pub(crate) struct FileInventory {
     pub(crate) snapshots: Vec<(u64, String)>,
     /// Ids of the value files.
     pub(crate) value_files: Vec<u64>,
-    /// Temporary files that were never completed.
+    /// Temporary files that were never completed, and those of the reserve.
     pub(crate) leftovers: Vec<String>,
     pub(crate) has_probe: bool,
     /// An id above those of all segments in the directory, including unfinished ones.
@@ -46,7 +49,8 @@ impl FileInventory {
                 inventory.next_segment = inventory.next_segment.max(id.saturating_add(1));
             }
             if finished.is_some() {
-                if segment.is_some() || vote.is_some() || snapshot.is_some() {
+                let is_unfinished = segment.is_some() || vote.is_some() || snapshot.is_some();
+                if is_unfinished || is_reserve_name(subject) {
                     inventory.leftovers.push(name);
                 }
                 continue;
@@ -70,12 +74,14 @@ impl FileInventory {
     }
 }
 
-/// Whether a node keeps its identity, log, vote or state in a file of this name, finished or not.
+/// Whether a node keeps its identity, log, vote, state or reserve in a file of this name, finished or not.
 #[must_use]
 pub fn is_node_file(name: &str) -> bool {
     let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
 
-    [RECORD, SECRET, PROBE, REPAIRS, ADDRESSES].contains(&name) || is_state_file(name)
+    [RECORD, SECRET, PROBE, REPAIRS, ADDRESSES].contains(&name)
+        || is_state_file(name)
+        || is_reserve_name(name)
 }
 
 /// Whether it is the name of a finished segment, vote or snapshot, or of a value file.

@@ -46,6 +46,7 @@ use crate::{
             replay::LogReplay,
             rewrite_tail::{TailRewriteTarget, rewrite_tail},
         },
+        reserve::ReserveFiles,
         segment::{ActiveSegment, SegmentInfo, segment_name},
         sync_stats::SyncRecorder,
         write_queue::WriteQueue,
@@ -116,9 +117,10 @@ impl StorageOpener {
         let inventory = FileInventory::of(names);
 
         let disks = DiskIoQueues { log: &self.log_disk, side: &self.background_disk };
+        let free_bytes = self.log_disk.free_bytes().await.unwrap_or(u64::MAX);
         let limits = ReadLimits {
             cache_bytes: self.options.cache_bytes,
-            copy_bytes_max: self.options.copy_bytes_max,
+            copy_bytes_max: self.options.start_copy_bytes(free_bytes),
         };
         let files = read_files(disks, &self.identity, &inventory, limits).await?;
         let covered = files.covered();
@@ -212,6 +214,7 @@ impl StorageOpener {
             is_disk_full: false,
             active_bytes: active.offset,
             spare_bytes: self.options.next_segment_bytes(active.len),
+            spare_bytes_min: 0,
             io_started: None,
             syncs: SyncRecorder::default(),
         };
@@ -254,6 +257,10 @@ impl StorageOpener {
         };
         let preallocator = Preallocator {
             begun_at: None,
+            reserve: ReserveFiles::new(
+                Arc::clone(&shared.background_disk),
+                shared.options.segment_bytes,
+            ),
             shared: Arc::clone(&shared),
             next_id,
             retry: TransientRetry::from_now(),

@@ -7,9 +7,9 @@
 //! the log. If the log grows fast, zeros would double what the disk has to write, so the space is
 //! only reserved.
 //!
-//! It also monitors the free space. The reserve is a full segment, of which the spare one is a
-//! part, and space for one snapshot; the task publishes when the reserve is being used up, and when
-//! it is restored.
+//! It also keeps the reserve for a full disk: the space of a full segment, in the spare one and in
+//! [`ReserveFiles`], and free space for one snapshot. The task publishes when the reserve is being
+//! used up, and when it is restored.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -18,8 +18,10 @@ use mainstay_world::{CrashPoint, FileId, Instant, random_u64, sleep, sleep_align
 use crate::{
     disk::{record_file::TEMPORARY, retrying_disk::TransientRetry},
     error::failure::{FreeSpaceState, StorageFailure, is_full},
+    options::next_snapshot_bytes,
     wal::{
         WalShared, WriterPhase,
+        reserve::ReserveFiles,
         segment::{SpareSegment, segment_header, segment_name},
     },
 };
@@ -41,6 +43,17 @@ pub(crate) struct Preallocator {
     pub(crate) retry: TransientRetry,
     /// When the last spare segment was begun.
     pub(crate) begun_at: Option<Instant>,
+    pub(crate) reserve: ReserveFiles,
+}
+
+/// Where the space of a new segment comes from.
+enum Space {
+    /// Zeros are written.
+    Zeros,
+    /// It is only allocated.
+    Allocated,
+    /// This file of the reserve has it.
+    Reserved(String),
 }
 
 /// A failed call, with its action and file.
@@ -60,8 +73,7 @@ impl Preallocator {
                 return;
             }
             self.remove_purged().await;
-            let spare = self.ensure_spare().await;
-            let has_spare_room = match spare {
+            let has_spare_room = match self.ensure_spare_and_reserve().await {
                 Ok(()) => {
                     self.retry = TransientRetry::from_now();
                     true
@@ -84,16 +96,35 @@ impl Preallocator {
         }
     }
 
+    /// Holds the space of a full segment, in a spare one and in the files of the reserve.
+    async fn ensure_spare_and_reserve(&mut self) -> Result<(), FileError> {
+        self.ensure_spare().await?;
+        // The writer may have taken the spare segment already, and then wakes this task again.
+        let Some(spare_len) = self.shared.state().spare.as_ref().map(|spare| spare.len) else {
+            return Ok(());
+        };
+        let held = self.hold_reserve(self.shared.options.segment_bytes.saturating_sub(spare_len));
+        held.await.map_err(|source| FileError { action: "fill", file: "reserve".into(), source })
+    }
+
+    /// Holds `bytes` in the files of the reserve, but not in the space that the next snapshot needs:
+    /// only a snapshot frees log.
+    async fn hold_reserve(&mut self, bytes: u64) -> io::Result<()> {
+        let newest = self.shared.snapshots.state().current.as_ref().map(|newest| newest.info.bytes);
+        self.reserve.hold(bytes, newest.map_or(0, next_snapshot_bytes)).await
+    }
+
     /// Creates a spare segment if there is none that is large enough.
     async fn ensure_spare(&mut self) -> Result<(), FileError> {
-        let (len, too_small) = {
+        let (len, len_min, too_small) = {
             let mut state = self.shared.state();
-            let wanted = state.spare_bytes.next_multiple_of(crate::disk::SECTOR_LEN as u64);
-            let too_small = state.spare.take_if(|spare| spare.len < wanted);
+            let len_min = state.spare_bytes_min;
+            let too_small = state.spare.take_if(|spare| spare.len < len_min);
             if state.spare.is_some() {
                 return Ok(());
             }
-            (wanted, too_small)
+            let len = state.spare_bytes.max(len_min);
+            (len.next_multiple_of(crate::disk::SECTOR_LEN as u64), len_min, too_small)
         };
         if let Some(spare) = too_small {
             drop(self.shared.log_disk.close(spare.file));
@@ -101,48 +132,64 @@ impl Preallocator {
             let removed = self.shared.background_disk.remove(&name).await;
             removed.map_err(|source| FileError { action: "remove", file: name, source })?;
         }
-        let id = self.next_id;
-        self.next_id += 1;
-        let name = segment_name(id);
         let last = self.begun_at.replace(Instant::now());
         let shorter_by = u32::try_from(self.shared.options.segment_bytes / len).unwrap_or(u32::MAX);
         let is_log_fast =
             last.is_some_and(|last| last.elapsed() < SHORT_SEGMENT_LIFE / shorter_by.max(1));
-        let made = match self.make_segment(id, &name, len, is_log_fast).await {
-            Ok(spare) => spare,
-            Err(file_error) => {
-                // It has one of these two names. If the removal fails, the next start removes the
-                // file.
-                let _ = self.shared.background_disk.remove(&format!("{name}{TEMPORARY}")).await;
-                let _ = self.shared.background_disk.remove(&name).await;
-                return Err(file_error);
+        let space = if is_log_fast { Space::Allocated } else { Space::Zeros };
+        let made = match self.make_or_remove(len, space).await {
+            Err(full) if is_full(&full.source) => {
+                // The disk may still have room for a smaller segment, as after a start.
+                drop(self.hold_reserve(self.shared.options.segment_bytes).await);
+                let (file, len) = self.reserve.take(len_min).await.ok_or(full)?;
+                self.make_or_remove(len, Space::Reserved(file)).await?
             }
+            made => made?,
         };
         self.shared.state().spare = Some(made);
         self.shared.wake_writer.notify_one();
         Ok(())
     }
 
+    /// Makes the next segment; after a failure, it removes what exists of it.
+    async fn make_or_remove(&mut self, len: u64, space: Space) -> Result<SpareSegment, FileError> {
+        let (id, name) = (self.next_id, segment_name(self.next_id));
+        self.next_id += 1;
+        let temporary = match &space {
+            Space::Reserved(file) => file.clone(),
+            Space::Zeros | Space::Allocated => format!("{name}{TEMPORARY}"),
+        };
+        let made = self.make_segment(id, &temporary, len, &space).await;
+        if made.is_err() {
+            // It has one of these two names. If the removal fails, the next start removes the file.
+            let _ = self.shared.background_disk.remove(&temporary).await;
+            let _ = self.shared.background_disk.remove(&name).await;
+        }
+        made
+    }
+
     async fn make_segment(
         &self,
         id: u64,
-        name: &str,
+        temporary: &str,
         len: u64,
-        is_log_fast: bool,
+        space: &Space,
     ) -> Result<SpareSegment, FileError> {
-        let disk = &self.shared.background_disk;
-        let temporary = format!("{name}{TEMPORARY}");
+        let (disk, name) = (&self.shared.background_disk, &segment_name(id));
         let file_error = |action| move |source| FileError { action, file: name.to_owned(), source };
         let identity = self.shared.identity;
         let (sector, seed) = segment_header(&identity, id, random_u64());
-        let file = disk.create(&temporary).await.map_err(file_error("create"))?;
+        let file = match space {
+            Space::Reserved(_) => disk.open(temporary).await.map_err(file_error("open"))?,
+            _ => disk.create(temporary).await.map_err(file_error("create"))?,
+        };
         let filled = async {
-            if is_log_fast {
-                disk.reserve(file, len).await.map_err(file_error("fill"))?;
-            } else {
+            if let Space::Zeros = space {
                 self.fill(file, len)
                     .await
                     .map_err(|(action, source)| file_error(action)(source))?;
+            } else {
+                disk.reserve(file, len).await.map_err(file_error("fill"))?;
             }
             disk.write_at(file, 0, sector).await.map_err(file_error("write"))?;
             disk.sync_data(file).await.map_err(file_error("sync"))
@@ -150,7 +197,7 @@ impl Preallocator {
         let filled = filled.await;
         drop(disk.close(file));
         filled?;
-        disk.rename(&temporary, name).await.map_err(file_error("rename"))?;
+        disk.rename(temporary, name).await.map_err(file_error("rename"))?;
         self.shared.buggify.pause(CrashPoint::AfterSegmentRename).await;
         let entered = self.shared.sync_directory(disk).await;
         entered.map_err(file_error("enter in its directory"))?;
@@ -232,18 +279,13 @@ impl Preallocator {
                 u64::MAX
             }
         };
-        let (is_disk_full, spare_bytes) = {
-            let state = self.shared.state();
-            (state.is_disk_full, state.spare_bytes)
-        };
+        let is_disk_full = self.shared.state().is_disk_full;
         let (unfinished, newest) = {
             let state = self.shared.snapshots.state();
             (state.unfinished_bytes, state.current.as_ref().map_or(0, |newest| newest.info.bytes))
         };
         let has_values = !self.shared.value_files.all().is_empty();
-        let options = &self.shared.options;
-        let reserve =
-            options.reserve(newest, has_values) + options.segment_bytes.saturating_sub(spare_bytes);
+        let reserve = self.shared.options.reserve(newest, has_values);
         let is_intact =
             has_spare_room && !is_disk_full && free.saturating_add(unfinished) >= reserve;
         let now = if is_intact { FreeSpaceState::Ok } else { FreeSpaceState::ReserveUsed };

@@ -59,7 +59,9 @@ pub(crate) async fn rewrite_tail(
             replay.frames.push_empty(len);
         }
     }
-    image.store(target, target.options.start_segment_bytes(replay.frames.bytes())).await
+    let free = target.disk.free_bytes().await.unwrap_or(u64::MAX);
+    let free_after = free.saturating_sub(image.bytes.len() as u64);
+    image.store(target, target.options.start_segment_bytes(replay.frames.bytes(), free_after)).await
 }
 
 /// Where and how the new segment is created.

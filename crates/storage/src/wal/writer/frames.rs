@@ -238,13 +238,13 @@ impl WalWriter {
                 let mut state = self.shared.state();
                 if let Some(spare) = state.spare.take_if(|spare| spare.len >= needed) {
                     state.spare_bytes = self.shared.options.next_segment_bytes(spare.len);
-                    state.active_bytes = 0;
+                    (state.spare_bytes_min, state.active_bytes) = (0, 0);
                     break spare;
                 }
                 if !state.is_running() && is_full {
                     return Err(StorageFailure::Stopped);
                 }
-                state.spare_bytes = state.spare_bytes.max(needed);
+                state.spare_bytes_min = needed;
                 state.active_bytes = u64::MAX;
                 // Waiting for free space must not count as a stalled disk.
                 state.io_started = (!is_full).then_some(waiting_since);
