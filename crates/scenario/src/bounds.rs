@@ -1,6 +1,7 @@
 //! The section `[expect]`: which bounds a scenario can test, and whether its runs have met them.
 
 use crate::{
+    error::LineError,
     measure::{Measure, Measurements},
     reader::{MS_MAX, Parsed, Table},
 };
@@ -21,8 +22,6 @@ impl Preconditions {
             ReadLatency, ReadLatencyWithFaults, Rpo, Rto, WriteLatency, WriteLatencyWithFaults,
         };
         Some(match measure {
-            Rto if !self.has_sites => "sites; did you mean \"write_pause\"?",
-            Rpo if !self.has_sites => "sites; did you mean \"lost_writes\"?",
             Rto | Rpo if !self.has_automatic_failover => {
                 "a standby that takes over by itself; add failover = \"on\" to [options]"
             }
@@ -36,15 +35,22 @@ impl Preconditions {
     }
 }
 
-/// Reads the bounds, and refuses one that no run can test.
-pub(crate) fn read(file: &Table<'_>, given: &Preconditions) -> Parsed<Measurements> {
+/// Reads the bounds, and adds a warning for each that no run can test. Every run fails such a bound.
+pub(crate) fn read(
+    file: &Table<'_>,
+    given: &Preconditions,
+    warnings: &mut Vec<LineError>,
+) -> Parsed<Measurements> {
     let table = file.section("expect", &Measure::KEYS.map(|(key, _measure)| key))?;
     let mut bounds = Measurements::new();
     for (key, measure) in Measure::KEYS {
         let Some(field) = table.get(key) else { continue };
-        if let Some(missing) = given.missing_for(measure) {
-            return Err(field.error(format!("{key} needs {missing}")));
+        if matches!(measure, Measure::Rto | Measure::Rpo) && !given.has_sites {
+            let other = if measure == Measure::Rto { "write_pause" } else { "lost_writes" };
+            return Err(field.error(format!("{key} needs sites; did you mean {other:?}?")));
         }
+        let missing = given.missing_for(measure);
+        warnings.extend(missing.map(|missing| field.error(format!("{key} needs {missing}"))));
         let bound = if measure.is_count() {
             field.count(0..=u32::MAX)?.into()
         } else {

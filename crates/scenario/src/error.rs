@@ -3,9 +3,10 @@
 use std::{io, path::PathBuf};
 
 use mainstay_node::ConfigError;
+use serde::{Deserialize, Serialize};
 
 /// A mistake in a line of a file.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 #[error("line {line}: {cause}")]
 pub struct LineError {
     /// The line, from 1.

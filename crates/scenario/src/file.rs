@@ -66,6 +66,8 @@ pub struct ScenarioFile {
     pub random: Option<RandomFaults>,
     /// The section `[expect]`.
     pub bounds: Measurements,
+    /// What is probably a mistake, but does not keep the file from running.
+    pub warnings: Vec<LineError>,
 }
 
 /// The section `[simulation]`, which makes rare paths of the node frequent.
@@ -103,16 +105,45 @@ impl ScenarioFile {
         let inline = inline.map_err(invalid(path))?;
         options::check(&inline, path)?;
         let config = config.map(|name| read_config(&path.parent().unwrap_or(path).join(name)));
-        let given = config.transpose()?.into_iter().flatten().chain(inline).collect();
-        let mut file = Self::read(&table, given).map_err(invalid(path))?;
+        let given: Vec<_> = config.transpose()?.into_iter().flatten().chain(inline).collect();
+        let mut file = Self::read_for_founders(&table, given).map_err(invalid(path))?;
         let config = file.options.resolve(file.topology.has_sites)?;
         file.check(&table, &config.preferred_zone).map_err(invalid(path))?;
-        file.bounds = bounds::read(&table, &file.preconditions()).map_err(invalid(path))?;
+        file.warnings.extend(file.faults_without_effect());
+        let bounds = bounds::read(&table, &file.preconditions(), &mut file.warnings);
+        file.bounds = bounds.map_err(invalid(path))?;
         Ok(file)
     }
 
-    fn read(table: &Table<'_>, given: Vec<GivenOption>) -> Parsed<Self> {
-        let topology = Topology::read(table, options::founders(&given))?;
+    /// Reads a file with as many nodes as the option `bootstrap` lists. If its topology or its steps
+    /// need another number, it gets that one, and a warning.
+    fn read_for_founders(table: &Table<'_>, given: Vec<GivenOption>) -> Parsed<Self> {
+        let Some(founders) = options::founders(&given) else {
+            return Self::read(table, given, None);
+        };
+        let mut file = match Self::read(table, given.clone(), Some(founders)) {
+            Ok(file)
+                if file.topology.nodes > 1 || file.topology.has_sites || !file.needs_peers() =>
+            {
+                file
+            }
+            _too_few_nodes => Self::read(table, given, None)?,
+        };
+        let nodes = file.topology.nodes;
+        if nodes != founders {
+            let source = table.get("config").or_else(|| table.get("options"));
+            file.warnings.push(LineError {
+                line: source.map_or(1, Field::line),
+                cause: format!(
+                    "a cluster of this file has {nodes} nodes, but the option bootstrap lists {founders}"
+                ),
+            });
+        }
+        Ok(file)
+    }
+
+    fn read(table: &Table<'_>, given: Vec<GivenOption>, founders: Option<u32>) -> Parsed<Self> {
+        let topology = Topology::read(table, founders)?;
         let mut options = NodeOptions::select(given, topology.has_sites);
         if topology.has_sites {
             // A user's own file means what it means to a node.
@@ -127,6 +158,7 @@ impl ScenarioFile {
             steps: Step::read_all(table, &topology)?,
             random: table.read("random", RandomFaults::read)?,
             bounds: Measurements::new(),
+            warnings: Vec::new(),
             topology,
         })
     }
@@ -158,6 +190,22 @@ impl ScenarioFile {
         }
     }
 
+    /// Whether a fault has no effect on a cluster of one node.
+    fn needs_peers(&self) -> bool {
+        self.faults().any(|(_line, fault)| fault.is_between_nodes())
+            || self.steps.iter().any(|step| step.on.contains(&Target::Follower))
+    }
+
+    /// The warning for random faults that all need a second node, in a cluster of one.
+    fn faults_without_effect(&self) -> Option<LineError> {
+        let random = self.random.as_ref()?;
+        let is_alone = self.topology.nodes == 1 && !self.topology.has_sites;
+        (is_alone && random.kinds.iter().all(|kind| kind.is_between_nodes())).then(|| LineError {
+            line: random.line,
+            cause: "none of these faults has an effect on a single node".to_owned(),
+        })
+    }
+
     /// Checks what depends on several sections.
     fn check(&self, table: &Table<'_>, preferred_zone: &str) -> Parsed<()> {
         if !preferred_zone.is_empty() && !self.topology.has_zone(preferred_zone) {
@@ -170,14 +218,6 @@ impl ScenarioFile {
             };
             return Err(LineError { line: source.map_or(1, Field::line), cause });
         }
-        let is_alone = self.topology.nodes == 1 && !self.topology.has_sites;
-        let needs_peers =
-            |random: &&RandomFaults| random.kinds.iter().all(|it| it.is_between_nodes());
-        if let Some(random) = self.random.as_ref().filter(|random| is_alone && needs_peers(random))
-        {
-            let cause = "none of these faults has an effect on a single node".to_owned();
-            return Err(LineError { line: random.line, cause });
-        }
         match self.faults().find(|(_line, fault)| *fault == Fault::StoreOutage) {
             Some((line, fault)) if !self.options.has_archive => Err(LineError {
                 line,
@@ -187,10 +227,13 @@ impl ScenarioFile {
         }
     }
 
-    /// Sentences for the summary: options that are not used, and distances beyond the supported ones.
+    /// Sentences for the summary: the warnings, options that are not used, and distances beyond the
+    /// supported ones.
     #[must_use]
     pub fn remarks(&self) -> Vec<String> {
-        let (topology, mut remarks) = (&self.topology, Vec::new());
+        let topology = &self.topology;
+        let mut remarks: Vec<_> =
+            self.warnings.iter().map(|warning| format!("warning: {warning}")).collect();
         if !self.options.ignored.is_empty() {
             remarks
                 .push(format!("options that were not used: {}", self.options.ignored.join(", ")));

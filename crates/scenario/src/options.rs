@@ -28,6 +28,7 @@ pub struct NodeOptions {
 }
 
 /// An option in a file.
+#[derive(Clone)]
 pub(crate) struct GivenOption {
     pub(crate) line: usize,
     pub(crate) name: String,

@@ -93,15 +93,7 @@ impl Topology {
             (None, _nodes) => {}
         }
         table.read("round_trips", |field| topology.read_round_trips(field))?;
-        let stated =
-            [table.get("zones"), table.get("nodes"), file.get("config"), file.get("options")];
-        match (founders.filter(|it| *it != topology.nodes), stated.into_iter().flatten().next()) {
-            (Some(founders), Some(field)) => Err(field.error(format!(
-                "a cluster of this layout has {} nodes, but the option bootstrap lists {founders}",
-                topology.nodes
-            ))),
-            _ => Ok(topology),
-        }
+        Ok(topology)
     }
 
     fn read_zones(&mut self, zones: Field<'_>) -> Parsed<()> {

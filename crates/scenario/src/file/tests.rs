@@ -123,24 +123,6 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
         ),
         ("[expect]\nlatency = '1s'".to_owned(), "_latency"),
         ("[expect]\nwrite_pause = 4".to_owned(), "line 2: write_pause must be a time such as"),
-        (
-            format!("{SITES}{}[expect]\nrto = '1s'", step("on = ['standby', 'b1']\n")),
-            "line 7: rto needs a fault that can make the primary fail",
-        ),
-        (
-            format!("options.failover = 'observe'\nexpect.rpo = '1s'\n{SITES}"),
-            "line 2: rpo needs a standby that takes over by itself",
-        ),
-        ("expect.read_latency_with_faults = '1s'".to_owned(), "faults needs a fault"),
-        (step("on = 'n1'\n[expect]\nwrite_latency = '1s'"), "line 5: write_latency needs a time"),
-        (
-            "options.bootstrap = ['a=a:1', 'b=b:1']\ntopology.nodes = 3".to_owned(),
-            "line 2: a cluster of this layout has 3 nodes, but the option bootstrap lists 2",
-        ),
-        (
-            "topology.nodes = 1\nrandom.kinds = 'hold'".to_owned(),
-            "line 2: none of these faults has",
-        ),
         (step("duration = '1s'"), "there are at, after, fault, on, by, for,"),
         (step(""), "line 1: this fault needs nodes"),
         (step("on = 'standby'"), "line 3: \"standby\" needs sites"),
@@ -154,6 +136,43 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
     ] {
         let error = with_causes(&parse(&text).expect_err(&text));
         assert!(error.contains(wanted), "{text}\n{error}");
+    }
+}
+
+/// Release 0.1.2 runs such files, so every later one has to.
+#[test]
+fn a_doubtful_file_is_read_with_a_warning() {
+    let step = |rest: &str| format!("[[step]]\nfault = 'kill'\n{rest}");
+    for (text, wanted) in [
+        (
+            format!("{SITES}{}[expect]\nrto = '1s'", step("on = ['standby', 'b1']\n")),
+            "line 7: rto needs a fault that can make the primary fail",
+        ),
+        (
+            format!("options.failover = 'observe'\nexpect.rpo = '1s'\n{SITES}"),
+            "line 2: rpo needs a standby that takes over by itself",
+        ),
+        ("expect.read_latency_with_faults = '1s'".to_owned(), "faults needs a fault"),
+        (step("on = 'n1'\n[expect]\nwrite_latency = '1s'"), "line 5: write_latency needs a time"),
+        (
+            "options.bootstrap = ['a=a:1', 'b=b:1']\ntopology.nodes = 3".to_owned(),
+            "line 1: a cluster of this file has 3 nodes, but the option bootstrap lists 2",
+        ),
+        (
+            "topology.nodes = 1\nrandom.kinds = 'hold'".to_owned(),
+            "line 2: none of these faults has",
+        ),
+        (
+            format!("options.bootstrap = ['a=a:1']\n{}", step("on = 'node 2'")),
+            "has 3 nodes, but the option bootstrap lists 1",
+        ),
+        (
+            format!("options.bootstrap = ['a=a:1']\n{}", step("on = 'follower'")),
+            "has 3 nodes, but the option bootstrap lists 1",
+        ),
+    ] {
+        let remarks = parse(&text).expect(&text).remarks();
+        assert!(remarks[0].starts_with("warning: ") && remarks[0].contains(wanted), "{remarks:?}");
     }
 }
 
