@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_kv::{Refusal, SiteEvent};
+use mainstay_kv::{DRAINING_FORMAT, Refusal, SiteEvent};
 use mainstay_roles::{EndPut, Event, Obstacle, Phase, Step, next_step};
 use mainstay_world::{self as world, Instant, with_causes};
 use tracing::warn;
@@ -168,7 +168,10 @@ impl Memory {
         }
         let Some((event, began_ms)) = self.outage.take() else { return IDLE_PAUSE };
         let rto_ms = Some(world::wall_clock_ms().saturating_sub(began_ms));
-        sites.record(SiteEvent { rto_ms, ..event }).await;
+        // Under an older format, a member of release 0.1.2 would list the event twice.
+        if sites.consensus().settings().format >= DRAINING_FORMAT {
+            sites.record(SiteEvent { rto_ms, ..event }).await;
+        }
         Duration::ZERO
     }
 }
