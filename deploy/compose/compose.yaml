@@ -5,7 +5,7 @@
 name: mainstay
 
 x-node: &node
-  image: mainstay:0.1.3
+  image: mainstay:0.1.4
   command: [serve]
   restart: always
   # A stopping node hands over leadership and finishes running requests, for up to 30 s.

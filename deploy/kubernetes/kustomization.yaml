@@ -11,4 +11,4 @@ resources:
   - network-policy.yaml
   - statefulset.yaml
 images:
-  - {name: mainstay, newTag: 0.1.3}
+  - {name: mainstay, newTag: 0.1.4}

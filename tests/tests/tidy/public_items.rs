@@ -2,16 +2,20 @@
 //!
 //! The lint `unreachable_pub` ensures that every `pub` item can be named from outside, so the source
 //! is enough. An exhaustive struct or enum is one line with all its parts, since a further one breaks
-//! programs too. After a release, add its lines to the listing:
+//! programs too. A type may get another name if an alias keeps the former one. After a release, add its lines to the listing:
 //!
 //! ```sh
 //! PUBLIC_ITEMS_OF=$PWD cargo test --workspace --test system public_items
 //! ```
 
-use std::{collections::BTreeSet, env, fs, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    env, fs,
+    path::Path,
+};
 
 use quote::ToTokens;
-use syn::{Attribute, Fields, FnArg, ImplItem, Item, Signature, UseTree, Visibility};
+use syn::{Attribute, Fields, FnArg, ImplItem, Item, Signature, Type, UseTree, Visibility};
 
 use crate::tidy::{read, root, walk};
 
@@ -36,7 +40,14 @@ fn every_released_item_is_still_public_and_unchanged() {
     }
     assert!(released.len() > 1_000, "{LISTING} has only {} lines", released.len());
     let present = listing(&root());
-    let gone: Vec<_> = released.difference(&present).collect();
+    let renamed = renamed_types(&root());
+    let is_kept = |line: &String| {
+        let as_alias = line.replacen(": use ", ": type ", 1);
+        [line, &as_alias, &with_new_names(line, &renamed)]
+            .iter()
+            .any(|line| present.contains(*line))
+    };
+    let gone: Vec<_> = released.iter().filter(|line| !is_kept(line)).collect();
     assert!(gone.is_empty(), "programs may use these; keep them, deprecated if need be: {gone:#?}");
 }
 
@@ -51,10 +62,38 @@ fn a_further_field_changes_a_line_only_if_programs_can_name_all_fields() {
     assert!(!keeps("pub fn a(b: u8) {}", "pub fn a(b: u16) {}"));
 }
 
+/// The former names of types that remain as aliases, each with the present name.
+fn renamed_types(tree: &Path) -> BTreeMap<String, String> {
+    let sources = OFFERED
+        .iter()
+        .chain(&["kv"])
+        .flat_map(|name| walk(&tree.join("crates").join(name).join("src")));
+    let sources = sources.filter(|file| file.extension().is_some_and(|it| it == "rs"));
+    let items = sources.flat_map(|file| syn::parse_file(&read(&file)).expect("is Rust").items);
+    let aliases = items.filter_map(|item| match &item {
+        Item::Type(alias) if let Type::Path(target) = &*alias.ty => {
+            Some((alias.ident.to_string(), target.path.segments.last()?.ident.to_string()))
+        }
+        _ => None,
+    });
+    aliases.collect()
+}
+
+fn with_new_names(line: &str, renamed: &BTreeMap<String, String>) -> String {
+    let words = line.split_inclusive(|letter: char| !letter.is_alphanumeric() && letter != '_');
+    let words = words.map(|word| {
+        let name = word.trim_end_matches(|letter: char| !letter.is_alphanumeric());
+        renamed.get(name).map_or(word.to_owned(), |new| word.replacen(name, new, 1))
+    });
+    words.collect()
+}
+
 fn listing(tree: &Path) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
     for name in OFFERED {
-        let files = walk(&tree.join("crates").join(name).join("src"));
+        // An early release lacks some of the crates.
+        let sources = tree.join("crates").join(name).join("src");
+        let files = if sources.exists() { walk(&sources) } else { Vec::new() };
         for file in files.iter().filter(|file| file.extension().is_some_and(|it| it == "rs")) {
             lines.extend(lines_of(&read(file)).into_iter().map(|line| format!("{name}: {line}")));
         }

@@ -105,7 +105,7 @@ async fn one_voters_option_changes_nothing_and_concurrent_changes_all_take_effec
         (cluster.leader().await == 0).then_some(()).ok_or(done.stderr)
     })
     .await;
-    until_setting(&clients[0], "format", "6").await;
+    clients[0].wait_for_newest_format().await;
     let said = format!("{name} has txn_operations_max = 7; in force is 128");
     diagnosed(&cluster.endpoints(), "options_differ", &[&said]).await;
     for round in 0..20_u64 {
