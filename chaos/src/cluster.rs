@@ -17,6 +17,7 @@ mod members;
 mod node_observer;
 mod open_loop;
 mod operator_actions;
+mod permissions;
 mod processes;
 mod repairs;
 mod spec;
@@ -471,6 +472,7 @@ impl Cluster {
             self.trace.record_event(node, &note.event);
         }
         self.check_health(node, &notes);
+        self.check_permissions(node, &notes);
         let earlier = self.observe_repairs(node, &mut notes);
         let host = &self.hosts[at(node)];
         let consensus = host.consensus();

@@ -158,6 +158,12 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::RevokedHolds],
     },
     PlantedBug {
+        name: "any-revocation-counts",
+        summary: "a write is refused and checked again when any other user has lost a right",
+        scenario: "revoked-permissions",
+        rules: &[Rule::OthersUnaffected],
+    },
+    PlantedBug {
         name: "stale-permissions",
         summary: "a node goes on with the permissions that it has seen first",
         scenario: "revoked-permissions",

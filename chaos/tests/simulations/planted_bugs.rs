@@ -17,7 +17,7 @@ const QUICKLY_FOUND: &str = "\
     apply-again-after-start skip-after-start forgive-compacted-read progress-ahead \
     watch-ignores-start repeat-watch-event drop-delete-at-compaction index-before-first-entry \
     renew-revoked restore-assumes-end health-ignores-damage two-repairs-at-once \
-    compare-unequal-sequences";
+    compare-unequal-sequences any-revocation-counts";
 
 #[test]
 #[ignore = "second tier"]

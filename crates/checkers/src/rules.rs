@@ -148,7 +148,7 @@ rules! {
     GuardedWrite => "guarded-write",
     /// A holder holds for as long as it was told, unless somebody takes the lock away.
     HoldsAsTold => "holds-as-told",
-    /// All requests for a lock with one idempotency key are one acquisition.
+    /// All requests for a lock with one idempotency key get at most one acquisition.
     OneAcquisition => "one-acquisition",
     /// No lock stays with a caller who cannot know of it.
     AbandonedLock => "abandoned-lock",
@@ -202,6 +202,8 @@ rules! {
     FormatInForce => "format-in-force",
     /// No request is carried out under a permission that was revoked before it began.
     RevokedHolds => "revoked-holds",
+    /// A change of users or roles affects only the requests of a user from whom it takes a right.
+    OthersUnaffected => "others-unaffected",
     /// A change of a setting that was acknowledged is in force until that setting is changed again.
     SettingKept => "setting-kept",
     /// A transfer of leadership reports its true outcome, and a refused one changes nothing.

@@ -35,31 +35,6 @@ const GRPC: [&[u8]; 2] = [b"application/grpc", b"application/grpc+proto"];
 
 const GRPC_ACCEPT_ENCODING: HeaderName = HeaderName::from_static("grpc-accept-encoding");
 
-/// The methods that change nothing, or only renew a lease.
-const IDEMPOTENT: [&str; 21] = [
-    "Range",
-    "RangeStream",
-    "Watch",
-    "LeaseKeepAlive",
-    "LeaseTimeToLive",
-    "LeaseLeases",
-    "MemberList",
-    "Status",
-    "Hash",
-    "HashKV",
-    "Snapshot",
-    "AuthStatus",
-    "Authenticate",
-    "UserGet",
-    "UserList",
-    "RoleGet",
-    "RoleList",
-    "Leader",
-    "Observe",
-    "Check",
-    "List",
-];
-
 /// With the value `no`, nginx forwards each line of a stream at once.
 const X_ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
@@ -128,13 +103,6 @@ impl EtcdApi {
     pub fn paths() -> impl Iterator<Item = &'static str> {
         let of_grpc = mainstay_etcd_protocol::schema::METHODS.iter().map(|method| method.path);
         of_grpc.chain(Gateway::paths())
-    }
-
-    /// Whether a repetition of the call at `path` does no harm.
-    #[must_use]
-    pub fn is_idempotent(path: &str) -> bool {
-        let path = Gateway::method(path).map_or(path, |method| method.path);
-        path.rsplit_once('/').is_some_and(|(_service, method)| IDEMPOTENT.contains(&method))
     }
 
     /// The response that refuses a call of gRPC as invalid; `None` for any other request.

@@ -34,7 +34,7 @@ use self::{error_response::last_line, requests::JsonRequests};
 use crate::{
     grpc::{
         body_budget::MESSAGE_TIMEOUT,
-        context::{TRACEPARENT, context_of, lacks_leader},
+        context::{RETRY_HEADERS, TRACEPARENT, context_of, lacks_leader},
         deadline::GRPC_TIMEOUT,
         frames::{FrameReader, streamed},
         large_response::ChunkedResponse,
@@ -196,6 +196,7 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     for (name, value) in headers {
         let name = match name.as_str() {
             _ if name == GRPC_TIMEOUT || name == TRACEPARENT => name.clone(),
+            _ if RETRY_HEADERS.contains(name) => name.clone(),
             _ if name == AUTHORIZATION => HeaderName::from_static("token"),
             text => match text.strip_prefix(METADATA_PREFIX).map(str::parse) {
                 // `grpc-` headers describe the framing, which the gateway decides.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use mainstay_kv::{
     AUTH_FORMAT, AuthCommand, ClockStamp, Command, ENVELOPE_FORMAT, Envelope, KeyRange, Origin,
-    Outcome, Proposal, Put, RangeQuery, SortOrder, SortTarget, Store,
+    Outcome, Proposal, Put, RangeQuery, SETTINGS_FORMAT, SortOrder, SortTarget, Store,
     auth::{KeyAccess, Permission},
 };
 
@@ -223,5 +223,32 @@ fn permissions(criterion: &mut Criterion) {
     });
 }
 
-criterion_group!(benches, puts, reads, permissions);
+/// A role is added and deleted beside 10 and beside 9,999 users and roles, while a reader holds the
+/// state before each change.
+fn user_changes(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("add and delete a role");
+    for count in [10, 9_999] {
+        let mut store = Store::new();
+        let mut run = |command| {
+            let held = std::sync::Arc::clone(store.auth());
+            store.apply(envelope(Origin::Unnumbered, command), TERM).result.expect("is applied");
+            held
+        };
+        run(Command::RaiseFormat { format: SETTINGS_FORMAT });
+        for name in (0..count).map(|number| format!("tenant-{number}")) {
+            run(Command::Auth(AuthCommand::AddUser { name: name.clone(), password: None }));
+            run(Command::Auth(AuthCommand::AddRole { name: name.clone() }));
+            run(Command::Auth(AuthCommand::GrantRole { user: name.clone(), role: name }));
+        }
+        group.bench_function(BenchmarkId::from_parameter(count), |bencher| {
+            bencher.iter(|| {
+                run(Command::Auth(AuthCommand::AddRole { name: "new".to_owned() }));
+                run(Command::Auth(AuthCommand::DeleteRole { name: "new".to_owned() }))
+            });
+        });
+    }
+    group.finish();
+}
+
+criterion_group!(benches, puts, reads, permissions, user_changes);
 criterion_main!(benches);

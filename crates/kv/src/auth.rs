@@ -7,8 +7,8 @@
 //!
 //! The store does not check permissions itself. Its owner checks a request against the permissions
 //! of some *auth revision* and proposes it with that number; [`Store::apply`](crate::Store::apply)
-//! refuses the entry if the permissions have changed since. So a revocation holds for every entry
-//! after it, and the owner checks again.
+//! refuses the entry if its user has lost a right since. So a revocation holds for every entry after
+//! it, and the owner checks again.
 //!
 //! Commands of this module need format [`AUTH_FORMAT`].
 
@@ -17,6 +17,7 @@ mod grants;
 mod refusal;
 mod rows;
 mod secret;
+mod state;
 mod table;
 
 pub use command::{AuthCommand, KeyAccess, Permission};
@@ -24,11 +25,18 @@ pub use grants::Grants;
 pub use refusal::AuthRefusal;
 pub(crate) use rows::AuthRow;
 pub use secret::Secret;
+pub use state::{Auth, User};
 pub(crate) use table::AuthTable;
-pub use table::{Auth, User};
 
 /// The lowest replicated format that has users and roles.
 pub const AUTH_FORMAT: u64 = 3;
+
+/// The replicated format from which the store records who has lost a right, and who has granted a
+/// lease. Before it, any change of users or roles invalidates the checks of all users.
+pub const REVOCATIONS_FORMAT: u64 = 7;
+
+/// The principal of an entry that combines the requests of several users. No user has this name.
+pub const SEVERAL_USERS: &str = "mainstay:users";
 
 /// The user that must exist while authentication is enabled, and the role that allows everything.
 pub const ROOT: &str = "root";

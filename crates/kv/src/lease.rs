@@ -15,6 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use self::lock_keys::LockKeys;
 use crate::{
@@ -26,8 +27,8 @@ use crate::{
 /// The longest time to live of a lease, as in etcd: 9,000,000,000 seconds.
 pub const LEASE_TTL_MS_MAX: u64 = 9_000_000_000 * 1_000;
 
-/// The replicated format from which the time to live of a lease can be changed, its id tells its
-/// user, and a guard does not count as an operation of its transaction.
+/// The replicated format from which the time to live of a lease can be changed, and a
+/// guard does not count as an operation of its transaction.
 pub const LOCK_RETRY_FORMAT: u64 = 6;
 
 /// The most leases a store holds.
@@ -46,12 +47,22 @@ pub struct LeaseView {
     pub keys: Vec<Bytes>,
 }
 
+/// The user that has granted a lease.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LeaseOwner {
+    pub(crate) user: Box<str>,
+    /// The auth revision at the time of the grant.
+    pub(crate) auth_revision: u64,
+}
+
 /// All leases.
 #[derive(Debug, Default)]
 pub(crate) struct LeaseTable {
     leases: BTreeMap<u64, Lease>,
     /// (deadline, id) of every lease.
     deadlines: BTreeSet<(u64, u64)>,
+    /// By lease; only for leases that a user has granted.
+    owners: BTreeMap<u64, LeaseOwner>,
     hash: StateHash,
     pub(crate) locks: LockKeys,
 }
@@ -98,6 +109,23 @@ impl LeaseTable {
         assert!(replaced.is_none(), "a lease is granted only under a free id");
     }
 
+    /// Records who has granted a lease; `None` if it does not exist or has an owner already.
+    pub(crate) fn set_owner(&mut self, id: u64, owner: LeaseOwner) -> Option<()> {
+        (self.contains(id) && !self.owners.contains_key(&id)).then(|| {
+            self.hash += owner_hash(id, &owner);
+            self.owners.insert(id, owner);
+        })
+    }
+
+    pub(crate) fn owner(&self, id: u64) -> Option<&LeaseOwner> {
+        self.owners.get(&id)
+    }
+
+    /// The owners, by lease.
+    pub(crate) fn owners(&self) -> impl Iterator<Item = (u64, &LeaseOwner)> {
+        self.owners.iter().map(|(id, owner)| (*id, owner))
+    }
+
     /// Renews a lease that has not expired and returns its time to live.
     pub(crate) fn renew(&mut self, id: u64, clock_ms: u64) -> Option<u64> {
         let lease = self.leases.get_mut(&id).filter(|lease| lease.deadline_ms > clock_ms)?;
@@ -132,8 +160,8 @@ impl LeaseTable {
     /// Renews every lease, including expired ones.
     pub(crate) fn renew_all(&mut self, clock_ms: u64) {
         self.deadlines.clear();
-        self.hash = StateHash::default();
         for (id, lease) in &mut self.leases {
+            self.hash -= row_hash(*id, lease.ttl_ms, lease.deadline_ms);
             lease.deadline_ms = clock_ms.saturating_add(lease.ttl_ms);
             self.deadlines.insert((lease.deadline_ms, *id));
             self.hash += row_hash(*id, lease.ttl_ms, lease.deadline_ms);
@@ -145,6 +173,9 @@ impl LeaseTable {
         let lease = self.leases.remove(&id)?;
         self.deadlines.remove(&(lease.deadline_ms, id));
         self.hash -= row_hash(id, lease.ttl_ms, lease.deadline_ms);
+        if let Some(owner) = self.owners.remove(&id) {
+            self.hash -= owner_hash(id, &owner);
+        }
         for key in &lease.keys {
             self.locks.detach(key, id);
         }
@@ -255,11 +286,13 @@ impl LeaseTable {
     pub(crate) fn computed_hash(&self) -> StateHash {
         let mut sum = StateHash::default();
         self.rows().for_each(|(id, ttl_ms, deadline_ms)| sum += row_hash(id, ttl_ms, deadline_ms));
+        self.owners().for_each(|(id, owner)| sum += owner_hash(id, owner));
         sum
     }
 
     /// Frees a lease of a table that is being discarded; returns the number of rows freed.
     pub(crate) fn drop_last(&mut self) -> usize {
+        self.owners.pop_last();
         self.leases.pop_last().map_or(0, |(_id, lease)| 1 + lease.keys.len())
     }
 
@@ -279,4 +312,9 @@ pub(crate) const fn check_ttl(ttl_ms: u64) -> Result<(), Refusal> {
 
 fn row_hash(id: u64, ttl_ms: u64, deadline_ms: u64) -> StateHash {
     RowHasher::new(HashedRowKind::Lease).word(id).word(ttl_ms).word(deadline_ms).finish()
+}
+
+fn owner_hash(id: u64, LeaseOwner { user, auth_revision }: &LeaseOwner) -> StateHash {
+    let mut row = RowHasher::new(HashedRowKind::LeaseOwner);
+    row.word(id).word(*auth_revision).bytes(user.as_bytes()).finish()
 }

@@ -66,7 +66,7 @@ mod store;
 mod txn_depth;
 mod version_log;
 
-pub use auth::{AUTH_FORMAT, Auth, AuthCommand, AuthRefusal, Grants};
+pub use auth::{AUTH_FORMAT, Auth, AuthCommand, AuthRefusal, Grants, REVOCATIONS_FORMAT};
 pub use cold::{
     COLD_FORMAT, ColdValue, LoadedValues, MissingValues, StoredPair, StoredRange, StoredValue,
     ValueReference,

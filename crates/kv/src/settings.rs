@@ -22,8 +22,9 @@ use crate::{index::arena::KEY_LEN_MAX, lease::LEASE_TTL_MS_MAX, outcome::Refusal
 /// | 3 | users and roles, see [`auth`](crate::auth); standby sites, see [`Site`](crate::Site) |
 /// | 4 | imports that follow their source, see [`FOLLOW_FORMAT`](crate::FOLLOW_FORMAT); a limit on the values that a transaction compares, see [`COLD_FORMAT`](crate::COLD_FORMAT) |
 /// | 5 | the rules of a pair, and changes of single settings, see [`PAIR_FORMAT`](crate::PAIR_FORMAT) |
-/// | 6 | switchovers that can be taken back, see [`DRAINING_FORMAT`](crate::DRAINING_FORMAT); the leases of waiters and users, and the size of guarded transactions, see [`LOCK_RETRY_FORMAT`](crate::LOCK_RETRY_FORMAT) |
-pub const SETTINGS_FORMAT: u64 = 6;
+/// | 6 | switchovers that can be taken back, see [`DRAINING_FORMAT`](crate::DRAINING_FORMAT); the leases of waiters, and the size of guarded transactions, see [`LOCK_RETRY_FORMAT`](crate::LOCK_RETRY_FORMAT) |
+/// | 7 | the record of revoked rights, and the owners of leases, see [`REVOCATIONS_FORMAT`](crate::REVOCATIONS_FORMAT) |
+pub const SETTINGS_FORMAT: u64 = 7;
 
 /// New values of some settings, by the names of their fields; a switch is 0 or 1.
 pub type SettingValues = BTreeMap<String, u64>;

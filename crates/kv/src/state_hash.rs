@@ -55,6 +55,8 @@ pub(crate) enum HashedRowKind {
     Pair = 11,
     /// The recorded losses of writes; only present if there are any.
     Losses = 12,
+    /// The owner of a lease; only present if it has one.
+    LeaseOwner = 13,
 }
 
 /// The size of the kind and the fields of the largest row.

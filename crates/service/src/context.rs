@@ -59,6 +59,12 @@ impl RequestContext {
         }
     }
 
+    /// Whether the store gets the client's idempotency key or session number as it is, and so
+    /// remembers whatever outcome the request has. Through etcd's API, only changes are remembered.
+    pub(crate) fn has_own_origin(&self) -> bool {
+        self.origin != Origin::Unnumbered && self.listener == ClientApi::Native
+    }
+
     /// A copy with another priority. Boxed: few requests need it, and it keeps the futures of all
     /// others small.
     #[must_use]

@@ -13,6 +13,7 @@
 //! | `read`, `write` | range reads in slices; typed commands, read-only mode |
 //! | `watch` | one hub that dispatches changes to every [`Watch`] and [`WatchSet`] |
 //! | `lock` | the queues of locks, elections and semaphores, and who waits in them |
+//! | `request_id` | idempotency keys for requests that take several writes, or none |
 //! | `leader_contact` | whether watches and waiters at this node can still learn of changes |
 //! | `audit` | the audit log, and the record of refused requests |
 //! | [`request_limits`] | the limits that apply before a request is decoded |
@@ -35,6 +36,7 @@ mod leader_contact;
 mod lock;
 mod pipeline;
 mod read;
+mod request_id;
 pub mod request_limits;
 mod response;
 mod service;
@@ -64,7 +66,8 @@ pub use context::{CertificateUser, ClientApi, Identity, Priority, RequestContext
 pub use error::{Denied, ServiceError, limit::Limit};
 pub use leader_contact::LeaderContact;
 pub use lock::{
-    LockError, LockGrant, LockGuard, LockLease, LockRequest, LockState, LockWait, stats::LockStats,
+    LockError, LockGrant, LockGuard, LockLease, LockName, LockRelease, LockRequest, LockState,
+    LockWait, stats::LockStats,
 };
 pub use mainstay_consensus::{StageTimes, TraceSpan, WRITE_STAGES};
 pub use read::{
@@ -72,6 +75,7 @@ pub use read::{
     history::HistoryReader,
     range_parts::{ChunkedRange, PairSize},
 };
+pub use request_id::RequestId;
 pub use response::{Consistency, Freshness, ImportState, ReadResult, TxnResult, WriteResult};
 pub use service::{
     Service, admin::AuditEntry, authorized::Authorized, large_txn::ChunkedTxnResult,

@@ -4,9 +4,10 @@
 //! holds, or the first few of a semaphore, and the revision that created a key is its token. The
 //! store knows nothing of that, so clients with etcd's recipe share the queue.
 //!
-//! `queue` says who holds, `shared` keeps one queue for all callers at this node and wakes them,
-//! `stats` counts, and `service::lock` has the operations.
+//! `name` says which keys are in a queue, `queue` who holds, `shared` keeps one queue for all callers
+//! at this node and wakes them, `stats` counts, and `service::lock` has the operations.
 
+mod name;
 pub(crate) mod queue;
 pub(crate) mod shared;
 pub(crate) mod stats;
@@ -15,14 +16,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mainstay_kv::{KeyValue, Refusal};
+use serde::Serialize;
 
+pub use self::name::LockName;
 use crate::{error::ServiceError, lock::queue::KEYS_MAX};
 
 /// A request for a lock. One with the same name, limit and lease repeats it, and keeps its place.
 #[derive(Debug, Clone)]
 pub struct LockRequest {
     /// The name.
-    pub name: Bytes,
+    pub name: LockName,
     /// The most holders that the caller allows, itself included.
     pub limit: u32,
     /// What others read while the caller holds; `None` for nothing, or the value that it has.
@@ -35,7 +38,7 @@ pub struct LockRequest {
 }
 
 /// The lease with which a lock ends.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Serialize)]
 pub enum LockLease {
     /// One that the caller renews.
     Given(u64),
@@ -66,11 +69,20 @@ pub struct LockGrant {
     pub revision: u64,
 }
 
+/// The release of a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LockRelease {
+    /// The revision that deleted the holder's key.
+    pub revision: u64,
+    /// Whether an earlier request with the same idempotency key has done that.
+    pub is_repeated: bool,
+}
+
 /// The acquisition that has to hold for a write to take effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LockGuard {
     /// The name of the lock.
-    pub name: Bytes,
+    pub name: LockName,
     /// The token of the acquisition.
     pub token: u64,
 }
@@ -135,10 +147,10 @@ pub enum LockError {
          repeat the request, or let its lease end"
     )]
     Superseded,
-    /// A repetition of an acquisition that is over.
+    /// A retry of an acquisition that is over.
     #[error(
-        "this repeats a request whose acquisition is over: it was released or refused, or its lease \
-         has ended. Nothing was done; to ask for the lock again, use a new idempotency key"
+        "this is a retry of an acquisition that is over: the lock was released, or its key or lease \
+         is gone. Nothing was done; to ask for the lock again, use a new idempotency key"
     )]
     AcquisitionEnded,
     /// A transaction that is within the limits only without its guard.

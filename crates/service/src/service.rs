@@ -9,6 +9,7 @@ mod kv;
 pub(crate) mod large_txn;
 mod lease;
 mod lock;
+mod retries;
 mod status;
 mod watch;
 

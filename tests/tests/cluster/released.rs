@@ -17,7 +17,8 @@ use std::{
 
 use flate2::read::GzDecoder;
 use mainstay_tests::{
-    Client, Cluster, CommandLine, Signal, cluster_permit, free_port, from_base64, probe_port, until,
+    Client, Cluster, CommandLine, Signal, base64, cluster_permit, free_port, from_base64,
+    probe_port, until,
 };
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -33,6 +34,7 @@ const OF_79D0E00: &[u8] = include_bytes!("released/79d0e00.tar.gz");
 const OF_A247EC8: &[u8] = include_bytes!("released/a247ec8.tar.gz");
 const OF_3B38199: &[u8] = include_bytes!("released/3b38199.tar.gz");
 const OF_94AEB1F: &[u8] = include_bytes!("released/94aeb1f.tar.gz");
+const OF_5F595E89: &[u8] = include_bytes!("released/5f595e89.tar.gz");
 
 /// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
 pub(crate) const FORMAT_3: &[u8] = include_bytes!("released/format-3.tar.gz");
@@ -57,6 +59,10 @@ const FORMAT_6: &[u8] = include_bytes!("released/format-6.tar.gz");
 /// Another one, an archive: a user has taken a lock, whose lease was extended, and has put 128 keys
 /// in one guarded transaction.
 const FORMAT_6_LOCKS: &[u8] = include_bytes!("released/format-6-locks.tar.gz");
+
+/// An example of format 7, as an archive and a saved snapshot. The users `supervisor` and `former` have
+/// granted the leases 7 and 8, `worker` has attached a key to each, and `former` has lost its role.
+const FORMAT_7: &[u8] = include_bytes!("released/format-7.tar.gz");
 
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
 /// and `free_port` does not hand them out.
@@ -211,6 +217,8 @@ const ELECTIONS_OF_3B38199: [[&str; 3]; 2] =
     [["1", "12724868274339983746", "no_leader"], ["2", "333413448004709518", "operator"]];
 const ELECTIONS_OF_94AEB1F: [[&str; 3]; 2] =
     [["1", "5770499570492985676", "no_leader"], ["2", "792122827166323942", "operator"]];
+const ELECTIONS_OF_5F595E89: [[&str; 3]; 2] =
+    [["1", "14557626091204410399", "no_leader"], ["2", "5868256864789721648", "operator"]];
 
 #[tokio::test]
 #[ignore = "second tier"]
@@ -231,8 +239,14 @@ async fn data_of_3b38199_opens_intact_and_accepts_writes() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn data_of_94aeb1f_opens_intact_and_accepts_writes() {
     assert_opens(OF_94AEB1F, &ELECTIONS_OF_94AEB1F).await;
+}
+
+#[tokio::test]
+async fn data_of_5f595e89_opens_intact_and_accepts_writes() {
+    assert_opens(OF_5F595E89, &ELECTIONS_OF_5F595E89).await;
 }
 
 /// A node without a quorum and without the options can have the rules only from its snapshot.
@@ -361,6 +375,12 @@ async fn the_encrypted_archive_and_the_saved_snapshot_of_3b38199_restore_the_rec
 }
 
 #[tokio::test]
+async fn the_archive_and_the_saved_snapshot_of_5f595e89_restore_the_recorded_keys() {
+    assert_restores(OF_5F595E89).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
 async fn the_compressed_archive_and_the_saved_snapshot_of_94aeb1f_restore_the_recorded_keys() {
     assert_restores(OF_94AEB1F).await;
 }
@@ -495,6 +515,35 @@ async fn the_stored_lock_of_format_6_is_replayed_to_the_same_hashes() {
         [&restored["keys"], &restored["leases"], &restored["hashes_compared"]],
         ["129", "1", "5"]
     );
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn the_stored_example_of_format_7_restores_the_owners_of_leases_and_their_lost_rights() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    unpack(FORMAT_7, cluster.directory());
+    for source in ["archive", "saved.snapshot"] {
+        let from = cluster.directory().join(source).display().to_string();
+        let into = format!("{from}-restored");
+        let words = ["restore", "--from", &from, "--into", &into, "--name", "n1", "--yes"];
+        CommandLine::new(PROGRAM).run(&words).await.expect_exit(0);
+        (cluster[0].plan.data_dir, cluster[0].plan.bootstrap) = (into.into(), String::new());
+        cluster.start(0);
+        cluster[0].wait_until_started().await;
+        for (user, lease, status) in
+            [("supervisor", 7, 200), ("supervisor", 8, 403), ("former", 8, 403)]
+        {
+            let renewal =
+                cluster[0].client().request("POST", &format!("/v1/leases/{lease}/keep-alive"));
+            let credentials = format!("Basic {}", base64(format!("{user}:{user}")));
+            renewal
+                .header("Authorization", &credentials)
+                .until_available()
+                .await
+                .expect_status(status);
+        }
+        cluster.kill_all().await;
+    }
 }
 
 #[tokio::test]

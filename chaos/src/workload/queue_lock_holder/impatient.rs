@@ -106,10 +106,15 @@ impl<'a> ImpatientClient<'a> {
                 late_copy.await
             });
         }
-        let grant = self.repeat(&sender, &request).await?;
+        let grant = match self.repeat(&sender, &request).await {
+            // It asks once more with the same key, as a program that polls does.
+            None if self.caller.rng.percent(50) => self.repeat(&sender, &request).await,
+            first => first,
+        }?;
         self.hold(grant).await;
         let (sent_us, release) = (now_us(), self.release(grant));
-        self.insist(release.idempotency_key(format!("{}-release", self.id))).await?;
+        let ending = *self.caller.rng.pick(&["", "-release"]);
+        self.insist(release.idempotency_key(format!("{}{ending}", self.id))).await?;
         sender.record(sent_us, KeyedLockOutcome::Ended);
         Some(())
     }
@@ -266,10 +271,9 @@ impl KeyedSender {
         let grant = Grant::of(&response, sent_us);
         let outcome = match (grant, response.code()) {
             (Some(grant), _) => KeyedLockOutcome::Granted(grant.token),
-            (None, Some("held")) => KeyedLockOutcome::Refused,
-            (None, Some("acquisition_ended" | "lease_not_found" | "lock_lost")) => {
-                KeyedLockOutcome::Ended
-            }
+            // A copy also finds its key or lease gone if another copy has left the queue.
+            (None, Some("held" | "lease_not_found" | "lock_lost")) => KeyedLockOutcome::Refused,
+            (None, Some("acquisition_ended")) => KeyedLockOutcome::Ended,
             (None, _) => return None,
         };
         self.record(sent_us, outcome);

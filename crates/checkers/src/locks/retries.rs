@@ -37,11 +37,11 @@ fn second_acquisition(responses: &[&KeyedLockResponse]) -> Option<Violation> {
                 KeyedLockOutcome::Granted(earlier) if earlier < token => {
                     Some(format!("it got the token {earlier} at {at}"))
                 }
-                KeyedLockOutcome::Refused => Some(format!("it was refused at {at}")),
                 KeyedLockOutcome::Ended if other.received_us < grant.sent_us => {
                     Some(format!("its acquisition was over at {at}"))
                 }
-                KeyedLockOutcome::Granted(_) | KeyedLockOutcome::Ended => None,
+                // After a refusal, the same key may ask again.
+                KeyedLockOutcome::Granted(_) | KeyedLockOutcome::Refused | KeyedLockOutcome::Ended => None,
             }
         })?;
         let (key, name) = (&grant.idempotency_key, EscapedBytes(&grant.name));
@@ -76,12 +76,12 @@ mod tests {
     }
 
     #[test]
-    fn a_key_gets_one_token_and_none_after_a_refusal_or_its_end() {
+    fn a_key_gets_one_token_also_after_a_refusal_and_none_after_its_end() {
         for (responses, losses_us, is_broken) in [
             ([(0, 5, Granted(7)), (1, 9, Granted(7))], &[][..], false),
             ([(0, 5, Granted(7)), (1, 9, Granted(8))], &[], true),
             ([(0, 5, Granted(7)), (1, 9, Granted(8))], &[6], false),
-            ([(0, 5, Refused), (1, 9, Granted(7))], &[], true),
+            ([(0, 5, Refused), (6, 9, Granted(7))], &[], false),
             ([(0, 5, Ended), (1, 9, Granted(7))], &[], false),
             ([(0, 5, Ended), (6, 9, Granted(7))], &[], true),
         ] {

@@ -5,6 +5,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderName, header::AUTHORIZATION};
+use mainstay_kv::Origin;
 use mainstay_service::{ClientApi, Identity, Priority, RequestContext};
 use mainstay_world::Instant;
 
@@ -23,6 +24,11 @@ const ADMINISTRATION: [&str; 4] = [
 
 /// The W3C header that names the trace of a call.
 pub(crate) const TRACEPARENT: HeaderName = HeaderName::from_static("traceparent");
+/// The headers by which the native API recognises a retry; etcd has none.
+pub(crate) const RETRY_HEADERS: [HeaderName; 3] = [IDEMPOTENCY_KEY, SESSION, SESSION_NUMBER];
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const SESSION: HeaderName = HeaderName::from_static("mainstay-session");
+const SESSION_NUMBER: HeaderName = HeaderName::from_static("mainstay-session-number");
 const TOKEN: HeaderName = HeaderName::from_static("token");
 const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
@@ -38,10 +44,23 @@ pub(crate) fn context_of(
         (Identity::of(token(headers), extensions.get()), Instant::now() + timeout);
     let mut context = RequestContext::new(identity, client, deadline, priority(path));
     context.listener = ClientApi::Etcd;
+    context.origin = origin(headers);
     if let Some(traceparent) = headers.get(TRACEPARENT) {
         context.join_trace(traceparent.as_bytes());
     }
     context
+}
+
+/// The idempotency key of a call. A session and its number count as a key, and no value is rejected:
+/// the service only derives other keys from it.
+fn origin(headers: &HeaderMap) -> Origin {
+    if let Some(key) = headers.get(IDEMPOTENCY_KEY).filter(|key| !key.is_empty()) {
+        return Origin::Key(Bytes::copy_from_slice(key.as_bytes()));
+    }
+    let numbered = headers.get(SESSION_NUMBER).and_then(|number| {
+        Some([headers.get(SESSION)?.as_bytes(), b"\0", number.as_bytes()].concat())
+    });
+    numbered.map_or(Origin::Unnumbered, |key| Origin::Key(key.into()))
 }
 
 /// Whether the call has to wait for a leader first, see [`ApiState::require_leader`].

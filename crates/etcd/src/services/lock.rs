@@ -35,7 +35,8 @@ pub(super) async fn acquire(
         0 => LockLease::New { ttl_ms: LEASE_TTL_MS },
         id => LockLease::Given(id),
     };
-    let request = mainstay_service::LockRequest { name, limit: 1, value, lease, wait: None };
+    let request =
+        mainstay_service::LockRequest { name: name.into(), limit: 1, value, lease, wait: None };
     api.service.lock(context, request).await.map_err(|error| match error {
         LockError::Service(cause) => error::from_service(cause),
         LockError::Interrupted(cause) | LockError::Abandoned { cause, .. } => match cause {

@@ -3,7 +3,7 @@
 use axum::extract::FromRequestParts;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Uri, request::Parts};
-use mainstay_service::LockGuard;
+use mainstay_service::{LockGuard, LockName};
 
 use crate::{
     extract::{
@@ -30,9 +30,11 @@ pub(crate) fn is_for_one_lock(uri: &Uri) -> bool {
 pub(crate) struct LockPath(String);
 
 impl LockPath {
-    /// The name, from the path or the parameter.
-    pub(crate) fn or(self, name_base64: Base64Bytes) -> Result<Bytes, Problem> {
-        name_base64.or_path("name", PREFIX, &self.0)
+    /// The name, from the path or the parameter. Only a slash that is not encoded may be one that
+    /// the client expects to be ignored.
+    pub(crate) fn or(self, name_base64: Base64Bytes) -> Result<LockName, Problem> {
+        let name = name_base64.or_path("name", PREFIX, &self.0)?;
+        Ok(if self.0.ends_with('/') { LockName::with_optional_slash(name) } else { name.into() })
     }
 }
 
@@ -71,7 +73,7 @@ impl<S: Sync> FromRequestParts<S> for IfLock {
 fn parse(value: &str) -> Option<LockGuard> {
     let (name, token) = value.rsplit_once(';')?;
     let token = token.trim().strip_prefix("token=")?.trim_matches('"').parse().ok()?;
-    Some(LockGuard { name: percent_decode(name.trim())?.into(), token })
+    Some(LockGuard { name: Bytes::from(percent_decode(name.trim())?).into(), token })
 }
 
 #[cfg(test)]
@@ -92,7 +94,7 @@ mod tests {
         #[test]
         fn any_name_and_token_are_read_back(name: Vec<u8>, token: u64, other: String) {
             let value = format!("{}; token={token}", percent_encode(&name, NON_ALPHANUMERIC));
-            prop_assert_eq!(parse(&value), Some(LockGuard { name: name.into(), token }));
+            prop_assert_eq!(parse(&value), Some(LockGuard { name: Bytes::from(name).into(), token }));
             prop_assert!(parse(&other).is_none() || other.contains("token="));
         }
     }

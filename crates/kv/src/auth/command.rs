@@ -109,6 +109,11 @@ impl KeyAccess {
     pub const fn writes(self) -> bool {
         matches!(self, Self::Write | Self::ReadWrite)
     }
+
+    /// Whether it allows everything that `other` allows.
+    pub(crate) fn includes(self, other: Self) -> bool {
+        self == Self::ReadWrite || self == other
+    }
 }
 
 impl AuthCommand {

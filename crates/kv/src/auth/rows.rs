@@ -28,9 +28,45 @@ pub(crate) enum AuthRow {
         name: String,
         permissions: Vec<Permission>,
     },
+    /// The auth revision at which a subject last lost a right; from snapshot format 5 on.
+    Revocation {
+        subject: Subject,
+        revision: u64,
+    },
+}
+
+/// Who has lost a right.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Subject {
+    /// All users: authentication was disabled, or nothing was recorded before.
+    Everybody,
+    /// At least one user or role, which may have been deleted since.
+    Somebody,
+    /// A user that has lost a role.
+    User(String),
+    /// A role that has lost a permission.
+    Role(String),
+}
+
+/// Names a row.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum RowId {
+    State,
+    User(String),
+    Role(String),
+    Revocation(Subject),
 }
 
 impl AuthRow {
+    pub(crate) fn id(&self) -> RowId {
+        match self {
+            Self::State { .. } => RowId::State,
+            Self::User { name, .. } => RowId::User(name.clone()),
+            Self::Role { name, .. } => RowId::Role(name.clone()),
+            Self::Revocation { subject, .. } => RowId::Revocation(subject.clone()),
+        }
+    }
+
     /// Its hash and the length of its encoded form; `scratch` is overwritten.
     pub(crate) fn digest(&self, scratch: &mut Vec<u8>) -> (StateHash, u64) {
         scratch.clear();

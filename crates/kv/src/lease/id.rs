@@ -1,9 +1,12 @@
 //! The ids that the store chooses for leases: positive, of 63 bits, and the same on every replica.
 //!
-//! The id of a user's lease ends with a checksum of its other bits and the user's name. So the
-//! store can tell who has granted a lease without keeping that.
+//! Under format 6, the id of a user's lease ends with a checksum of its other bits and the user's
+//! name. Nothing reads that checksum, but replicas of all versions have to choose the same id.
 
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
+
+/// The only replicated format in which ids have a checksum.
+pub(crate) const CHECKSUM_FORMAT: u64 = 6;
 
 /// The bits of the checksum.
 const CHECKSUM_MASK: u64 = (1 << 24) - 1;
@@ -16,11 +19,6 @@ pub(crate) fn choices(seed: u64, user: Option<&str>) -> impl Iterator<Item = u64
         .filter(|id| *id != 0)
 }
 
-/// Whether `id` was chosen for `user`. It is true by chance for one in 16 million other users.
-pub(crate) fn is_of(id: u64, user: &str) -> bool {
-    with_checksum(id, user) == id
-}
-
 fn with_checksum(id: u64, user: &str) -> u64 {
     let high = id & !CHECKSUM_MASK;
     high | xxh3_64_with_seed(user.as_bytes(), high) & CHECKSUM_MASK
@@ -29,14 +27,6 @@ fn with_checksum(id: u64, user: &str) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn an_id_tells_its_user_and_no_other() {
-        for id in choices(7, Some("ann")).take(100) {
-            assert!(is_of(id, "ann") && !is_of(id, "bob") && id < 1 << 63, "{id}");
-        }
-        assert!(!choices(7, None).take(100).any(|id| is_of(id, "ann")));
-    }
 
     /// Replicas of all versions have to choose the same.
     #[test]

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     key::Key,
+    outcome::Applied,
     session::cached_outcome::{CachedOutcome, OutcomeDigest},
     state_hash::{HashedRowKind, RowHasher, StateHash},
 };
@@ -74,6 +75,23 @@ impl IdempotencyTable {
     pub(crate) fn get(&self, key: &Key, clock_ms: u64, ttl_ms: u64) -> Option<&CachedOutcome> {
         let row = self.rows.get(self.by_key.get(key)?)?;
         (row.applied_ms.saturating_add(ttl_ms) > clock_ms).then_some(&row.kept)
+    }
+
+    /// As [`Self::get`], for all keys of `principal` that begin with `prefix`, in order. Each outcome
+    /// comes with the rest of its key.
+    pub(crate) fn with_prefix(
+        &self,
+        principal: &str,
+        prefix: &[u8],
+        clock_ms: u64,
+        ttl_ms: u64,
+    ) -> impl DoubleEndedIterator<Item = (&[u8], &Applied)> + use<'_> {
+        let first = scoped_key(principal, prefix);
+        let last = scoped_key(principal, &[prefix, &[u8::MAX; IDEMPOTENCY_KEY_LEN_MAX]].concat());
+        let prefix_len = first.len();
+        self.by_key.range(first..=last).filter_map(move |(key, _sequence)| {
+            Some((&key.as_slice()[prefix_len..], &self.get(key, clock_ms, ttl_ms)?.applied))
+        })
     }
 
     /// The users under which the client `principal` may have sent a key before authentication was

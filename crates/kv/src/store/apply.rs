@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
+    auth::{REVOCATIONS_FORMAT, ROOT},
     command::{
         Command,
         envelope::{Envelope, Origin, Proposal},
     },
-    lease::{self, LOCK_RETRY_FORMAT},
+    lease::{self, LeaseOwner},
     mvcc::compaction::sweep_budget,
     outcome::{Applied, KeepAlive, Outcome, Refusal},
     pair::PAIR_FORMAT,
@@ -239,14 +240,7 @@ impl Store {
                 self.keyspace.compact(revision)?;
                 Ok(Outcome::Compacted { compact_revision: revision })
             }
-            Command::LeaseGrant { id, ttl_ms } => {
-                let ttl_ms = ttl_ms.max(self.settings.lease_ttl_ms_min);
-                let has_user =
-                    self.auth().is_enabled() && self.settings.format >= LOCK_RETRY_FORMAT;
-                let ids = lease::id::choices(self.lease_id_seed(), has_user.then_some(principal));
-                let id = self.leases.grant(id, ttl_ms, self.clock_ms, ids)?;
-                Ok(Outcome::LeaseGranted { id, ttl_ms })
-            }
+            Command::LeaseGrant { id, ttl_ms } => self.grant_lease(principal, id, ttl_ms),
             Command::LeaseRevoke { id } => {
                 let deleted = self.executor().end_lease(id);
                 let deleted = deleted.ok_or(Refusal::LeaseNotFound { id })?;
@@ -273,11 +267,29 @@ impl Store {
             }
             Command::Import(step) => self.import(step),
             Command::Auth(command) => {
-                Ok(Outcome::AuthChanged { auth_revision: self.auth.run(command)? })
+                let auth_revision = self.auth.run(command, self.settings.format)?;
+                Ok(Outcome::AuthChanged { auth_revision })
             }
             Command::Site(command) => self.run_site_in_sequence(*command),
             Command::Replicated { .. } => Err(Refusal::Unsupported),
         }
+    }
+
+    fn grant_lease(&mut self, principal: &str, id: u64, ttl_ms: u64) -> Result<Outcome, Refusal> {
+        let (format, auth) = (self.settings.format, self.auth.shared());
+        let ttl_ms = ttl_ms.max(self.settings.lease_ttl_ms_min);
+        let has_checksum = auth.is_enabled() && format == lease::id::CHECKSUM_FORMAT;
+        let ids = lease::id::choices(self.lease_id_seed(), has_checksum.then_some(principal));
+        let id = self.leases.grant(id, ttl_ms, self.clock_ms, ids)?;
+        // A user with the role `root` may use every lease anyway.
+        let has_owner = auth.is_enabled()
+            && format >= REVOCATIONS_FORMAT
+            && auth.user(principal).is_some_and(|user| !user.has_role(ROOT));
+        if has_owner {
+            let owner = LeaseOwner { user: principal.into(), auth_revision: auth.revision() };
+            self.leases.set_owner(id, owner).expect("the lease is new");
+        }
+        Ok(Outcome::LeaseGranted { id, ttl_ms })
     }
 
     /// What the id of a new lease is derived from. The sequence alone is the same in every new

@@ -69,7 +69,7 @@ impl Store {
                 Outcome::Imported { keys: self.key_count(), leases: self.lease_count() }
             }
             Command::Auth(command) => {
-                self.auth.check(command.clone())?;
+                self.auth.check(command.clone(), self.settings.format)?;
                 Outcome::AuthChanged { auth_revision: self.auth().revision() }
             }
             Command::Tick

@@ -14,7 +14,7 @@ use crate::{
         changes::{Changes, FoundChanges, PartlyReadRevision},
         range::CountMode,
     },
-    outcome::{Refusal, TxnOutcome},
+    outcome::{Applied, Refusal, TxnOutcome},
     query::{PartialCount, QueryError, RangeOutcome, RangeQuery},
     store::{Store, txn::TxnChecker},
 };
@@ -131,10 +131,24 @@ impl Store {
         self.leases.remaining_ms(id, self.clock_ms)
     }
 
-    /// The user that has granted a lease, if the store chose its id while it had users.
+    /// Whether `user` has granted the lease `id`, and has lost no right since. That is recorded from
+    /// [`REVOCATIONS_FORMAT`](crate::REVOCATIONS_FORMAT) on.
     #[must_use]
-    pub fn lease_user(&self, id: u64) -> Option<&str> {
-        self.auth().users().map(|(name, _user)| name).find(|name| crate::lease::id::is_of(id, name))
+    pub fn is_lease_owner(&self, id: u64, user: &str) -> bool {
+        self.leases.owner(id).is_some_and(|owner| {
+            *owner.user == *user && self.auth().has_kept_rights(user, owner.auth_revision)
+        })
+    }
+
+    /// The remembered outcomes of the idempotency keys of `principal` that begin with `prefix`, in
+    /// the order of the keys. Each comes with the rest of its key.
+    pub fn keyed_outcomes(
+        &self,
+        principal: &str,
+        prefix: &[u8],
+    ) -> impl DoubleEndedIterator<Item = (&[u8], &Applied)> + use<'_> {
+        let ttl_ms = self.settings.idempotency_ttl_ms;
+        self.idempotency.with_prefix(principal, prefix, self.clock_ms, ttl_ms)
     }
 
     /// The keys in `range` that are [named after their lease](crate::lock_key), in order. Some may

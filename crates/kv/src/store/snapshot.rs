@@ -3,8 +3,8 @@
 //! [`Store::snapshot_begin`] fixes a point in time; [`Store::snapshot_next`] then returns the state
 //! at that point in chunks while further entries are applied. Versions and idempotency keys are
 //! immutable, so they are read in place up to the newest one of that time; those freed meanwhile
-//! are retained until [`Store::snapshot_end`]. Sessions are copy-on-write; leases are copied, three
-//! numbers each.
+//! are retained until [`Store::snapshot_end`]. Sessions are copy-on-write; leases and their
+//! owners are copied.
 
 pub(crate) mod format;
 pub(crate) mod restore;
@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 
 use crate::{
-    auth::{Auth, AuthTable},
+    auth::Auth,
     cold::ColdValue,
     losses::RecordedLoss,
     pair::Pair,
@@ -25,8 +25,8 @@ use crate::{
     store::{
         Store,
         snapshot::format::{
-            ChunkWriter, IdempotencyRow, ImportRow, LeaseRow, SNAPSHOT_FORMAT, SessionOutcomeRow,
-            SessionOwnerRow, SessionRow, SnapshotChunkKind, SnapshotHeader,
+            ChunkWriter, IdempotencyRow, ImportRow, LeaseOwnerRow, LeaseRow, SNAPSHOT_FORMAT,
+            SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotChunkKind, SnapshotHeader,
         },
         snapshot::stored_chunk::stored_row,
     },
@@ -41,6 +41,10 @@ const IMPORT_FORMAT: u16 = 2;
 
 /// The format of a snapshot with a site, users or roles, and without the rules of a pair.
 const AUTH_FORMAT: u16 = 3;
+
+/// The format of a snapshot with the rules of a pair or recorded losses, and without revocations or
+/// owners of leases.
+const PAIR_FORMAT: u16 = 4;
 
 /// By this factor, the logical bytes of a chunk with cold values may exceed its budget. They bound
 /// its portable form, and a budget of them would leave a few references in each chunk.
@@ -62,6 +66,7 @@ pub struct SnapshotIterator {
     losses: Arc<[RecordedLoss]>,
     auth: Arc<Auth>,
     leases: Vec<LeaseRow>,
+    lease_owners: Vec<LeaseOwnerRow>,
     sessions: Vec<Arc<Session>>,
     /// The position of the next row in the present stage.
     position: (u64, usize),
@@ -110,6 +115,7 @@ enum SnapshotStage {
     Losses,
     Auth,
     Leases,
+    LeaseOwners,
     Sessions,
     SessionOwners,
     SessionOutcomes,
@@ -178,6 +184,7 @@ impl Store {
         self.pin = Some(pin);
         self.idempotency.pin(self.sequence);
         let lease = |(id, ttl_ms, deadline_ms)| LeaseRow { id, ttl_ms, deadline_ms };
+        let owner = |(lease, owner)| LeaseOwnerRow { lease, owner: Clone::clone(owner) };
         SnapshotIterator {
             token,
             log,
@@ -200,6 +207,7 @@ impl Store {
             losses: Arc::clone(&self.losses),
             auth: Arc::clone(self.auth()),
             leases: self.leases.rows().map(lease).collect(),
+            lease_owners: self.leases.owners().map(owner).collect(),
             sessions: self.sessions.share(),
             position: (0, 0),
             versions_hash_left: self.keyspace.log.hash(),
@@ -226,7 +234,8 @@ impl Store {
                 (SnapshotStage::Pair, _) => SnapshotStage::Losses,
                 (SnapshotStage::Losses, _) => SnapshotStage::Auth,
                 (SnapshotStage::Auth, None) => SnapshotStage::Leases,
-                (SnapshotStage::Leases, None) => SnapshotStage::Sessions,
+                (SnapshotStage::Leases, None) => SnapshotStage::LeaseOwners,
+                (SnapshotStage::LeaseOwners, None) => SnapshotStage::Sessions,
                 (SnapshotStage::Sessions, None) => SnapshotStage::SessionOwners,
                 (SnapshotStage::SessionOwners, None) => SnapshotStage::SessionOutcomes,
                 (SnapshotStage::SessionOutcomes, None) => SnapshotStage::IdempotencyKeys,
@@ -252,9 +261,11 @@ impl Store {
 
     /// The oldest format that has everything in the present state.
     fn snapshot_format(&self) -> u16 {
-        if self.pair.is_some() || !self.losses.is_empty() {
+        if self.auth().has_revocations() || self.leases.owners().next().is_some() {
             SNAPSHOT_FORMAT
-        } else if self.auth.is_used() || self.has_site() {
+        } else if self.pair.is_some() || !self.losses.is_empty() {
+            PAIR_FORMAT
+        } else if self.auth().is_used() || self.has_site() {
             AUTH_FORMAT
         } else if self.import_source.is_some() {
             IMPORT_FORMAT
@@ -314,12 +325,16 @@ impl Store {
                 chunk(SnapshotChunkKind::Losses).rows(row.into_iter(), |()| ())
             }
             SnapshotStage::Auth => {
-                let rows = AuthTable::rows(&walk.auth).enumerate().skip(index);
+                let rows = (index..).zip(walk.auth.rows(index));
                 chunk(SnapshotChunkKind::Auth).rows(rows, |at| walk.position.1 = at + 1)
             }
             SnapshotStage::Leases => {
                 let rows = walk.leases[index..].iter().enumerate();
                 chunk(SnapshotChunkKind::Leases).rows(rows, |at| walk.position.1 = index + at + 1)
+            }
+            SnapshotStage::LeaseOwners => {
+                let rows = (index..).zip(&walk.lease_owners[index..]);
+                chunk(SnapshotChunkKind::LeaseOwners).rows(rows, |at| walk.position.1 = at + 1)
             }
             SnapshotStage::Sessions => {
                 let rows = walk.sessions[index..].iter().map(|session| {

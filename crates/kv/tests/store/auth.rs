@@ -1,10 +1,12 @@
 //! Users, roles and permissions, and the auth revision that entries are verified against.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use mainstay_kv::{
-    Applied, AuthCommand, AuthRefusal, Command, KeyRange, Origin, Outcome, Proposal, Refusal,
-    StoreRestorer,
-    auth::{KeyAccess, Permission, Secret},
+    AUTH_FORMAT, Applied, AuthCommand, AuthRefusal, Command, KeyRange, Origin, Outcome, Proposal,
+    REVOCATIONS_FORMAT, Refusal, StoreRestorer,
+    auth::{KeyAccess, Permission, SEVERAL_USERS, Secret, User},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
 
@@ -181,6 +183,92 @@ fn an_entry_checked_at_another_auth_revision_touches_neither_sessions_nor_keys()
     assert!(apply_as(&mut harness, ("", 1), numbered(2), put("a", "2")).result.is_ok());
 }
 
+/// As [`guarded`], under the format that records revocations, and with the user bob and its role.
+pub(crate) fn with_revocations() -> TestStore {
+    let mut harness = guarded();
+    harness.done(Command::RaiseFormat { format: REVOCATIONS_FORMAT });
+    for command in [
+        add_user("bob"),
+        add_role("digits"),
+        permit("digits", single("1"), KeyAccess::ReadWrite),
+        grant("bob", "digits"),
+    ] {
+        harness.done(Command::Auth(command));
+    }
+    harness
+}
+
+#[test]
+fn only_a_change_that_takes_a_right_from_its_user_invalidates_a_check() {
+    let password =
+        |name: &str| AuthCommand::ChangePassword { name: name.into(), password: secret("new") };
+    let letters = |access| permit("letters", before("a", "c"), access);
+    // Whether the checks of ann and of several users hold after the changes.
+    for (changes, holds) in [
+        (vec![add_role("new"), add_user("eve"), grant("ann", "new")], [true, true]),
+        (
+            vec![permit("letters", single("z"), KeyAccess::Read), letters(KeyAccess::ReadWrite)],
+            [true, true],
+        ),
+        (vec![add_role("new"), delete_role("new")], [true, true]),
+        (vec![password("bob")], [true, false]),
+        (vec![forbid("digits", single("1"))], [true, false]),
+        (vec![delete_role("digits")], [true, false]),
+        (vec![delete_user("bob")], [true, false]),
+        (vec![letters(KeyAccess::Read)], [false, false]),
+        (vec![forbid("letters", before("a", "c"))], [false, false]),
+        (vec![revoke("ann", "letters"), grant("ann", "letters")], [false, false]),
+        (vec![delete_role("letters"), add_role("letters")], [false, false]),
+        (vec![password("ann")], [false, false]),
+        (vec![delete_user("ann")], [false, false]),
+        (vec![delete_user("ann"), add_user("ann")], [false, false]),
+        (vec![AuthCommand::Disable, enable()], [false, false]),
+    ] {
+        let mut harness = with_revocations();
+        let checked_at = harness.store.auth().revision();
+        for command in changes.clone() {
+            harness.done(Command::Auth(command));
+        }
+        harness.store = restored(&mut harness);
+        let is_admitted = |user| {
+            apply_as(&mut harness, (user, checked_at), Origin::Unnumbered, put("a", "1"))
+                .result
+                .is_ok()
+        };
+        assert_eq!(["ann", SEVERAL_USERS].map(is_admitted), holds, "{changes:?}");
+    }
+}
+
+#[test]
+fn a_change_under_an_older_format_invalidates_every_check_also_afterwards() {
+    let mut harness = guarded();
+    let checked_at = harness.store.auth().revision();
+    harness.done(Command::RaiseFormat { format: REVOCATIONS_FORMAT - 1 });
+    harness.done(Command::Auth(add_role("unrelated")));
+    assert!(!harness.store.auth().has_kept_rights("ann", checked_at));
+    harness.done(Command::RaiseFormat { format: REVOCATIONS_FORMAT });
+    harness.done(Command::Auth(add_role("later")));
+    let holds =
+        [0, 1, 2, 3].map(|later| harness.store.auth().has_kept_rights("ann", checked_at + later));
+    assert_eq!(holds, [false, true, true, false]);
+}
+
+#[test]
+fn the_owner_of_a_lease_is_stored_with_it_and_ends_with_it() {
+    let mut harness = with_revocations();
+    let now = harness.store.auth().revision();
+    let grant = Command::LeaseGrant { id: 7, ttl_ms: 60_000 };
+    apply_as(&mut harness, ("ann", now), Origin::Unnumbered, grant.clone()).result.expect("grants");
+    harness.store = restored(&mut harness);
+    let owners =
+        |harness: &TestStore| ["ann", "bob"].map(|user| harness.store.is_lease_owner(7, user));
+    assert_eq!(owners(&harness), [true, false]);
+    harness.done(Command::LeaseRevoke { id: 7 });
+    harness.done(grant);
+    assert_eq!(owners(&harness), [false, false]);
+    assert_eq!(restored(&mut harness).hash(), harness.store.hash());
+}
+
 #[test]
 fn a_session_belongs_to_the_user_that_opened_it() {
     let mut harness = guarded();
@@ -245,9 +333,38 @@ fn any_command() -> impl Strategy<Value = AuthCommand> {
 
 proptest! {
     #[test]
-    fn a_snapshot_restores_the_same_users_and_roles(commands in vec(any_command(), 0..40)) {
+    fn a_check_that_still_holds_allows_nothing_that_its_user_may_no_longer_do(
+        commands in vec(any_command(), 0..60),
+    ) {
         let mut harness = TestStore::new();
-        harness.done(Command::RaiseFormat { format: 3 });
+        harness.done(Command::RaiseFormat { format: REVOCATIONS_FORMAT });
+        let mut earlier = Vec::new();
+        for command in commands {
+            earlier.push(Arc::clone(harness.store.auth()));
+            let _may_be_refused = change(&mut harness, command);
+        }
+        let now = harness.store.auth();
+        for (then, user) in earlier.iter().flat_map(|then| then.users().map(move |(user, _)| (then, user))) {
+            if now.has_kept_rights(user, then.revision()) || now.has_kept_rights(SEVERAL_USERS, then.revision()) {
+                let [had, has] = [then, now].map(|auth| auth.grants(user).expect("the user exists"));
+                prop_assert!(has.is_root() || !had.is_root());
+                for key in [b"a", b"b", b"c"] {
+                    prop_assert!(has.may_read_key(key) || !had.may_read_key(key));
+                    prop_assert!(has.may_write_key(key) || !had.may_write_key(key));
+                }
+                let [then, now] = [then, now].map(|auth| auth.user(user).map(User::login_revision));
+                prop_assert_eq!(then, now);
+            }
+        }
+    }
+
+    #[test]
+    fn a_snapshot_restores_the_same_users_and_roles(
+        commands in vec(any_command(), 0..40),
+        format in select(&[AUTH_FORMAT, REVOCATIONS_FORMAT][..]),
+    ) {
+        let mut harness = TestStore::new();
+        harness.done(Command::RaiseFormat { format });
         for command in commands {
             let before = harness.store.auth().revision();
             let refused = change(&mut harness, command).is_err();
@@ -257,6 +374,7 @@ proptest! {
         let restored = restored(&mut harness);
         prop_assert_eq!(restored.auth(), harness.store.auth());
         prop_assert_eq!(restored.hash(), harness.store.hash());
+        prop_assert_eq!(restored.space(), harness.store.space());
         let root = harness.store.auth().user("root");
         let is_safe = root.is_some_and(|root| root.has_role("root"));
         prop_assert!(is_safe || !harness.store.auth().is_enabled());

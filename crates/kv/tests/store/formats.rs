@@ -9,8 +9,8 @@ use mainstay_kv::{
 };
 
 use crate::{
-    auth::{guarded, secret},
-    harness::{TERM, TestStore, bytes, envelope, put, put_leased},
+    auth::{guarded, secret, with_revocations},
+    harness::{TERM, TestStore, bytes, envelope, put, put_leased, single},
 };
 
 fn hex(bytes: &[u8]) -> String {
@@ -206,6 +206,31 @@ fn golden_bytes_of_a_snapshot_with_users_and_roles() {
         "6d2f96830400000006",
     ];
     check_snapshot(guarded_store(), &golden);
+}
+
+#[test]
+fn golden_bytes_of_a_snapshot_with_revocations_and_the_owner_of_a_lease() {
+    let mut harness = with_revocations();
+    let (user, role) = ("bob".to_owned(), "digits".to_owned());
+    harness.done(Command::Auth(AuthCommand::RevokePermission {
+        role: role.clone(),
+        range: single("1"),
+    }));
+    harness.done(Command::Auth(AuthCommand::RevokeRole { user, role }));
+    let proposal = Proposal {
+        principal: "ann".to_owned(),
+        auth_revision: harness.store.auth().revision(),
+        ..Proposal::unattributed(Command::LeaseGrant { id: 0, ttl_ms: 60_000 })
+    };
+    harness.store.apply(envelope(5, proposal), TERM);
+    let golden = [
+        "dc0d2c7000000000004b0000000510010000050507fd000000000200000050fb0020fc0000180080fbe803fcc0270900fce09304000a3296fb2c01000001fb1027fcc027090000feaf503bed06fa25eb609539330ac9ddb5",
+        "923bc75b01000000080700000000010d036b6579150000000103616e6e0104686173680401076c6574746572730d0000000103626f620104686173680800130000000104726f6f74010468617368020104726f6f74090000000206646967697473001000000002076c65747465727301016101016302030000000300070300000003010d07000000030203626f620d0a0000000303066469676974730c",
+        "715dc8bc02000000010f000000fdcd686a6b29059d79fb60eafb65ea",
+        "7745a28a030000000e0e000000fdcd686a6b29059d7903616e6e0d",
+        "6d2f96830400000006",
+    ];
+    check_snapshot(harness.store, &golden);
 }
 
 #[test]

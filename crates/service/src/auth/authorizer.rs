@@ -20,8 +20,10 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
-use mainstay_kv::{Auth, Store};
-use mainstay_world::{Buggify, Instant, WorkerThread, planted, timeout, wall_clock_ms, whole_ms};
+use mainstay_kv::{Auth, Store, auth::SEVERAL_USERS};
+use mainstay_world::{
+    Buggify, Instant, NodeEvent, WorkerThread, planted, timeout, wall_clock_ms, whole_ms,
+};
 use tokio::sync::watch;
 
 use crate::{
@@ -101,12 +103,17 @@ impl Caller {
         }
     }
 
+    /// The name of the user; empty for anybody.
+    pub(crate) fn user(&self) -> &str {
+        match self {
+            Self::Anybody => "",
+            Self::User(rights) => &rights.user,
+        }
+    }
+
     /// Principal and auth revision for a proposal.
     pub(crate) fn signature(&self) -> (String, u64) {
-        match self {
-            Self::Anybody => (String::new(), WITHOUT_USER),
-            Self::User(rights) => (rights.user.clone(), rights.auth_revision),
-        }
+        (self.user().to_owned(), self.auth_revision())
     }
 
     /// A user without permissions.
@@ -142,7 +149,17 @@ impl Authorizer {
         let (principal, auth_revision) = caller.signature();
         assert_ne!(auth_revision, 0, "a client's write carries the auth revision of its check");
         planted!(self.buggify, SkipAuthRevision, return (principal, 0));
+        planted!(self.buggify, AnyRevocationCounts, {
+            if !principal.is_empty() {
+                return (SEVERAL_USERS.to_owned(), auth_revision);
+            }
+        });
         (principal, auth_revision)
+    }
+
+    /// Tells the simulator that the store has refused a write of `user` for its auth revision.
+    pub(crate) fn note_outdated(&self, user: &str, format: u64) {
+        self.buggify.note(|| NodeEvent::CheckOutdated { user: user.to_owned(), format });
     }
 
     /// Checks a request against the permissions that this node knows.
@@ -261,6 +278,15 @@ impl Authorizer {
                 .verify(&self.auth(), token)
                 .map_or_else(String::new, |claims| claims.user),
         }
+    }
+
+    /// The principal under which the store remembers the writes of a client; as unverified as
+    /// [`Self::user_name`].
+    pub(crate) fn principal(&self, identity: &Identity) -> String {
+        if self.consensus.auth_revision_if_enabled() == 0 {
+            return String::new();
+        }
+        self.user_name(identity)
     }
 
     fn check_user(&self, context: &RequestContext, access: Access<'_>) -> Result<Caller, Denied> {

@@ -70,7 +70,6 @@ pub(crate) enum MissingPermission<'a> {
     WriteAll,
     ReadLease(u64),
     WriteLease(u64),
-    TakeLease(u64),
     RootRole,
 }
 
@@ -97,10 +96,6 @@ impl fmt::Display for MissingPermission<'_> {
             Self::WriteAll => ("write", "all keys".to_owned()),
             Self::ReadLease(id) => ("read", format!("all keys of lease {id}")),
             Self::WriteLease(id) => ("write", format!("all keys of lease {id}")),
-            Self::TakeLease(id) => (
-                "attach",
-                format!("a key to lease {id} that the user who granted it may not write"),
-            ),
             Self::RootRole => return formatter.write_str("the role root"),
         };
         write!(formatter, "the permission to {verb} {keys}")
@@ -185,10 +180,7 @@ impl UserRights {
             !put.want_previous || self.grants.may_read_key(key),
             MissingPermission::ReadKey(key),
         )?;
-        let Some(id) = put.lease.filter(|lease| *lease != 0) else { return Ok(()) };
-        self.check_lease(id, leases)?;
-        let stays_usable = leases.with_store(|store| self.leaves_usable(store, id, key));
-        require(stays_usable, MissingPermission::TakeLease(id))
+        put.lease.filter(|lease| *lease != 0).map_or(Ok(()), |id| self.check_lease(id, leases))
     }
 
     fn check_delete<'a>(&self, delete: &'a Delete) -> Checked<'a> {
@@ -209,20 +201,13 @@ impl UserRights {
     }
 
     /// Attaching a key to a lease, renewing it or revoking it affects all of its keys, so all of
-    /// them must be writable.
+    /// them must be writable. The user that granted the lease is exempt: otherwise another user could
+    /// take the lease from it by attaching a key.
     fn check_lease(&self, id: u64, leases: &impl LeaseKeys) -> Checked<'static> {
         require(id < RESERVED_LEASES, MissingPermission::RootRole)?;
-        let may_write = |key: &[u8]| self.grants.may_write_key(key);
-        require(leases.every_key(id, &may_write), MissingPermission::WriteLease(id))
-    }
-
-    /// Whether the user that has granted the lease `id` can still use it once it has `key`. Without
-    /// keys, nothing else protects a lease.
-    fn leaves_usable(&self, store: &Store, id: u64, key: &[u8]) -> bool {
-        let is_idle = store.lease_keys(id).next().is_none();
-        let other =
-            is_idle.then(|| store.lease_user(id)).flatten().filter(|user| *user != self.user);
-        other.and_then(|user| store.auth().grants(user)).is_none_or(|its| its.may_write_key(key))
+        let may_use = leases.every_key(id, &|key| self.grants.may_write_key(key))
+            || leases.with_store(|store| store.is_lease_owner(id, &self.user));
+        require(may_use, MissingPermission::WriteLease(id))
     }
 }
 

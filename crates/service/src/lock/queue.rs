@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use mainstay_kv::{EventKind, KeyRange, KeyValue, RangeQuery, Store, lock_key};
+use mainstay_kv::{EventKind, KeyValue, RangeQuery, Store};
 
-use crate::lock::LockError;
+use crate::lock::{LockError, LockName};
 
 /// The most keys below the name of a lock.
 pub(crate) const KEYS_MAX: u64 = 100_000;
@@ -30,7 +30,7 @@ pub(crate) struct Entry {
 /// The keys below the name of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Queue {
-    name: Bytes,
+    name: LockName,
     /// By token, and by key among those that one transaction created.
     entries: BTreeMap<(u64, Bytes), Entry>,
     tokens: BTreeMap<Bytes, u64>,
@@ -40,15 +40,15 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    pub(crate) fn empty(name: Bytes) -> Self {
+    pub(crate) fn empty(name: LockName) -> Self {
         let (entries, tokens, plain) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
         Self { name, entries, tokens, plain, bytes: 0 }
     }
 
     /// The present queue `name`.
-    pub(crate) fn load(store: &Store, name: Bytes) -> Result<Self, LockError> {
+    pub(crate) fn load(store: &Store, name: LockName) -> Result<Self, LockError> {
         let query =
-            RangeQuery { limit: KEYS_MAX, keys_only: true, ..RangeQuery::new(range(&name)) };
+            RangeQuery { limit: KEYS_MAX, keys_only: true, ..RangeQuery::new(name.range()) };
         let page = store.stored_page(&query).ok().filter(|page| !page.more);
         let mut queue = Self::empty(name);
         for pair in page.ok_or(LockError::TooManyKeys)?.pairs {
@@ -66,11 +66,10 @@ impl Queue {
             self.plain.remove(&(token, key.clone()));
             self.bytes -= ENTRY_BYTES + key.len();
         }
-        if kind == EventKind::Delete {
+        if kind == EventKind::Delete || lease == 0 && !self.name.is_blocked_by(&key) {
             return replaced;
         }
-        let (name, limit) = lock_key::parse(&key);
-        let limit = if name == self.name && lease != 0 { limit } else { 1 };
+        let limit = if lease == 0 { 1 } else { self.name.limit_of(&key) };
         if lease == 0 {
             self.plain.insert((token, key.clone()));
         }
@@ -80,7 +79,7 @@ impl Queue {
         None
     }
 
-    pub(crate) const fn name(&self) -> &Bytes {
+    pub(crate) const fn name(&self) -> &LockName {
         &self.name
     }
 
@@ -156,11 +155,6 @@ impl Queue {
     }
 }
 
-/// The keys of the queue `name`.
-pub(crate) fn range(name: &[u8]) -> KeyRange {
-    KeyRange::prefix(lock_key::prefix(name))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -172,9 +166,13 @@ mod tests {
 
     /// The queue `q` with these keys, whose tokens count from 1; `q/plain` has no lease.
     fn queue(keys: &[&'static str]) -> Queue {
-        let mut queue = Queue::empty("q".into());
+        queue_of(Bytes::from("q").into(), keys)
+    }
+
+    fn queue_of(name: LockName, keys: &[&'static str]) -> Queue {
+        let mut queue = Queue::empty(name);
         for (key, token) in keys.iter().zip(1..) {
-            queue.apply(EventKind::Put, &pair(key, token, u64::from(*key != "q/plain")));
+            queue.apply(EventKind::Put, &pair(key, token, u64::from(!key.ends_with("/plain"))));
         }
         queue
     }
@@ -207,6 +205,21 @@ mod tests {
     }
 
     #[test]
+    fn a_name_with_an_optional_slash_shares_the_queue_of_both_spellings() {
+        for (keys, holding) in [
+            (&["q/a", "q//b"][..], &[1][..]),
+            (&["q//a", "q/b"], &[1]),
+            (&["q/limit=2/a", "q//limit=2/b", "q//limit=2/c"], &[1, 2]),
+            (&["q/plain", "q//a"], &[2]),
+            (&["q//plain", "q//a"], &[]),
+        ] {
+            let queue = queue_of(LockName::with_optional_slash("q/".into()), keys);
+            assert_eq!(holders(&queue), holding, "{keys:?}");
+        }
+        assert_eq!(holders(&queue(&["q//limit=2/a", "q/limit=2/b", "q/limit=2/c"])), [1, 2]);
+    }
+
+    #[test]
     fn a_rewritten_key_keeps_its_place_and_a_deleted_one_hands_over() {
         let mut queue = queue(&["q/c", "q/b", "q/a"]);
         let rewritten = KeyValue { mod_revision: 9, ..pair("q/b", 2, 1) };
@@ -217,7 +230,7 @@ mod tests {
         for key in ["q/a", "q/b"] {
             queue.apply(EventKind::Delete, &pair(key, 0, 0));
         }
-        assert_eq!(queue, Queue::empty("q".into()));
+        assert_eq!(queue, self::queue(&[]));
     }
 
     #[test]

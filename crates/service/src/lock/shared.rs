@@ -20,10 +20,7 @@ use tokio::sync::{oneshot, watch};
 use crate::{
     auth::authorizer::Caller,
     error::ServiceError,
-    lock::{
-        LockError,
-        queue::{self, Queue},
-    },
+    lock::{LockError, LockName, queue::Queue},
     watch::{Watch, WatchMessage, WatchRequest, hub::WatchHub, set::WatchSet},
 };
 
@@ -49,7 +46,7 @@ pub(crate) type Signal = watch::Receiver<()>;
 pub(crate) struct SharedQueues {
     consensus: Consensus,
     hub: Arc<WatchHub>,
-    by_name: Mutex<BTreeMap<Bytes, Weak<SharedQueue>>>,
+    by_name: Mutex<BTreeMap<LockName, Weak<SharedQueue>>>,
     /// The last locks for which calls were refused because of a key without a lease. They have no
     /// keys of their own by which a list could find them.
     blocked: Mutex<VecDeque<Bytes>>,
@@ -84,17 +81,16 @@ impl SharedQueues {
     }
 
     /// The queue `name`, which is not read yet if no other call uses it.
-    pub(crate) fn get(self: &Arc<Self>, name: &Bytes) -> Result<Arc<SharedQueue>, ServiceError> {
+    pub(crate) fn get(self: &Arc<Self>, name: &LockName) -> Result<Arc<SharedQueue>, ServiceError> {
         let mut by_name = locked(&self.by_name);
         if let Some(shared) = by_name.get(name).and_then(Weak::upgrade) {
             return Ok(shared);
         }
         self.hub.in_flight().reserve_watch_bytes(QUEUE_BYTES)?;
-        // The name may be a slice of a large request.
-        let name = Bytes::copy_from_slice(name);
+        let name = name.detached();
         let shared = Arc::new(SharedQueue {
             all: Arc::clone(self),
-            range: queue::range(&name),
+            range: name.range(),
             state: Mutex::new(QueueState {
                 queue: Queue::empty(name.clone()),
                 position: None,
@@ -121,7 +117,7 @@ impl SharedQueue {
 
     /// Notes that a call was refused because of a key without a lease.
     pub(crate) fn note_blocked(&self) {
-        let name = locked(&self.state).queue.name().clone();
+        let name = locked(&self.state).queue.name().bytes().clone();
         let mut blocked = locked(&self.all.blocked);
         blocked.retain(|other| *other != name);
         blocked.push_front(name);

@@ -6,10 +6,12 @@
 //! flight while the next one is collected.
 //!
 //! Permissions are checked before. A command has one auth revision, so keep-alives are grouped by
-//! it, not by user: ten thousand users do not need ten thousand entries.
+//! it, not by user: ten thousand users do not need ten thousand entries. Only if somebody loses a
+//! right meanwhile, so that the store refuses the command, does each user get its own.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures_util::future::join_all;
 use mainstay_kv::{KeepAlive, Origin};
 use mainstay_world::Instant;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -46,6 +48,8 @@ struct PendingKeepAlive {
     id: u64,
     respond: oneshot::Sender<Result<WriteResult<KeepAlive>, ServiceError>>,
 }
+
+type BatchResult = Result<WriteResult<Vec<KeepAlive>>, ServiceError>;
 
 /// A handle to the batching task, which ends when all handles are dropped.
 #[derive(Clone)]
@@ -93,7 +97,7 @@ async fn run(pipeline: Arc<Pipeline>, mut queue: mpsc::Receiver<PendingKeepAlive
         if queue.recv_many(&mut batch, BATCH_MAX).await == 0 {
             return;
         }
-        let by_revision = by_auth_revision(batch.drain(..));
+        let by_revision = grouped(batch.drain(..), Caller::auth_revision);
         let pipeline = Arc::clone(&pipeline);
         #[expect(clippy::disallowed_methods, reason = "a task for one batch")]
         mainstay_world::spawn(async move {
@@ -105,39 +109,65 @@ async fn run(pipeline: Arc<Pipeline>, mut queue: mpsc::Receiver<PendingKeepAlive
     }
 }
 
-/// Groups keep-alives by the auth revision at which they were checked.
-fn by_auth_revision(
-    batch: impl Iterator<Item = PendingKeepAlive>,
-) -> BTreeMap<u64, Vec<PendingKeepAlive>> {
-    let mut by_revision: BTreeMap<u64, Vec<PendingKeepAlive>> = BTreeMap::new();
+/// Groups keep-alives by a property of their callers.
+fn grouped<K: Ord>(
+    batch: impl IntoIterator<Item = PendingKeepAlive>,
+    property: impl Fn(&Caller) -> K,
+) -> BTreeMap<K, Vec<PendingKeepAlive>> {
+    let mut groups: BTreeMap<K, Vec<PendingKeepAlive>> = BTreeMap::new();
     for waiting in batch {
-        by_revision.entry(waiting.caller.auth_revision()).or_default().push(waiting);
+        groups.entry(property(&waiting.caller)).or_default().push(waiting);
     }
-    by_revision
+    groups
 }
 
-/// Proposes keep-alives as one command and responds to each of them.
-async fn propose(pipeline: &Pipeline, mut waiting: Vec<PendingKeepAlive>) {
-    let mut attempts = 0;
-    let written = loop {
-        let Some(context) = batch_context(&waiting) else { return };
-        let caller = waiting[0].caller.clone();
-        let ids: Vec<u64> = waiting.iter().map(|one| one.id).collect();
-        let written = retry_if_unknown(context.deadline, || {
-            pipeline.write_as(&caller, &context, command::lease_keep_alive(ids.clone()))
-        });
-        match written.await {
-            Err(error) if error.is_outdated() => {
-                attempts += 1;
-                if attempts >= ATTEMPTS_MAX {
-                    break Err(Denied::Outdated.into());
-                }
-                waiting = reauthorize(pipeline, waiting).await;
-            }
-            Ok(written) if written.outcome.len() != ids.len() => break Err(MISMATCHED_OUTCOME),
-            written => break written,
+/// Proposes keep-alives that were checked at one auth revision, and responds to each of them.
+async fn propose(pipeline: &Pipeline, waiting: Vec<PendingKeepAlive>) {
+    if !has_several_users(&waiting) {
+        return propose_for_one_user(pipeline, waiting).await;
+    }
+    match write(pipeline, &waiting).await {
+        Err(error) if error.is_outdated() => {
+            let by_user = grouped(waiting, |caller| caller.user().to_owned()).into_values();
+            join_all(by_user.map(|own| propose_for_one_user(pipeline, own))).await;
         }
-    };
+        written => respond(pipeline, waiting, written),
+    }
+}
+
+async fn propose_for_one_user(pipeline: &Pipeline, mut waiting: Vec<PendingKeepAlive>) {
+    for _attempt in 0..ATTEMPTS_MAX {
+        match write(pipeline, &waiting).await {
+            Err(error) if error.is_outdated() => waiting = reauthorize(pipeline, waiting).await,
+            written => return respond(pipeline, waiting, written),
+        }
+        if waiting.is_empty() {
+            return;
+        }
+    }
+    respond(pipeline, waiting, Err(Denied::Outdated.into()));
+}
+
+fn has_several_users(waiting: &[PendingKeepAlive]) -> bool {
+    waiting.windows(2).any(|pair| pair[0].caller.user() != pair[1].caller.user())
+}
+
+/// Writes keep-alives as one command, with the oldest of their permission checks.
+async fn write(pipeline: &Pipeline, waiting: &[PendingKeepAlive]) -> BatchResult {
+    let oldest = waiting.iter().map(|one| &one.caller).min_by_key(|caller| caller.auth_revision());
+    let (caller, context) = oldest.zip(batch_context(waiting)).expect("a batch is not empty");
+    // A client without a user must not share the signature of others, which would vouch for it.
+    let is_shared = has_several_users(waiting) && !caller.user().is_empty();
+    let ids: Vec<u64> = waiting.iter().map(|one| one.id).collect();
+    let written = retry_if_unknown(context.deadline, || {
+        pipeline.write_as(caller, is_shared, &context, command::lease_keep_alive(ids.clone()))
+    });
+    Some(written.await?)
+        .filter(|written| written.outcome.len() == ids.len())
+        .ok_or(MISMATCHED_OUTCOME)
+}
+
+fn respond(pipeline: &Pipeline, waiting: Vec<PendingKeepAlive>, written: BatchResult) {
     match written {
         Ok(written) => {
             for (one, kept) in waiting.into_iter().zip(&written.outcome) {
@@ -228,7 +258,7 @@ mod tests {
     async fn keep_alives_are_batched_by_auth_revision_with_the_latest_deadline() {
         let batch = [(7, 1, PAUSE), (8, 2, PAUSE), (7, 3, 2 * PAUSE)];
         let batch = batch.map(|(revision, id, wait_max)| waiting(revision, id, wait_max));
-        let batches: Vec<_> = by_auth_revision(batch.into_iter())
+        let batches: Vec<_> = grouped(batch, Caller::auth_revision)
             .into_iter()
             .map(|(revision, waiting)| {
                 let context = batch_context(&waiting).expect("somebody waits");

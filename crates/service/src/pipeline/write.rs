@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 
 use mainstay_consensus::{ProposeOptions, ReadOnlyReason, RequestRejection, frees_space};
 use mainstay_kv::{
-    Command, LoadedValues, Operation, Origin, Outcome, Proposal, RangeEnd, Refusal, Settings, Store,
+    AuthRefusal, Command, LoadedValues, Operation, Origin, Outcome, Proposal, RangeEnd, Refusal,
+    Settings, Store, auth::SEVERAL_USERS,
 };
 use mainstay_world::Instant;
 
@@ -15,6 +16,7 @@ use crate::{
     error::{Denied, ServiceError},
     pipeline::Pipeline,
     read::values::read_with_values,
+    request_id::{RequestId, has_effect},
     response::WriteResult,
     write::{
         command::{TypedCommand, cost},
@@ -45,7 +47,12 @@ impl Pipeline {
         let mut proposal = Proposal { principal, auth_revision: 0, origin, trace_id, command };
         async move {
             let context = unlock.as_deref().unwrap_or(context);
-            let written = self.write_checked(context, &mut proposal, sample.as_mut()).await;
+            let written = if context.origin == Origin::Unnumbered || context.has_own_origin() {
+                self.write_checked(context, &mut proposal, sample.as_mut()).await
+            } else {
+                // Boxed: rare, and it keeps the futures of writes small.
+                Box::pin(self.change_once(context, &mut proposal, sample.as_mut())).await
+            };
             match &written {
                 Ok(_outcome) => self.record_allowed(operation, context, Some(&proposal.command)),
                 Err(error) => self.record_error(operation, context, error),
@@ -57,10 +64,43 @@ impl Pipeline {
         }
     }
 
-    /// Admits and proposes a command for which `caller` is authorized already.
+    /// Runs a write of etcd's API that has an idempotency key. Only the same command with that key is
+    /// a retry, and a retry of a command that has changed nothing runs again: its client may be
+    /// waiting for a compare to succeed.
+    async fn change_once(
+        &self,
+        context: &RequestContext,
+        proposal: &mut Proposal,
+        mut sample: Option<&mut WriteSample>,
+    ) -> Result<WriteResult<Outcome>, ServiceError> {
+        let id = RequestId::of(&context.origin, &proposal.command).expect("the write has a key");
+        let principal = self.authorizer.principal(&context.identity);
+        let next_number = |store: &Store| match id.writes(store, &principal).next_back() {
+            Some((number, last)) if last.result.as_ref().is_ok_and(has_effect) => number,
+            Some((number, _without_effect)) => number + 1,
+            None => 0,
+        };
+        let mut number = self.consensus.read(next_number);
+        for _attempt in 0..ATTEMPTS_MAX {
+            proposal.origin = id.origin(number);
+            match self.write_checked(context, proposal, sample.take()).await {
+                Ok(written) if written.repeated && !has_effect(&written.outcome) => {}
+                Err(ServiceError::RefusedBefore(_)) => {}
+                written => return written,
+            }
+            // This node had not applied the earlier attempts yet.
+            self.authorizer.catch_up(context).await?;
+            number = self.consensus.read(next_number).max(number + 1);
+        }
+        Err(ServiceError::OutcomeUnknown { why: "other copies of the request kept overtaking it" })
+    }
+
+    /// Admits and proposes a command for which `caller` is authorized already. If it `is_shared`
+    /// with other users, it is refused after any revocation, not only after one of the caller's.
     pub(super) async fn write_as<T>(
         &self,
         caller: &Caller,
+        is_shared: bool,
         context: &RequestContext,
         TypedCommand { command, output, .. }: TypedCommand<T>,
     ) -> Result<WriteResult<T>, ServiceError> {
@@ -69,14 +109,18 @@ impl Pipeline {
         let mut permit = self.admission.permit(&request);
         self.admission.admit(&request, &mut permit).await?;
         let handling = ProposeOptions { is_urgent: permit.is_urgent, stopwatch: None };
-        let (principal, auth_revision) = self.authorizer.signature(caller);
+        let (mut principal, auth_revision) = self.authorizer.signature(caller);
+        if is_shared {
+            SEVERAL_USERS.clone_into(&mut principal);
+        }
         let (origin, trace_id) = (context.origin.clone(), context.trace_id);
         let proposal = Proposal { principal, auth_revision, origin, trace_id, command };
-        let written = self.propose(&proposal, &handling, context.deadline).await?;
+        let user = if is_shared { SEVERAL_USERS } else { caller.user() };
+        let written = self.propose(&proposal, user, &handling, context.deadline).await?;
         written.filter_map(output).ok_or(MISMATCHED_OUTCOME)
     }
 
-    /// Proposes with the auth revision of the check. If the permissions change before the entry is
+    /// Proposes with the auth revision of the check. If the user loses a right before the entry is
     /// applied, it is refused, and checked and proposed again.
     async fn write_checked(
         &self,
@@ -107,8 +151,14 @@ impl Pipeline {
                 None => self.authorizer.authorize(context, Access::Run(&proposal.command)).await?,
             };
             (proposal.principal, proposal.auth_revision) = self.authorizer.signature(&caller);
-            match self.propose(proposal, &handling, context.deadline).await {
+            match self.propose(proposal, caller.user(), &handling, context.deadline).await {
                 Err(error) if error.is_outdated() => self.authorizer.catch_up(context).await?,
+                // Routes that once ignored the client's key must not fail because of it.
+                Err(ServiceError::Refused(Refusal::IdempotencyTableFull { .. }))
+                    if RequestId::has_derived(&proposal.origin) =>
+                {
+                    proposal.origin = Origin::Unnumbered;
+                }
                 written => return written,
             }
         }
@@ -143,15 +193,24 @@ impl Pipeline {
     async fn propose(
         &self,
         proposal: &Proposal,
+        user: &str,
         handling: &ProposeOptions,
         deadline: Instant,
     ) -> Result<WriteResult<Outcome>, ServiceError> {
         // Refusing invalid input here avoids a log entry. `apply` checks again with the settings in
         // force then.
-        check(proposal, &self.consensus.settings())?;
+        let format = {
+            let settings = self.consensus.settings();
+            check(proposal, &settings)?;
+            settings.format
+        };
         let applied = self.consensus.propose_as(proposal, handling, deadline).await?;
         self.acknowledged.fetch_max(applied.revision, Ordering::Relaxed);
         let outcome = match applied.result {
+            Err(refusal @ Refusal::Auth(AuthRefusal::RevisionChanged)) => {
+                self.authorizer.note_outdated(user, format);
+                return Err(refusal.into());
+            }
             Err(refusal) if applied.repeated => return Err(ServiceError::RefusedBefore(refusal)),
             outcome => outcome?,
         };

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Delete, DeleteOutcome, KeyRange, KeyValue, LoadedValues, Origin, Put, PutOutcome, RangeOutcome,
+    Delete, DeleteOutcome, KeyRange, KeyValue, LoadedValues, Put, PutOutcome, RangeOutcome,
     RangeQuery, Store, Txn,
 };
 
@@ -56,7 +56,7 @@ impl Service {
         consistency: Consistency,
         txn: Txn,
     ) -> Result<TxnResult, ServiceError> {
-        if txn.is_read_only() && context.origin == Origin::Unnumbered {
+        if txn.is_read_only() && !context.has_own_origin() {
             let operation = ("txn", Access::Txn(&txn));
             let read = |store: &Store, loaded: &LoadedValues| {
                 Ok(store.read_with(&txn, loaded)?.map_err(ServiceError::from))

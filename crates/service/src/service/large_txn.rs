@@ -5,9 +5,7 @@
 //! transaction if no write precedes them, and at its own if none follows. An operation between two
 //! writes sees a state that no revision has, so its pairs stay in the outcome.
 
-use mainstay_kv::{
-    LoadedValues, Operation, Origin, QueryError, RangeEnd, Refusal, Store, Txn, TxnOutcome,
-};
+use mainstay_kv::{LoadedValues, Operation, QueryError, RangeEnd, Refusal, Store, Txn, TxnOutcome};
 
 use crate::{
     auth::rules::Access,
@@ -68,7 +66,7 @@ impl Service {
         match self.txn(context, consistency, txn.clone()).await {
             // A numbered write would get the same refusal again.
             Err(ServiceError::Refused(Refusal::AnswerTooLarge { .. }))
-                if context.origin == Origin::Unnumbered =>
+                if !context.has_own_origin() =>
             {
                 self.txn_without_pairs(context, consistency, txn, size).await
             }

@@ -1,7 +1,9 @@
 //! The operations on locks: reading and listing them, releasing one, and guarded writes. `acquire`
-//! gets one, with `place` for the caller's key and `new_lease` for a lease that the node grants.
+//! gets one, with `place` for the caller's key, `new_lease` for a lease that the node grants, and
+//! `attempt` for a request with an idempotency key.
 
 mod acquire;
+mod attempt;
 mod new_lease;
 mod place;
 
@@ -21,8 +23,8 @@ use crate::{
     error::ServiceError,
     leader_contact::LeaderContact,
     lock::{
-        LockError, LockGuard, LockState, LockWait,
-        queue::{self, KEYS_MAX, Queue},
+        LockError, LockGuard, LockName, LockRelease, LockState, LockWait,
+        queue::{KEYS_MAX, Queue},
         shared::{QueueState, SharedQueue, Signal, changes_after},
         stats::LockStats,
     },
@@ -30,9 +32,9 @@ use crate::{
         validation::check_range,
         values::{complete, pairs_bytes},
     },
-    response::{Consistency, ReadResult, TxnResult, WriteResult},
+    request_id::RequestId,
+    response::{Consistency, ReadResult, TxnResult},
     service::Service,
-    write::command,
 };
 
 /// The time for each operation of a call after it has waited.
@@ -54,7 +56,7 @@ impl Service {
     pub async fn lock_state(
         &self,
         context: &RequestContext,
-        name: &Bytes,
+        name: &LockName,
         mut wait: LockWait,
     ) -> Result<LockState, LockError> {
         let (shared, until) = (self.queue(name)?, Instant::now() + wait.timeout);
@@ -107,36 +109,28 @@ impl Service {
         &self,
         context: &RequestContext,
         guard: &LockGuard,
-    ) -> Result<TxnResult, LockError> {
+    ) -> Result<LockRelease, LockError> {
         let (shared, token) = (self.queue(&guard.name)?, guard.token);
-        let mut deleting = step(context, context.deadline);
-        let key = if is_repeatable(context) {
-            // Read through the log, so that a repetition finds the key although it is gone.
-            let query = RangeQuery {
-                keys_only: true,
-                min_create_revision: token.max(1),
-                max_create_revision: token.max(1),
-                ..RangeQuery::new(shared.range.clone())
-            };
-            let success = vec![Operation::Range(query)];
-            let read = command::txn(Txn { compares: Vec::new(), success, failure: Vec::new() });
-            let mut found = self.0.pipeline.write(context, read).await?;
-            deleting.origin = origin_after(&found);
-            match found.outcome.operations.pop() {
-                Some(OperationOutcome::Range(read)) => {
-                    read.pairs.into_iter().find(|pair| pair.lease != 0).map(|pair| pair.key)
-                }
-                _ => None,
-            }
-        } else {
-            let found = self.read_queue(&deleting, &shared, |_store, state| {
-                Ok(state.queue.entry(token).map(|entry| entry.key.clone()))
-            });
-            found.await?.value
+        // The client may have used the same key for the acquisition.
+        let id = RequestId::of(&context.origin, &("release", &guard.name, token));
+        let id = id.filter(|_id| !context.dry_run);
+        let principal = id.map(|_id| self.principal(context)).unwrap_or_default();
+        let mut context = step(context, context.deadline);
+        let found = self.read_queue(&context, &shared, |store, state| {
+            let released = id.and_then(|id| id.last_change(store, &principal));
+            let key = state.queue.entry(token).map(|entry| entry.key.clone());
+            Ok((key, released.map(|applied| applied.revision)))
+        });
+        let key = match found.await?.value {
+            (Some(key), _) => key,
+            (None, Some(revision)) => return Ok(LockRelease { revision, is_repeated: true }),
+            (None, None) => return Err(LockError::NotHeld { token }),
         };
-        let key = key.ok_or(LockError::NotHeld { token })?;
-        let deleted = self.delete_if(&deleting, key, Operand::CreateRevision(token.cast_signed()));
-        Some(deleted.await?).filter(|it| it.outcome.succeeded).ok_or(LockError::NotHeld { token })
+        context.origin = id.map_or(Origin::Unnumbered, |id| id.origin(0));
+        let deleted =
+            self.delete_if(&context, key, Operand::CreateRevision(token.cast_signed())).await?;
+        let release = LockRelease { revision: deleted.revision, is_repeated: deleted.repeated };
+        deleted.outcome.succeeded.then_some(release).ok_or(LockError::NotHeld { token })
     }
 
     /// As [`Service::txn`], if `guard` holds its lock when the transaction is applied.
@@ -178,8 +172,8 @@ impl Service {
         }
     }
 
-    fn queue(&self, name: &Bytes) -> Result<Arc<SharedQueue>, ServiceError> {
-        check_range(&queue::range(name), &self.settings())?;
+    fn queue(&self, name: &LockName) -> Result<Arc<SharedQueue>, ServiceError> {
+        check_range(&name.range(), &self.settings())?;
         self.0.locks.get(name)
     }
 
@@ -294,7 +288,8 @@ async fn list(
     let (mut locks, mut bytes) = (Vec::new(), 0);
     for name in names {
         tokio::task::yield_now().await;
-        let read = |store: &Store| Queue::load(store, name).map(|it| StoredState::of(store, &it));
+        let read =
+            |store: &Store| Queue::load(store, name.into()).map(|it| StoredState::of(store, &it));
         let Ok(found) = consensus.read(read) else {
             has_more = true;
             continue;
@@ -322,7 +317,7 @@ impl StoredState {
         let read = |key: &Bytes| store.stored_page(&RangeQuery::new(KeyRange::key(key.clone())));
         let holders = queue.holders().filter_map(|holder| read(&holder.key).ok()?.pairs.pop());
         let state = LockState {
-            name: queue.name().clone(),
+            name: queue.name().bytes().clone(),
             revision: store.revision(),
             limit: queue.limit().unwrap_or(1),
             holders: Vec::new(),
@@ -360,12 +355,6 @@ fn next_step(context: &RequestContext) -> RequestContext {
 /// Whether the store recognises a repetition of the call.
 fn is_repeatable(context: &RequestContext) -> bool {
     context.origin != Origin::Unnumbered && !context.dry_run
-}
-
-/// The identity of the second write of a call whose `first` has used up its own. It is the same at
-/// every attempt, and no client can send it: a header has no NUL.
-fn origin_after<T>(first: &WriteResult<T>) -> Origin {
-    Origin::Key(format!("\0after {}", first.sequence).into())
 }
 
 const fn equals(range: KeyRange, operand: Operand) -> Compare {

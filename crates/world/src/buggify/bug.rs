@@ -32,6 +32,7 @@ named! {
         ApplyAgainAfterStart "apply-again-after-start",
         ApplyInOneSlice "apply-in-one-slice",
         ApplyOutOfOrder "apply-out-of-order",
+        AnyRevocationCounts "any-revocation-counts",
         ArchiveDeleteNeededBase "archive-delete-needed-base",
         ArchiveExistsIsSuccess "archive-exists-is-success",
         ArchiveUncommitted "archive-uncommitted",

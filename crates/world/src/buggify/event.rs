@@ -56,6 +56,9 @@ pub enum NodeEvent {
     SnapshotInstalled { index: u64, sequence: u64, hash: u128 },
     /// A proposal is sent to the leader.
     ProposalForwarded,
+    /// The store has refused a write of `user` because of a change of users or roles. The write was
+    /// proposed under the replicated `format`.
+    CheckOutdated { user: String, format: u64 },
     /// Leadership returns `to` this node of the preferred zone.
     LeadershipReturns { to: u64 },
     /// The node has judged its own health.

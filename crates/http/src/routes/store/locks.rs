@@ -7,8 +7,8 @@ use http::StatusCode;
 use mainstay_api::{Deleted, LockGranted, LockHolder, LockList, LockStatus, TookEffect};
 use mainstay_kv::{KeyRange, KeyValue, lock_key::LIMIT_MAX};
 use mainstay_service::{
-    Freshness, LockError, LockGrant, LockGuard, LockLease, LockRequest, LockState, LockWait,
-    ServiceError, TxnResult,
+    Freshness, LockError, LockGrant, LockGuard, LockLease, LockRelease, LockRequest, LockState,
+    LockWait, ServiceError,
 };
 use serde::Deserialize;
 
@@ -140,8 +140,8 @@ pub(super) async fn release(
     let why = "is missing; a lock is released with the token that it was granted with";
     let token = token.ok_or_else(|| Problem::bad_parameter("token", why))?;
     let guard = LockGuard { name: path.or(name_base64)?, token };
-    let TxnResult { revision, repeated, .. } = state.service.unlock(&context, &guard).await?;
-    Ok((written_at(revision, repeated), Json(Deleted { deleted: 1, revision })))
+    let LockRelease { revision, is_repeated } = state.service.unlock(&context, &guard).await?;
+    Ok((written_at(revision, is_repeated), Json(Deleted { deleted: 1, revision })))
 }
 
 /// `GET /v1/locks`.

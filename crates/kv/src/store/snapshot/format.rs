@@ -12,20 +12,23 @@
 //! The first chunk holds one row, a [`SnapshotHeader`] with the expected totals. During an import,
 //! a chunk with its source follows, and the format is 2 instead of 1. A site that has changed, and
 //! users and roles if there ever were any, follow and make the format 3; the rules of a pair and
-//! the recorded losses, between these two, make it 4. Then come leases by id,
+//! the recorded losses, between these two, make it 4. Then come leases by id, their owners,
 //! sessions by id, their owners, their outcomes, idempotency keys by sequence, and versions by
-//! position. The last chunk is empty and marks the snapshot as complete. Storage of the chunks, and
-//! the file header, are the caller's concern.
+//! position. Owners of leases, and revocations among the users and roles, make the format 5. The last
+//! chunk is empty and marks the snapshot as complete. Storage of the chunks, and the file header, are
+//! the caller's concern.
 //!
 //! A store with cold values writes its versions in chunks of another kind, see `stored_chunk`.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{key::Key, settings::Settings, version_log::version::VersionPosition};
+use crate::{
+    key::Key, lease::LeaseOwner, settings::Settings, version_log::version::VersionPosition,
+};
 
 /// The newest snapshot format that this version writes and reads.
-pub const SNAPSHOT_FORMAT: u16 = 4;
+pub const SNAPSHOT_FORMAT: u16 = 5;
 
 /// Length of a chunk's header.
 pub(crate) const CHUNK_HEADER_LEN: usize = 9;
@@ -63,6 +66,8 @@ pub(crate) enum SnapshotChunkKind {
     Pair = 12,
     /// Follows the rules of the pair.
     Losses = 13,
+    /// Follows the leases.
+    LeaseOwners = 14,
 }
 
 /// The first chunk: the scalar state, and the hash that the whole state must have.
@@ -91,6 +96,13 @@ pub(crate) struct LeaseRow {
     pub(crate) id: u64,
     pub(crate) ttl_ms: u64,
     pub(crate) deadline_ms: u64,
+}
+
+/// The user that has granted a lease.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct LeaseOwnerRow {
+    pub(crate) lease: u64,
+    pub(crate) owner: LeaseOwner,
 }
 
 /// A session without its outcomes.

@@ -21,9 +21,9 @@ use crate::{
     store::{
         Store,
         snapshot::format::{
-            CHECKSUM_LEN, CHUNK_HEADER_LEN, IdempotencyRow, ImportRow, LeaseRow, ROW_HEADER_LEN,
-            SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotChunkKind,
-            SnapshotHeader,
+            CHECKSUM_LEN, CHUNK_HEADER_LEN, IdempotencyRow, ImportRow, LeaseOwnerRow, LeaseRow,
+            ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow,
+            SnapshotChunkKind, SnapshotHeader,
         },
         value_placement::ValuePlacement,
     },
@@ -195,6 +195,7 @@ impl StoreRestorer {
                 }
                 SnapshotChunkKind::Auth => self.store.auth.restore(rows.decode(row)?),
                 SnapshotChunkKind::Leases => self.lease(rows.decode(row)?),
+                SnapshotChunkKind::LeaseOwners => self.lease_owner(rows.decode(row)?),
                 SnapshotChunkKind::Sessions => self.session(rows.decode(row)?),
                 SnapshotChunkKind::SessionOwners => self.session_owner(&rows.decode(row)?),
                 SnapshotChunkKind::SessionOutcomes => self.session_outcome(rows.decode(row)?),
@@ -237,12 +238,11 @@ impl StoreRestorer {
     ///
     /// # Errors
     /// [`RestoreError`]; the snapshot cannot be used.
-    pub fn finish(mut self) -> Result<Store, RestoreError> {
+    pub fn finish(self) -> Result<Store, RestoreError> {
         let incomplete = RestoreError::Incomplete { chunks: self.next_chunk };
         let Some(header) = self.header.filter(|_| self.kind == SnapshotChunkKind::End) else {
             return Err(incomplete);
         };
-        self.store.auth.restored();
         let (stated, computed) = (header.hash, self.store.hash());
         if stated != computed {
             return Err(RestoreError::Hash { stated, computed });
@@ -252,7 +252,7 @@ impl StoreRestorer {
 
     fn next_kind(&self, kind: u8) -> Result<SnapshotChunkKind, RestoreError> {
         // In the order in which they must appear.
-        const KINDS: [SnapshotChunkKind; 13] = [
+        const KINDS: [SnapshotChunkKind; 14] = [
             SnapshotChunkKind::Header,
             SnapshotChunkKind::Import,
             SnapshotChunkKind::Site,
@@ -260,6 +260,7 @@ impl StoreRestorer {
             SnapshotChunkKind::Losses,
             SnapshotChunkKind::Auth,
             SnapshotChunkKind::Leases,
+            SnapshotChunkKind::LeaseOwners,
             SnapshotChunkKind::Sessions,
             SnapshotChunkKind::SessionOwners,
             SnapshotChunkKind::SessionOutcomes,
@@ -319,6 +320,11 @@ impl StoreRestorer {
         }
         self.store.leases.insert(row.id, row.ttl_ms, row.deadline_ms);
         Ok(())
+    }
+
+    fn lease_owner(&mut self, row: LeaseOwnerRow) -> Result<(), &'static str> {
+        let owned = self.store.leases.set_owner(row.lease, row.owner);
+        owned.ok_or("an owner has no lease, or comes twice")
     }
 
     fn session(&mut self, row: SessionRow) -> Result<(), &'static str> {

@@ -159,24 +159,37 @@ fn reading_needs_a_permission_for_every_key_that_is_shown() {
 }
 
 #[test]
-fn nobody_attaches_a_key_to_an_idle_lease_that_its_user_could_not_use_then() {
+fn a_user_keeps_its_lease_whoever_attaches_keys_until_it_loses_a_right() {
     let store = store();
-    store.apply(Command::RaiseFormat { format: mainstay_kv::LOCK_RETRY_FORMAT });
-    for command in [
-        AuthCommand::AddUser { name: "bob".to_owned(), password: None },
-        AuthCommand::AddUser { name: "root".to_owned(), password: None },
-        AuthCommand::AddRole { name: "root".to_owned() },
-        AuthCommand::GrantRole { user: "root".to_owned(), role: "root".to_owned() },
-        AuthCommand::Enable { token_key: mainstay_kv::auth::Secret::new(vec![7; 32].into()) },
-    ] {
-        store.apply(Command::Auth(command)).result.expect("is applied");
-    }
-    for (user, may_attach) in [("ann", true), ("root", true), ("bob", false)] {
-        let granted = store.apply_as(user, Command::LeaseGrant { id: 0, ttl_ms: 60_000 }).result;
-        let Ok(mainstay_kv::Outcome::LeaseGranted { id, .. }) = granted else {
-            panic!("{granted:?}")
-        };
+    let change =
+        |command| store.apply_as("root", Command::Auth(command)).result.expect("is applied");
+    store.apply(Command::RaiseFormat { format: mainstay_kv::REVOCATIONS_FORMAT });
+    change(AuthCommand::AddUser { name: "bob".to_owned(), password: None });
+    change(AuthCommand::AddUser { name: "root".to_owned(), password: None });
+    change(AuthCommand::GrantRole { user: "root".to_owned(), role: "root".to_owned() });
+    change(AuthCommand::Enable { token_key: mainstay_kv::auth::Secret::new(vec![7; 32].into()) });
+    for (id, user) in [(71, "ann"), (72, "bob")] {
+        store.apply_as(user, Command::LeaseGrant { id, ttl_ms: 60_000 }).result.expect("grants");
         let attach = Command::Put(Put { lease: Some(id), ..put("own/key") });
-        assert_eq!(ann(&store).allow(Access::Run(&attach), &store), may_attach, "{user}");
+        assert!(ann(&store).allow(Access::Run(&attach), &store), "the idle lease of {user}");
+        let key = format!("foreign/{id}").into();
+        store
+            .apply_as("root", Command::Put(Put { key, lease: Some(id), ..put("") }))
+            .result
+            .expect("attaches");
     }
+    let may_use = |id| {
+        let revoke = Command::LeaseRevoke { id };
+        [Access::KeepAlive(id), Access::Run(&revoke)]
+            .map(|access| ann(&store).allow(access, &store))
+    };
+    assert_eq!([71, 72].map(may_use), [[true; 2], [false; 2]]);
+    assert!(!ann(&store).allow(Access::Lease { id: 71, with_keys: true }, &store));
+
+    let (user, role) = ("ann".to_owned(), "spare".to_owned());
+    change(AuthCommand::AddRole { name: role.clone() });
+    change(AuthCommand::GrantRole { user: user.clone(), role: role.clone() });
+    assert_eq!(may_use(71), [true; 2]);
+    change(AuthCommand::RevokeRole { user, role });
+    assert_eq!(may_use(71), [false; 2]);
 }

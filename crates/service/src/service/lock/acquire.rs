@@ -8,17 +8,19 @@
 //! | neither | ends, with its lease |
 //! | a lease of the caller, and etcd's way to wait | is deleted, as in etcd |
 //!
-//! The store joins once for an idempotency key, and repeats that outcome. So a repetition learns
-//! the token of its acquisition, and goes on only if that is still in the queue.
+//! The store joins once for each [`Attempt`], and repeats that outcome. So a retry learns the token
+//! of its attempt, and continues it only if that token is still in the queue.
 
 use std::{future::pending, time::Duration};
 
-use mainstay_kv::{Origin, SiteRole, lock_key};
+use mainstay_kv::{SiteRole, lock_key};
 use mainstay_world::{Instant, planted, sleep};
 use tokio::sync::oneshot;
 
 use super::{
-    StoredState, is_repeatable,
+    StoredState,
+    attempt::Attempt,
+    is_repeatable,
     new_lease::{NewLease, has_ended},
     next_step,
     place::{Place, after_joining},
@@ -39,6 +41,9 @@ const LEAVE_PAUSE: Duration = Duration::from_millis(500);
 /// How much longer than a write usually takes an error waits for the end of the caller's lease. A
 /// node that stops waits for responses, and for nothing that follows them.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often a call finds that other copies of its request have begun a newer attempt.
+const NEWER_ATTEMPTS_MAX: u32 = 5;
 
 /// One call for a lock, and what it has got so far.
 struct Acquisition {
@@ -105,27 +110,42 @@ impl Acquisition {
 
     /// Gets the lease and the place.
     async fn join(&mut self) -> Result<(), LockError> {
-        // With an idempotency key, the store has to record a refusal as well.
-        if self.until.is_some() && !is_repeatable(&self.context) {
+        let mut attempt = Attempt::current(&self.service, &self.context, &self.request);
+        // A retry cannot be refused without a write, because it may have a place already.
+        if self.until.is_some() && attempt.is_none() {
             self.check_queue().await?;
         }
-        let mut joining = self.context.clone();
-        let lease = match self.request.lease {
+        for _round in 0..NEWER_ATTEMPTS_MAX {
+            match self.join_as(attempt).await {
+                Err(LockError::AcquisitionEnded) => {}
+                joined => return joined,
+            }
+            // The attempt is over, and this node may not have applied the write that ended it yet.
+            self.service.catch_up(&next_step(&self.context)).await?;
+            let newest = Attempt::current(&self.service, &self.context, &self.request);
+            if std::mem::replace(&mut attempt, newest) == newest {
+                return Err(LockError::AcquisitionEnded);
+            }
+        }
+        Err(LockError::Superseded)
+    }
+
+    async fn join_as(&mut self, mut attempt: Option<Attempt>) -> Result<(), LockError> {
+        let Self { service, context, request, .. } = self;
+        let lease = match request.lease {
             LockLease::Given(id) => id,
             LockLease::New { ttl_ms } => {
-                let lease = NewLease::grant(&self.service, &self.context, ttl_ms).await?;
-                joining.origin = lease.next_origin.clone();
-                self.new_lease.insert(lease).id
+                let mut granting = step(context, context.deadline);
+                if let Some(attempt) = attempt {
+                    granting.origin = attempt.of_lease(&context.origin);
+                }
+                self.new_lease.insert(NewLease::grant(service, &granting, ttl_ms).await?).id
             }
         };
-        planted!(
-            self.service.buggify(),
-            JoinIgnoresIdempotencyKey,
-            joining.origin = Origin::Unnumbered
-        );
+        planted!(service.buggify(), JoinIgnoresIdempotencyKey, attempt = None);
         let is_lease_repeated = self.new_lease.as_ref().is_some_and(NewLease::is_repeated);
-        let place = match Place::join(&self.service, &joining, &self.request, lease).await {
-            Err(error) if is_lease_repeated && has_ended(&error) => {
+        let place = match Place::join(service, context, request, lease, attempt).await {
+            Err(LockError::Service(error)) if is_lease_repeated && has_ended(&error) => {
                 return Err(LockError::AcquisitionEnded);
             }
             joined => self.place.insert(joined?),
@@ -133,7 +153,9 @@ impl Acquisition {
         if !place.grant.is_repeated {
             return Ok(());
         }
-        place.rewrite(&next_step(&joining)).await.map_err(|error| match after_joining(error) {
+        // The client may have sent another value in between, and now wants this one again.
+        let rewritten = place.rewrite(&next_step(context), request.value.clone()).await;
+        rewritten.map_err(|error| match after_joining(error) {
             LockError::Lost { .. } | LockError::LeaseEnded { .. } => LockError::AcquisitionEnded,
             other => other,
         })
@@ -149,7 +171,7 @@ impl Acquisition {
             let queue = &state.queue;
             if let LockLease::Given(id) = *lease {
                 store.has_lease(id).then_some(()).ok_or(LockError::LeaseEnded { id })?;
-                if queue.contains(&lock_key::of(name, *limit, id)) {
+                if queue.contains(&lock_key::of(name.bytes(), *limit, id)) {
                     return Ok(None);
                 }
             }

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
-use mainstay_kv::{LEASE_TTL_MS_MAX, LOCK_RETRY_FORMAT, Origin, Refusal};
+use mainstay_kv::{LEASE_TTL_MS_MAX, LOCK_RETRY_FORMAT, Refusal};
 use mainstay_world::{Instant, planted, sleep, sleep_until};
 
-use super::{PATIENCE, is_repeatable, next_step, origin_after};
+use super::{PATIENCE, is_repeatable, next_step};
 use crate::{context::RequestContext, error::ServiceError, service::Service};
 
 /// The time to live of a lease that nobody else knows.
@@ -32,8 +32,6 @@ pub(super) struct NewLease {
     extended_ttl_ms: Option<u64>,
     /// A moment before its last renewal; `None` if an earlier call has granted it.
     renewed_at: Option<Instant>,
-    /// The identity of the call's next write; unnumbered if no repetition can find the lease.
-    pub(super) next_origin: Origin,
 }
 
 impl NewLease {
@@ -59,11 +57,6 @@ impl NewLease {
             ttl_ms,
             extended_ttl_ms: begins_short.then_some(wanted_ms),
             renewed_at,
-            next_origin: if is_repeatable(context) {
-                origin_after(&granted)
-            } else {
-                Origin::Unnumbered
-            },
         })
     }
 

@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_kv::{
-    KeyRange, Operand, Operation, OperationOutcome, Put, RangeQuery, Refusal, Txn, lock_key,
+    KeyRange, Operand, Operation, OperationOutcome, Origin, Put, RangeQuery, Refusal, Txn, lock_key,
 };
 use mainstay_world::{Instant, planted};
 
-use super::{equals, next_step};
+use super::{attempt::Attempt, equals, next_step, step};
 use crate::{
     context::RequestContext,
     error::ServiceError,
@@ -41,6 +41,7 @@ pub(super) struct Place {
     may_leave: bool,
     /// The caller's limit, while that of the holders is still to be compared with it.
     unchecked_limit: Option<u32>,
+    attempt: Option<Attempt>,
 }
 
 /// What a call finds of its key.
@@ -57,8 +58,13 @@ impl Place {
         context: &RequestContext,
         LockRequest { name, limit, value, wait, .. }: &LockRequest,
         lease: u64,
-    ) -> Result<Self, ServiceError> {
-        let (shared, key) = (service.queue(name)?, lock_key::of(name, *limit, lease));
+        attempt: Option<Attempt>,
+    ) -> Result<Self, LockError> {
+        let (shared, mut context) = (service.queue(name)?, step(context, context.deadline));
+        let key = lock_key::of(name.bytes(), *limit, lease);
+        if let Some(attempt) = attempt {
+            context.origin = attempt.of_join(&key, value.as_deref());
+        }
         let own = KeyRange::key(key.clone());
         let compares = vec![equals(shared.range.clone(), Operand::Version(0))];
         let is_empty = Operation::Txn(Txn { compares, success: Vec::new(), failure: Vec::new() });
@@ -68,7 +74,7 @@ impl Place {
             success: vec![put(&key, Some(value.clone().unwrap_or_default()), lease), is_empty],
             failure: vec![put(&key, value.clone(), lease), Operation::Range(read_own)],
         };
-        let mut result = service.txn(context, Consistency::Linearizable, txn).await?;
+        let mut result = service.txn(&context, Consistency::Linearizable, txn).await?;
         let revision = result.revision;
         let (token, was_empty) = match result.outcome.operations.pop() {
             Some(OperationOutcome::Txn(is_empty)) => (revision, is_empty.succeeded),
@@ -94,6 +100,7 @@ impl Place {
             written: revision,
             may_leave: has_created,
             unchecked_limit: (has_created && wait.is_some()).then_some(*limit),
+            attempt,
         })
     }
 
@@ -108,7 +115,7 @@ impl Place {
             match self.look(&context).await? {
                 Turn::Holds(written) if written == self.written => return Ok(true),
                 Turn::Holds(_by_another_call) => {
-                    return self.rewrite(&context).await.map(|()| true);
+                    return self.rewrite(&context, None).await.map(|()| true);
                 }
                 Turn::Waits(_) if until.is_some_and(|it| it <= Instant::now()) => return Ok(false),
                 Turn::Waits(signal) => {
@@ -149,14 +156,19 @@ impl Place {
         Ok(turn)
     }
 
-    /// Writes the key again as it is, so that no other call deletes it any more.
-    pub(super) async fn rewrite(&mut self, context: &RequestContext) -> Result<(), LockError> {
+    /// Writes the key again, so that no other call deletes it any more. Without a `value`, the key
+    /// keeps the one that it has.
+    pub(super) async fn rewrite(
+        &mut self,
+        context: &RequestContext,
+        value: Option<Bytes>,
+    ) -> Result<(), LockError> {
         let LockGrant { key, token, lease, .. } = self.grant.clone();
         let is_own =
             equals(KeyRange::key(key.clone()), Operand::CreateRevision(token.cast_signed()));
         let txn = Txn {
             compares: vec![is_own],
-            success: vec![put(&key, None, lease)],
+            success: vec![put(&key, value, lease)],
             failure: Vec::new(),
         };
         self.may_leave = false;
@@ -179,7 +191,11 @@ impl Place {
             is_own = Some(Operand::CreateRevision(self.grant.token.cast_signed()))
         );
         let Some(is_own) = is_own else { return Ok(false) };
-        Ok(self.service.delete_if(context, self.grant.key.clone(), is_own).await?.outcome.succeeded)
+        let origin =
+            self.attempt.map_or(Origin::Unnumbered, |attempt| attempt.of_leave(self.written));
+        let context = RequestContext { origin, ..context.clone() };
+        let left = self.service.delete_if(&context, self.grant.key.clone(), is_own).await?;
+        Ok(left.outcome.succeeded)
     }
 }
 

@@ -62,6 +62,33 @@ async fn a_name_that_a_client_of_etcd_locks_is_the_same_lock_natively() {
     acquire(client, "?ttl_ms=1000").await.expect_problem(405, "method_not_allowed");
 }
 
+#[tokio::test]
+async fn a_final_slash_in_the_path_excludes_the_holders_of_both_spellings() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = cluster[0].client();
+    let lease = client.grant_lease(600_000).await;
+    // This is the key that a node of release 0.1.2 writes for the path `jobs/`.
+    let token = super::text(&acquire(client, &format!("jobs?lease={lease}")).await, "token");
+    acquire(client, "jobs/?ttl_ms=600000").await.expect_problem(409, "held");
+    assert_eq!(state(client, "jobs/").await["holders"][0]["token"], token);
+    // With one token for both, the release of one name would end the other unnoticed.
+    acquire(client, &format!("jobs/?lease={lease}")).await.expect_problem(409, "held");
+
+    // An encoded slash is a part of the name in every release.
+    let nested = super::text(&acquire(client, "jobs%2F?ttl_ms=600000").await, "token");
+    super::release(client, "jobs/", &token).await.expect_status(200);
+    acquire(client, "jobs/?ttl_ms=600000").await.expect_problem(409, "held");
+    super::release(client, "jobs/", &nested).await.expect_status(200);
+
+    let token = super::text(&acquire(client, "jobs/?ttl_ms=600000").await, "token");
+    for name in ["jobs", "jobs/"] {
+        acquire(client, &format!("{name}?ttl_ms=600000")).await.expect_problem(409, "held");
+        let guarded =
+            client.put("result", "1").header("Mainstay-If-Lock", &format!("{name}; token={token}"));
+        guarded.response().await.expect_status(200);
+    }
+}
+
 /// Starts nginx in front of `node`: at `/mainstay/` as the manual says, and at `/normalising/` in
 /// the usual way, which changes paths.
 async fn start_nginx(program: &Path, directory: &Path, node: &str) -> (Process, String) {

@@ -29,11 +29,8 @@ async fn one_idempotency_key_is_one_acquisition() {
     let client = cluster[0].client();
     let own = format!("lease={}", client.grant_lease(600_000).await);
     for (lease_query, key) in [(own.as_str(), "own"), ("ttl_ms=600000", "new")] {
-        let (at_once, waiting) =
-            (format!("jobs?{lease_query}"), format!("jobs?{lease_query}&wait_ms=600000"));
+        let waiting = format!("jobs?{lease_query}&wait_ms=600000");
         let holder = text(&acquire(client, "jobs?ttl_ms=600000").await, "token");
-        let refused_key = format!("{key}-refused");
-        with_key(client, &at_once, &refused_key).await.expect_problem(409, "held");
         hang_up(client, with_key(client, &waiting, key)).await;
         release(client, "jobs", &holder).await.expect_status(200);
 
@@ -43,16 +40,35 @@ async fn one_idempotency_key_is_one_acquisition() {
         assert_eq!((kept.as_str(), granted.header("mainstay-repeated")), (Some(&*token), "true"));
         let ttl_ms = granted.json()["ttl_ms"].as_u64().expect("is a number");
         assert!((1..=600_000).contains(&ttl_ms), "{ttl_ms}");
-        with_key(client, &format!("other?{lease_query}"), key)
-            .await
-            .expect_problem(422, "key_reused");
 
         let revision = release(client, "jobs", &token).await.revision();
-        for key in [key, &refused_key] {
-            with_key(client, &waiting, key).await.expect_problem(409, "acquisition_ended");
-        }
+        with_key(client, &waiting, key).await.expect_problem(409, "acquisition_ended");
         assert_eq!(state(client, "jobs").await["revision"], revision.to_string());
         lease(client, &text(&granted, "lease")).await.expect_status(200);
+    }
+}
+
+#[tokio::test]
+async fn a_key_that_was_refused_asks_again_at_any_node_and_also_releases() {
+    let cluster = Cluster::three(PROGRAM).await;
+    let clients = cluster.clients();
+    let own = format!("lease={}", clients[0].grant_lease(600_000).await);
+    for (lease_query, key) in [(own.as_str(), "own"), ("ttl_ms=600000", "new")] {
+        let target = format!("jobs?{lease_query}");
+        let holder = text(&acquire(&clients[0], "jobs?ttl_ms=600000").await, "token");
+        for client in &clients {
+            with_key(client, &target, key).await.expect_problem(409, "held");
+        }
+        release(&clients[0], "jobs", &holder).await.expect_status(200);
+
+        let token = text(&with_key(&clients[0], &target, key).await, "token");
+        assert_eq!(text(&with_key(&clients[1], &target, key).await, "token"), token);
+        for (client, is_repeated) in clients.iter().zip(["", "true", "true"]) {
+            let request = client.request("DELETE", &format!("/v1/locks/jobs?token={token}"));
+            let released = request.key(key).until_available().await;
+            assert_eq!((released.status, released.header("mainstay-repeated")), (200, is_repeated));
+        }
+        with_key(&clients[2], &target, key).await.expect_problem(409, "acquisition_ended");
     }
 }
 

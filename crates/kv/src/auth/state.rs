@@ -1,0 +1,205 @@
+//! Users, roles and their permissions at one auth revision, and their rows.
+//!
+//! The maps are persistent: a clone shares all their nodes, and a change copies only the path to
+//! the changed entry. A change therefore costs about the same however many users there are.
+
+mod changes;
+mod revocations;
+
+use std::collections::BTreeSet;
+
+use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
+
+use crate::auth::{
+    AuthRow, Grants, Permission, ROOT, Secret,
+    rows::{RowId, Subject},
+};
+
+/// The auth revision of a new store, as in etcd.
+const FIRST_REVISION: u64 = 1;
+
+/// Users, roles and permissions at one auth revision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Auth {
+    enabled: bool,
+    revision: u64,
+    token_key: Secret,
+    users: RedBlackTreeMapSync<String, User>,
+    roles: RedBlackTreeMapSync<String, Vec<Permission>>,
+    /// The auth revision at which each subject last lost a right.
+    revocations: RedBlackTreeMapSync<Subject, u64>,
+    /// Each role with each user that has it. It is derived from `users`.
+    holders: RedBlackTreeSetSync<(String, String)>,
+}
+
+/// A user.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct User {
+    password: Option<Secret>,
+    login_revision: u64,
+    roles: BTreeSet<String>,
+}
+
+impl Default for Auth {
+    fn default() -> Self {
+        Self {
+            enabled: false,
+            revision: FIRST_REVISION,
+            token_key: Secret::default(),
+            users: RedBlackTreeMapSync::new_sync(),
+            roles: RedBlackTreeMapSync::new_sync(),
+            revocations: RedBlackTreeMapSync::new_sync(),
+            holders: RedBlackTreeSetSync::new_sync(),
+        }
+    }
+}
+
+impl User {
+    /// The bcrypt hash of the password; `None` if the user logs in by certificate only.
+    #[must_use]
+    pub const fn password(&self) -> Option<&Secret> {
+        self.password.as_ref()
+    }
+
+    /// The auth revision at which the user was added or last got a password. It identifies these
+    /// credentials, and tokens of earlier ones are invalid.
+    #[must_use]
+    pub const fn login_revision(&self) -> u64 {
+        self.login_revision
+    }
+
+    /// Its roles, in order.
+    pub fn roles(&self) -> impl Iterator<Item = &str> {
+        self.roles.iter().map(String::as_str)
+    }
+
+    /// Whether it has a role.
+    #[must_use]
+    pub fn has_role(&self, role: &str) -> bool {
+        self.roles.contains(role)
+    }
+}
+
+impl Auth {
+    /// Whether authentication is enabled.
+    #[must_use]
+    pub const fn is_enabled(&self) -> bool {
+        self.enabled
+    }
+
+    /// The number of this state: every change of users, roles or permissions raises it.
+    #[must_use]
+    pub const fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The key that signs tokens.
+    #[must_use]
+    pub const fn token_key(&self) -> &Secret {
+        &self.token_key
+    }
+
+    /// The user with this name.
+    #[must_use]
+    pub fn user(&self, name: &str) -> Option<&User> {
+        self.users.get(name)
+    }
+
+    /// All users by name.
+    pub fn users(&self) -> impl Iterator<Item = (&str, &User)> {
+        self.users.iter().map(|(name, user)| (name.as_str(), user))
+    }
+
+    /// The permissions of a role, ordered by their first key.
+    #[must_use]
+    pub fn role(&self, name: &str) -> Option<&[Permission]> {
+        self.roles.get(name).map(Vec::as_slice)
+    }
+
+    /// All roles by name.
+    pub fn roles(&self) -> impl Iterator<Item = (&str, &[Permission])> {
+        self.roles.iter().map(|(name, permissions)| (name.as_str(), permissions.as_slice()))
+    }
+
+    /// What a user may do; `None` if it does not exist.
+    #[must_use]
+    pub fn grants(&self, user: &str) -> Option<Grants> {
+        let user = self.users.get(user)?;
+        if user.has_role(ROOT) {
+            return Some(Grants::of_root());
+        }
+        let roles = user.roles.iter().filter_map(|role| self.roles.get(role));
+        Some(Grants::of(roles.flatten()))
+    }
+
+    /// Whether a user, role or permission was ever changed. If not, there are no rows, so that
+    /// snapshots and the hash are as before format 3.
+    pub(crate) const fn is_used(&self) -> bool {
+        self.revision > FIRST_REVISION
+    }
+
+    /// The rows of a snapshot, without the first `skipped` ones.
+    pub(crate) fn rows(&self, skipped: usize) -> impl Iterator<Item = AuthRow> {
+        let users = self.users.keys().cloned().map(RowId::User);
+        let roles = self.roles.keys().cloned().map(RowId::Role);
+        let revocations = self.revocations.keys().cloned().map(RowId::Revocation);
+        let ids = std::iter::once(RowId::State).chain(users).chain(roles).chain(revocations);
+        ids.skip(skipped).filter_map(|id| self.row(&id))
+    }
+
+    /// The row `id`, if it exists.
+    pub(super) fn row(&self, id: &RowId) -> Option<AuthRow> {
+        match id {
+            RowId::State => self.is_used().then(|| AuthRow::State {
+                enabled: self.enabled,
+                revision: self.revision,
+                token_key: self.token_key.clone(),
+            }),
+            RowId::User(name) => {
+                let User { password, login_revision, roles } = self.users.get(name)?.clone();
+                Some(AuthRow::User { name: name.clone(), password, login_revision, roles })
+            }
+            RowId::Role(name) => {
+                let permissions = self.roles.get(name)?.clone();
+                Some(AuthRow::Role { name: name.clone(), permissions })
+            }
+            RowId::Revocation(subject) => {
+                let revision = *self.revocations.get(subject)?;
+                Some(AuthRow::Revocation { subject: subject.clone(), revision })
+            }
+        }
+    }
+
+    /// Adds a row of a snapshot.
+    pub(super) fn restore(&mut self, row: AuthRow) -> Result<(), &'static str> {
+        if self.row(&row.id()).is_some() {
+            return Err("a user, role or revocation comes twice");
+        }
+        match row {
+            AuthRow::State { revision, .. } if revision <= FIRST_REVISION => {
+                return Err("users and roles are listed, but they never changed");
+            }
+            AuthRow::State { enabled, revision, token_key } => {
+                (self.enabled, self.revision, self.token_key) = (enabled, revision, token_key);
+            }
+            _ if !self.is_used() => return Err("a user or role precedes the auth revision"),
+            AuthRow::User { name, password, login_revision, roles } => {
+                for role in &roles {
+                    self.holders.insert_mut((role.clone(), name.clone()));
+                }
+                self.users.insert_mut(name, User { password, login_revision, roles });
+            }
+            AuthRow::Role { name, permissions } => self.roles.insert_mut(name, permissions),
+            AuthRow::Revocation { subject, revision } => {
+                self.revocations.insert_mut(subject, revision);
+            }
+        }
+        Ok(())
+    }
+
+    /// Changes the revision, as a memory error would.
+    #[cfg(test)]
+    pub(super) const fn damage(&mut self) {
+        self.revision ^= 4;
+    }
+}
