@@ -18,7 +18,7 @@ use axum::{
 use http::{HeaderMap, HeaderValue, Method};
 use mainstay_service::Priority;
 
-use crate::{conditions::Honours, problem::Problem, response, state::SharedState};
+use crate::{conditions::Honours, problem::Problem, recent_commands, response, state::SharedState};
 
 /// Routes with their declarations.
 #[derive(Default)]
@@ -71,7 +71,10 @@ impl ApiRouter {
             let honours = declaration.honours;
             let check = from_fn(move |request: Request, next: Next| async move {
                 honours.check(request.method(), request.headers())?;
-                Ok::<_, Problem>(next.run(request).await)
+                match honours {
+                    Honours::RetryAtNode => recent_commands::run_once(request, next).await,
+                    _ => Ok(next.run(request).await),
+                }
             });
             methods = methods.merge(router.route_layer(check));
             allow += declaration.method.as_str();

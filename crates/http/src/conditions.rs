@@ -6,7 +6,7 @@ use http::{HeaderMap, Method};
 
 use crate::problem::Problem;
 
-const LEAVE_OUT: &str = "a repetition of this request is not recognised, so leave the header out";
+const LEAVE_OUT: &str = "a retry of this request cannot be recognised, so leave the header out";
 const GUARD_ELSEWHERE: &str = "a lock guards only PUT and DELETE of /v1/kv/KEY, and POST /v1/txn";
 const COMPARE_INSTEAD: &str =
     "write /v1/kv/KEY with If-Match or If-None-Match, or compare in a transaction";
@@ -15,8 +15,10 @@ const COMPARE_INSTEAD: &str =
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Honours {
     Nothing,
-    /// An idempotency key, or the number of a session: the store recognises a repetition, or it does
-    /// no harm.
+    /// An idempotency key, or the number of a session: the node that ran the command
+    /// [remembers its response](crate::recent_commands).
+    RetryAtNode,
+    /// The same, at any node: the store recognises a retry, or it does no harm.
     Repetition,
     /// `Mainstay-If-Lock`.
     Guard,
@@ -31,13 +33,13 @@ impl Honours {
         let is_write = !method.is_safe();
         for name in headers.keys() {
             let (name, why) = match name.as_str() {
-                "idempotency-key" if is_write && self < Self::Repetition => {
+                "idempotency-key" if is_write && self == Self::Nothing => {
                     ("Idempotency-Key", LEAVE_OUT)
                 }
                 session
                     if session.starts_with("mainstay-session")
                         && is_write
-                        && self < Self::Repetition =>
+                        && self == Self::Nothing =>
                 {
                     (session, LEAVE_OUT)
                 }

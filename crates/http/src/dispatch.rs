@@ -30,6 +30,7 @@ use crate::{
     origin_policy::OriginPolicy,
     port_policy::PortPolicy,
     problem::Problem,
+    recent_commands::RecentCommands,
     request_body::RequestBody,
     response::{self, ResponseRevision},
     response_body::Body,
@@ -84,6 +85,7 @@ impl Dispatcher {
             .layer(from_fn(move |path, request, next| {
                 report_matched_path(refuse, path, request, next)
             }))
+            .layer(Extension(Arc::new(RecentCommands::new(Arc::clone(&state)))))
             .with_state(Arc::clone(&state));
         let etcd_counts = state.requests.route("etcd".to_owned());
         let key_counts = state.requests.route(fast_path::PATH.to_owned());
@@ -162,11 +164,8 @@ impl Dispatcher {
             // etcd ignores the query, and would make the change.
             return Err(Problem::bad_parameter("dry_run", "is not known to the etcd API"));
         }
-        // Few requests have a condition, so the call is looked up only then.
-        let check = |honours: Honours| honours.check(request.method(), request.headers());
-        if is_etcd && let Err(refusal) = check(Honours::Nothing) {
-            EtcdApi::is_idempotent(request.uri().path()).then_some(()).ok_or(refusal)?;
-            check(Honours::Repetition)?;
+        if is_etcd {
+            Honours::Repetition.check(request.method(), request.headers())?;
         }
         Ok(dry_run)
     }

@@ -33,6 +33,7 @@ mod origin_policy;
 mod port_policy;
 mod probe_listener;
 mod problem;
+mod recent_commands;
 mod request_body;
 mod response;
 mod response_body;

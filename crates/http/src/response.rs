@@ -87,6 +87,18 @@ impl IntoResponseParts for ResponseRevision {
     }
 }
 
+/// Whether a response that is not about the store repeats the one to an earlier request.
+pub(crate) struct Repeated(pub(crate) bool);
+
+impl IntoResponseParts for Repeated {
+    type Error = Infallible;
+
+    fn into_response_parts(self, mut parts: ResponseParts) -> Result<ResponseParts, Infallible> {
+        parts.headers_mut().extend(self.0.then_some((REPEATED, HeaderValue::from_static("true"))));
+        Ok(parts)
+    }
+}
+
 /// A response of server-sent events, in parts that hold whole events.
 pub(crate) struct EventStream(pub(crate) BoxStream<'static, Bytes>);
 

@@ -16,7 +16,7 @@ use crate::{
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
     problem::Problem,
-    response::{EventStream, ResponseRevision, TextResponse},
+    response::{EventStream, Repeated, ResponseRevision, TextResponse},
     state::SharedState,
 };
 
@@ -276,6 +276,11 @@ impl DescribeResponseInOpenApi for ResponseRevision {
             operation.header("Mainstay-Staleness-Ms", meaning);
         }
     }
+}
+
+/// The document lists its header with every operation that takes an idempotency key.
+impl DescribeResponseInOpenApi for Repeated {
+    fn describe(_operation: &mut OpenApiOperation<'_>) {}
 }
 
 /// Only probes choose their status.

@@ -18,6 +18,7 @@ mod protection;
 mod refusals;
 mod reliability;
 mod repairs;
+mod role_change_retries;
 mod settings;
 mod sites;
 mod snapshot_download;
@@ -27,8 +28,8 @@ use mainstay_disaster_recovery::RoleChange;
 use mainstay_service::Priority;
 
 use crate::{
-    api_router::{ApiRouter, delete, get, post, put},
-    conditions::Honours::Repetition,
+    api_router::{ApiHandler, ApiRouter, RouteOperation, delete, get, post, put},
+    conditions::Honours::{Repetition, RetryAtNode},
 };
 
 /// The routes that a stopping node still serves.
@@ -57,7 +58,8 @@ pub(super) fn routes() -> ApiRouter {
     let scrub = post(integrity::scrub, "scrub", "Verifies the memory and files of this node");
     let protection = [
         get(protection::get, "protection", "Describes the limits of this node"),
-        put(protection::put, "changeProtection", "Changes limits of this node until its restart"),
+        put(protection::put, "changeProtection", "Changes limits of this node until its restart")
+            .honours(RetryAtNode),
     ];
     let reset = post(reliability::reset, "resetBreaker", "Closes a circuit breaker of this node");
     let save = get(snapshot_download::get, "saveSnapshot", "Sends the whole state as one file");
@@ -74,10 +76,10 @@ pub(super) fn routes() -> ApiRouter {
         .route("/v1/warnings", [warnings])
         .route("/v1/doctor", [doctor])
         .route("/v1/integrity", [integrity])
-        .route("/v1/scrub", [scrub])
+        .route("/v1/scrub", [scrub.honours(RetryAtNode)])
         .route("/v1/protection", protection)
         .route("/v1/snapshot", [save.priority(Priority::Scan)])
-        .route("/reliability/circuit-breaker/{name}/reset", [reset])
+        .route("/reliability/circuit-breaker/{name}/reset", [reset.honours(RetryAtNode)])
 }
 
 fn cluster_routes() -> ApiRouter {
@@ -100,7 +102,7 @@ fn cluster_routes() -> ApiRouter {
     let promote = post(members::promote, "promoteMember", "Makes a learner a voter");
     ApiRouter::default()
         .route("/settings", settings)
-        .route("/snapshot", [snapshot])
+        .route("/snapshot", [snapshot.honours(RetryAtNode)])
         .route("/leader", [leader.or(&[404, 409])])
         .route("/autopilot", [autopilot])
         .route("/members", members)
@@ -129,59 +131,56 @@ fn backup_routes() -> ApiRouter {
     let base = post(backup::archive_base, "archiveBase", "Archives the present state as a base");
     let drills = [
         get(drills::get, "listDrills", "Lists the latest restore drills of this node"),
-        post(drills::start, "startDrill", "Starts a restore drill on this node").or(&[409]),
+        post(drills::start, "startDrill", "Starts a restore drill on this node")
+            .honours(RetryAtNode)
+            .or(&[409]),
     ];
     ApiRouter::default()
         .route("/", [get(backup::get, "backup", "Describes the archive as this node sees it")])
-        .route("/base", [base.or(&[409])])
+        .route("/base", [base.honours(RetryAtNode).or(&[409])])
         .route("/drills", drills)
 }
 
 fn site_routes() -> ApiRouter {
-    let order =
-        |order: RoleChange, id, summary| [post(sites::order, id, summary).with(order).or(&[409])];
+    let change_roles =
+        |change: RoleChange, id, summary| [site_command(sites::order, id, summary).with(change)];
+    let switchover =
+        change_roles(RoleChange::Switchover, "switchOver", "Hands over to the standby");
+    let failover = change_roles(RoleChange::Failover, "failOver", "Takes over from a lost primary");
+    let failback =
+        change_roles(RoleChange::Failback, "failBack", "Hands over to the first primary");
+    let drill = change_roles(RoleChange::Drill, "drillSites", "Switches over and back");
+    let cancel = site_command(sites::cancel, "cancelFailover", "Takes an order back");
+    let pause = site_command(sites::pause, "pauseFailover", "Pauses automatic failover");
+    let resume =
+        site_command(sites::resume, "resumeFailover", "Ends a pause of automatic failover");
+    let rules = site_command(pair::set, "setPairRules", "Sets rules of the pair");
+    let apply =
+        site_command(pair::apply, "applyPairOptions", "Makes the voters' options the rules");
+    let witness =
+        site_command(pair::move_witness, "moveWitness", "Makes both sites use another witness");
+    let leave = site_command(pair::leave, "leavePair", "Goes on without standby and witness");
     ApiRouter::default()
         .route("/", [get(sites::get, "site", "Describes the role of this site").or(&[409])])
-        .route(
-            "/switchover",
-            order(RoleChange::Switchover, "switchOver", "Hands over to the standby"),
-        )
-        .route(
-            "/failover",
-            order(RoleChange::Failover, "failOver", "Takes over from a lost primary"),
-        )
-        .route(
-            "/failback",
-            order(RoleChange::Failback, "failBack", "Hands over to the first primary"),
-        )
-        .route("/drill", order(RoleChange::Drill, "drillSites", "Switches over and back"))
-        .route("/cancel", [post(sites::cancel, "cancelFailover", "Takes an order back").or(&[409])])
-        .route(
-            "/pause",
-            [post(sites::pause, "pauseFailover", "Pauses automatic failover").or(&[409])],
-        )
-        .route(
-            "/resume",
-            [post(sites::resume, "resumeFailover", "Ends a pause of automatic failover")
-                .or(&[409])],
-        )
-        .route(
-            "/pair/rules",
-            [post(pair::set, "setPairRules", "Sets rules of the pair").or(&[409])],
-        )
+        .route("/switchover", switchover)
+        .route("/failover", failover)
+        .route("/failback", failback)
+        .route("/drill", drill)
+        .route("/cancel", [cancel])
+        .route("/pause", [pause])
+        .route("/resume", [resume])
+        .route("/pair/rules", [rules])
         .route("/pair", [get(pair::get, "pair", "Describes the stored rules of the pair")])
-        .route(
-            "/pair/apply",
-            [post(pair::apply, "applyPairOptions", "Makes the voters' options the rules")
-                .or(&[409])],
-        )
-        .route(
-            "/pair/witness",
-            [post(pair::move_witness, "moveWitness", "Makes both sites use another witness")
-                .or(&[409])],
-        )
-        .route(
-            "/pair/leave",
-            [post(pair::leave, "leavePair", "Goes on without standby and witness").or(&[409])],
-        )
+        .route("/pair/apply", [apply])
+        .route("/pair/witness", [witness])
+        .route("/pair/leave", [leave])
+}
+
+/// A command for a site, which is rejected with 409 if the site cannot carry it out.
+fn site_command<T: 'static>(
+    handler: impl ApiHandler<T>,
+    id: &'static str,
+    summary: &'static str,
+) -> RouteOperation {
+    post(handler, id, summary).honours(RetryAtNode).or(&[409])
 }

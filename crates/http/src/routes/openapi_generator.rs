@@ -259,9 +259,11 @@ fn tag(path: &str) -> &str {
 fn operation(declared: &RouteDeclaration, tag: &str, schemas: &mut SchemaGenerators) -> Value {
     let mut described = OpenApiOperation::new(&declared.method, schemas);
     (declared.describe)(&mut described);
-    if declared.honours >= Honours::Repetition {
+    if declared.honours >= Honours::RetryAtNode {
         described.fields::<WriteHeaders>("header");
-        described.statuses.extend([409, 422]);
+        if declared.honours >= Honours::Repetition {
+            described.statuses.extend([409, 422]);
+        }
         described
             .header("Mainstay-Repeated", "true if this repeats the answer to an earlier request.");
     }

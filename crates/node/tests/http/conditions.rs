@@ -20,7 +20,7 @@ const IDENTITIES: [&[(&str, &str)]; 2] =
     [&[("Idempotency-Key", "k")], &[("Mainstay-Session", "1"), ("Mainstay-Session-Number", "1")]];
 
 /// Requests that succeed in this order, for each operation that recognises a repetition.
-const REPEATABLE: [(&str, &str, &str); 12] = [
+const REPEATABLE: [(&str, &str, &str); 15] = [
     ("import", "/v1/cluster/import", r#"{"begin":{"source":7}}"#),
     ("import", "/v1/cluster/import", r#"{"end":{"after_revision":1,"revision":1}}"#),
     ("acquireLock", "/v1/locks/q?ttl_ms=600000", ""),
@@ -33,6 +33,9 @@ const REPEATABLE: [(&str, &str, &str); 12] = [
     ("compact", "/v1/compact", r#"{"revision":2}"#),
     ("openSession", "/v1/sessions", ""),
     ("changeAuth", "/v1/auth", r#"{"add_user":{"name":"ann"}}"#),
+    ("takeSnapshot", "/v1/cluster/snapshot", ""),
+    ("scrub", "/v1/scrub", ""),
+    ("changeProtection", "/v1/protection", r#"{"settings":{"client_rate":1000}}"#),
 ];
 
 async fn revision(node: &Node) -> String {
@@ -78,7 +81,12 @@ fn every_native_route_that_takes_an_idempotency_key_recognises_a_repetition() {
     let cases = || REPEATABLE.into_iter().chain([settings]);
     for operation in all.iter().filter(|it| it.takes("Idempotency-Key")) {
         let is_idempotent = ["keepLeaseAlive", "logIn"].contains(&operation.id.as_str());
-        assert!(is_idempotent || cases().any(|case| case.0 == operation.id), "{}", operation.id);
+        // The tests of two sites and of compatibility have the archive that these need.
+        let needs_archive = ["/v1/dr/", "/v1/backup/", "/reliability/"]
+            .iter()
+            .any(|start| operation.path().starts_with(start));
+        let is_tested = cases().any(|case| case.0 == operation.id);
+        assert!(is_idempotent || needs_archive || is_tested, "{}", operation.id);
     }
     with_node(async |node| {
         for ((id, path, body), key) in cases().zip(0..) {
@@ -108,10 +116,7 @@ fn every_call_of_the_etcd_api_refuses_the_conditions_that_it_would_ignore() {
             let is_json = EtcdApi::is_gateway_path(path);
             let content =
                 ("content-type", if is_json { "application/json" } else { "application/grpc" });
-            let conditions = FALSE_CONDITIONS.iter().map(std::slice::from_ref);
-            let refused =
-                if EtcdApi::is_idempotent(path) { FALSE_CONDITIONS.len() } else { usize::MAX };
-            for headers in conditions.chain(IDENTITIES).take(refused) {
+            for headers in FALSE_CONDITIONS.iter().map(std::slice::from_ref) {
                 let response = node.send("POST", path, &[headers, &[content]].concat(), "").await;
                 if is_json {
                     assert_eq!(response.code(), "bad_header", "{path} {headers:?}");
@@ -121,11 +126,94 @@ fn every_call_of_the_etcd_api_refuses_the_conditions_that_it_would_ignore() {
                 }
             }
         }
-        for (path, status) in [("/v3/kv/range", 200), ("/v3/kv/put", 400), ("/v3beta/kv/txn", 400)]
+        node
+    });
+}
+
+#[test]
+fn a_write_of_the_etcd_api_with_a_key_takes_effect_once_and_is_never_rejected_for_it() {
+    let long = "k".repeat(200);
+    let long_key = [("Idempotency-Key", &*long)];
+    with_node(async |node| {
+        for (headers, key) in
+            [(IDENTITIES[0], "YQ=="), (IDENTITIES[1], "Yg=="), (&long_key, "Yw==")]
         {
-            let response = node.send("POST", path, IDENTITIES[0], r#"{"key":"YQ=="}"#).await;
-            assert_eq!(response.status, status, "{path}");
+            let send = async |path: &str, body: &str| {
+                let response = node.send("POST", path, headers, body.replace("KEY", key)).await;
+                assert_eq!(response.status, 200, "{path} {headers:?}");
+                response.json()
+            };
+            let create = r#"{"compare":[{"key":"KEY","target":"CREATE"}],"success":[{"request_put":{"key":"KEY"}}]}"#;
+            let read = r#"{"success":[{"request_range":{"key":"KEY"}}]}"#;
+            let version = async || {
+                send("/v3/kv/txn", read).await["responses"][0]["response_range"]["kvs"][0]["version"].take()
+            };
+            for (value, wanted) in [("MQ==", "1"), ("MQ==", "1"), ("Mg==", "2")] {
+                send("/v3/kv/put", &format!(r#"{{"key":"KEY","value":"{value}"}}"#)).await;
+                assert_eq!(version().await, wanted);
+            }
+            for _poll in 0..3 {
+                assert!(send("/v3/kv/txn", create).await["succeeded"].is_null());
+            }
+            send("/v3/kv/deleterange", r#"{"key":"KEY"}"#).await;
+            for _copy in 0..2 {
+                assert_eq!(send("/v3/kv/txn", create).await["succeeded"], true);
+            }
+            assert_eq!(version().await, "1");
         }
+        node
+    });
+}
+
+#[test]
+fn a_full_table_of_idempotency_keys_rejects_neither_a_release_nor_a_write_of_the_etcd_api() {
+    with_node(async |node| {
+        let token = node.put("/v1/locks/q?ttl_ms=600000", "").await.json()["token"].take();
+        let settings = r#"{"quota_bytes":16777216,"idempotency_share_percent":1}"#;
+        assert_eq!(node.put("/v1/cluster/settings", settings).await.status, 200);
+        // The outcome of this transaction alone is more than the share.
+        node.put("/v1/kv/a", "x".repeat(200_000)).await;
+        let read = r#"{"success":[{"range":{"key":"YQ=="}}]}"#;
+        assert_eq!(
+            node.send("POST", "/v1/txn", &[("Idempotency-Key", "large")], read).await.status,
+            200
+        );
+
+        let release = format!("/v1/locks/q?token={}", token.as_str().expect("is text"));
+        for (method, path, body, status) in [
+            ("PUT", "/v1/kv/b", "1", 429),
+            ("POST", "/v3/kv/put", r#"{"key":"Yg=="}"#, 200),
+            ("DELETE", &release, "", 200),
+        ] {
+            assert_eq!(node.send(method, path, IDENTITIES[0], body).await.status, status, "{path}");
+        }
+        node
+    });
+}
+
+#[test]
+fn a_command_runs_again_with_another_body_after_a_failure_and_as_a_dry_run() {
+    with_node(async |node| {
+        let (rate, wrong) =
+            (r#"{"settings":{"client_rate":1000}}"#, r#"{"settings":{"no_such":1}}"#);
+        for (query, body, wanted) in [
+            ("?dry_run=true", rate, (200, "")),
+            ("?dry_run=true", rate, (200, "")),
+            ("", wrong, (400, "")),
+            ("", wrong, (400, "")),
+            ("", rate, (200, "")),
+            ("", r#"{"settings":{"client_rate":2000}}"#, (200, "")),
+            ("", rate, (200, "true")),
+        ] {
+            let response =
+                node.send("PUT", &format!("/v1/protection{query}"), IDENTITIES[0], body).await;
+            assert_eq!(
+                (response.status.as_u16(), response.header("mainstay-repeated")),
+                wanted,
+                "{body}"
+            );
+        }
+        assert!(node.get("/v1/protection").await.json().to_string().contains("2000"));
         node
     });
 }

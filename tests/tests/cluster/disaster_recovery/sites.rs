@@ -312,3 +312,36 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
         .await
         .expect_exit(0);
 }
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_role_change_that_is_retried_at_either_site_changes_the_roles_once() {
+    let mut runner = sites("").await;
+    let clients = ["n1", "n2"].map(|name| runner.client(name));
+    let send = async |site: usize, path: &str| {
+        until(path, async || {
+            let response = clients[site].request("POST", path).key("same").response().await;
+            if response.status == 200 { Ok(response) } else { Err(response.text()) }
+        })
+        .await
+    };
+    for (path, first, retries) in [
+        ("/v1/dr/drill", 0, &[1, 0][..]),
+        ("/v1/dr/switchover", 0, &[1, 0]),
+        ("/v1/dr/failback", 1, &[0, 1]),
+        ("/v1/dr/failover?force=true", 1, &[1]),
+    ] {
+        let done = send(first, path).await;
+        assert_eq!(done.header("mainstay-repeated"), "", "{path}");
+        for site in retries {
+            let retry = send(*site, path).await;
+            assert_eq!(retry.header("mainstay-repeated"), "true", "{path} at {site}");
+            assert_eq!(retry.json()["epoch"], done.json()["epoch"], "{path} at {site}");
+        }
+    }
+    // A restart forgets the response, but not the mark.
+    runner.kill("n2").await;
+    runner.start("n2");
+    succeeds(&runner, "mainstay put after restart").await;
+    assert_eq!(send(1, "/v1/dr/failover?force=true").await.header("mainstay-repeated"), "true");
+}

@@ -14,7 +14,8 @@ use serde::Deserialize;
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery, Query},
     problem::Problem,
-    routes::admin::{backup::no_archive, pair},
+    response::Repeated,
+    routes::admin::{backup::no_archive, pair, role_change_retries::KeyedRoleChange},
     state::SharedState,
 };
 
@@ -47,7 +48,7 @@ pub(super) async fn order(
     Extension(order): Extension<RoleChange>,
     Query(query): Query<RoleChangeQuery>,
     Json(body): Json<SiteRequest>,
-) -> JsonResult<SitePlan> {
+) -> Result<(Repeated, Json<SitePlan>), Problem> {
     context.dry_run |= body.dry_run;
     let (dry_run, force) = (context.dry_run, query.force || body.force);
     let (order, operation) = match order {
@@ -62,12 +63,22 @@ pub(super) async fn order(
     };
     let operation = if dry_run { "site_dry_run" } else { operation };
     let audit = (operation, format!("{order:?}"));
+    let keyed = KeyedRoleChange::of(&state.service, state.sites.as_ref(), &context, order).await;
+    if let Some(keyed) = &keyed {
+        if let Some(plan) = keyed.earlier_result().await {
+            return Ok((Repeated(true), Json(plan)));
+        }
+        keyed.begin().await;
+    }
     let plan = administer(&state, &context, audit, |sites| sites.order(order, dry_run)).await?;
     let RoleChangePlan { steps, kept_revision, loss_ms_max, overrides, duration, epoch } = plan;
+    if let Some(keyed) = &keyed {
+        keyed.finish(epoch).await;
+    }
     let duration_ms = whole_ms(duration);
     let plan =
         SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };
-    Ok(Json(plan))
+    Ok((Repeated(false), Json(plan)))
 }
 
 /// `POST /v1/dr/cancel`.
