@@ -8,6 +8,8 @@
 #                 real time, and need a quiet machine
 #   plants        every planted bug, with up to 50 seeds until it is detected
 #   slow-machine  the first tier beside four busy loops, without and with syncs that take 80 ms longer
+#   releases      the tests of compatibility against the real binaries of the releases, and the
+#                 upgrades of running clusters from the last one
 #   etcd-client   the crate `etcd-client` against real processes, with the lints of its workspace
 #   doc           rustdoc for every crate, without warnings
 #   swarm         1,000 swarm seeds
@@ -26,8 +28,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-PARTS=(tests plants slow-machine etcd-client doc swarm scenarios damaged-logs fresh recovery jitter
-    maintenance sites failovers load kubernetes)
+PARTS=(tests plants slow-machine releases etcd-client doc swarm scenarios damaged-logs fresh recovery
+    jitter maintenance sites failovers load kubernetes)
 out=long-run
 target=${CARGO_TARGET_DIR:-target}
 
@@ -54,6 +56,15 @@ run_part() { # NAME
             for sync_ms in 0 80; do
                 scripts/slow-machine.sh "$sync_ms" cargo test --workspace --locked --no-fail-fast
             done
+            ;;
+        releases)
+            local last
+            MAINSTAY_RELEASES=run cargo test --workspace --test system --locked \
+                -- --include-ignored compatibility::
+            # The first commit in the changelog's table.
+            last=$(scripts/build-release.sh "$(grep -m 1 -oE '\| [0-9a-f]{7,} \|' CHANGELOG.md | tr -d '| ')")
+            scripts/check-upgrade.sh "$last"
+            scripts/check-upgrade-sites.sh "$last"
             ;;
         etcd-client)
             scripts/etcd-client.sh clippy --all-targets -- --deny warnings

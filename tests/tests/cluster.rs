@@ -17,7 +17,7 @@ mod http_receiver;
 mod manual;
 mod membership;
 mod monitoring;
-mod released;
+pub(crate) mod released;
 mod runbook;
 mod rust_client;
 mod security;
