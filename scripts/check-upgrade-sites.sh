@@ -5,6 +5,7 @@
 #
 # The sites switch over and back while they run different versions. In the end the primary is lost,
 # and the standby and the archive must have every acknowledged write, also those of the old program.
+# A lock and a lease must last throughout, and a watch until that failover, which ends every watch.
 set -euo pipefail
 
 # shellcheck source=scripts/upgrading.sh
@@ -33,6 +34,7 @@ written=0
 write() { # VALUE: also waits for the chain's first base, without which it could not be restored
   for _ in $(seq 10); do succeeds put "key/$((++written))" "$1"; done
   succeeds backup verify
+  check_holders
 }
 switch_over() {
   succeeds dr switchover --dry-run
@@ -48,6 +50,7 @@ write_and_switch() { # STAGE
 }
 
 for site in c a b; do start "$site" "$old"; done
+start_holders
 write_and_switch "both old"
 start b "$new"
 write_and_switch "new standby"
@@ -58,6 +61,8 @@ write_and_switch "both new"
 succeeds dr switchover --dry-run
 end_process "${pids[a]}" KILL 2>/dev/null
 succeeds put after failover
+check_lock_and_lease
+echo "the lock, the lease and the watch have lasted, with $watched changes"
 [[ $("$new" get key/ --prefix --count-only) == "$written" ]]
 succeeds restore --from "$work/archive" --revision 10 --dry-run
 succeeds backup verify

@@ -6,7 +6,7 @@
 # Each node leads when it is stopped. While the versions are mixed, leadership is handed from an old
 # node to a new one and back. Every hand-over must reach its target in the next term. In the end no
 # write may have failed, be lost or have taken effect twice, and all nodes must have the same state
-# hash. Needs curl.
+# hash. A lock, a lease and a watch must last throughout. Needs curl.
 set -euo pipefail
 
 # shellcheck source=scripts/upgrading.sh
@@ -52,7 +52,15 @@ upgrade() { # N
   succeeds health
   after="$(term_of $((($1 + 1) % 3)))"
   ((after == before + 1)) || fail "m$1 stopped in term $before, and now it is term $after"
+  check_holders
   echo "m$1 handed over when it stopped, and runs the new program"
+}
+
+# shellcheck disable=SC2329 # wait_for calls it
+has_newest_format() {
+  local report
+  report="$(call 0 /v1/node | grep -o '"formats":{[^}]*')"
+  [[ $(text in_force <<<"$report") == "$(text newest <<<"$report")" ]]
 }
 
 states_agree() { # sets `states` to the revision and the hash of each node
@@ -67,6 +75,7 @@ states_agree() { # sets `states` to the revision and the hash of each node
 
 for n in 0 1 2; do start_mainstay_node "$n" "$work" "$old"; done
 succeeds health
+start_holders
 
 # Writes until it is interrupted, then reads every acknowledged write. Its client is the old one,
 # as that of a program which nobody rebuilt.
@@ -84,6 +93,10 @@ for n in 0 1; do
 done
 upgrade 2
 hand_over 2
+wait_for has_newest_format
+check_holders
+echo "the lock, the lease and the watch have lasted, with $watched changes"
+for holder in "${holders[@]}"; do end_process "$holder"; done
 
 kill -INT "$load"
 status=0

@@ -34,3 +34,48 @@ succeeds() { # ARGUMENTS...: of the new program, within half a minute; its outpu
   done
   fail "mainstay $* does not succeed: $(cat "$work/said")"
 }
+
+# ---- clients that run throughout an upgrade -----------------------------------------------------
+# They are commands of the old program, as in a deployment whose clients nobody has upgraded. Their
+# time to live outlasts a failover between sites.
+
+declare -A holders=() # what is held -> the process id of its holder
+watched=0             # the number of changes that the watch has to report
+
+start_holders() {
+  local lease revision
+  succeeds put watched 0 --output json
+  revision="$(field revision <"$work/said")"
+  lease="$("$old" lease grant 40s --id-only)"
+  succeeds put leased here --lease "$lease"
+  daemon "$work/lease.log" "$old" lease keep-alive "$lease" --timeout 40s
+  holders[lease]=$!
+  daemon "$work/watch.out" "$old" watch watched --from-revision "$((revision + 1))"
+  holders[watch]=$!
+  # shellcheck disable=SC2016 # the command's shell expands the token
+  daemon "$work/lock.log" "$old" lock held --ttl 40s \
+    sh -c 'echo "$MAINSTAY_FENCING_TOKEN" >"$0"; while kill -0 "$PPID"; do sleep 1; done' "$work/token"
+  holders[lock]=$!
+  wait_for test -s "$work/token"
+}
+
+check_lock_and_lease() {
+  local status=0
+  is_alive "${holders[lock]}" || fail "the holder of the lock has exited"
+  is_alive "${holders[lease]}" || fail "the holder of the lease has exited"
+  succeeds get leased
+  succeeds put guarded yes --if-lock "held:$(<"$work/token")"
+  "$new" lock --wait 0s held true 2>"$work/said" || status=$?
+  ((status == 3)) || fail "a second request for the lock exited with $status: $(cat "$work/said")"
+}
+
+has_seen_every_change() {
+  [[ $(grep -o 'change-[0-9]*' "$work/watch.out") == "$(seq -f 'change-%g' "$watched")" ]]
+}
+
+check_holders() {
+  check_lock_and_lease
+  watched=$((watched + 1))
+  succeeds put watched "change-$watched" --idempotency-key "change-$watched"
+  wait_for has_seen_every_change
+}
