@@ -8,7 +8,7 @@ use std::{
     collections::BTreeMap,
     fs,
     io::{self, Write as _},
-    net::TcpListener,
+    net::{Ipv4Addr, TcpListener},
     os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
@@ -17,6 +17,7 @@ use anyhow::{Context, bail};
 use mainstay_scenario::NodeOptions;
 use mainstay_tls::authority::IssuedCertificate;
 use serde::{Deserialize, Serialize};
+use tokio::net::TcpSocket;
 
 use crate::{commands::dev::local_cluster::sites, exit::UsageError, output::format::count};
 
@@ -349,18 +350,29 @@ fn stepped_ports(nodes: u16, base_port: u16) -> anyhow::Result<Vec<(u16, u16)>> 
     }
 }
 
-/// Ports that are free at the moment.
+/// Finds two free ports for each node.
+///
+/// On Linux, they stay reserved until this process ends. Otherwise the system could give one to
+/// another program before its node has started, or while the node is down. A socket that is bound
+/// with `SO_REUSEADDR` and does not listen reserves a port, but does not keep the node from it.
 fn free_ports(nodes: u16) -> anyhow::Result<Vec<(u16, u16)>> {
-    // All listeners stay open until all ports are known, so that no port is returned twice.
-    let mut held = Vec::new();
-    for _ in 0..nodes * 2 {
-        held.push(TcpListener::bind("127.0.0.1:0").context("find a free port")?);
+    let (mut sockets, mut ports) = (Vec::new(), Vec::new());
+    let mut reserve = || {
+        let socket = TcpSocket::new_v4()?;
+        socket.set_reuseaddr(true)?;
+        socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+        let port = socket.local_addr()?.port();
+        sockets.push(socket);
+        io::Result::Ok(port)
+    };
+    for _node in 0..nodes {
+        let client_port = reserve().context("find a free port")?;
+        ports.push((client_port, reserve().context("find a free port")?));
     }
-    let mut ports = Vec::new();
-    for listener in &held {
-        ports.push(listener.local_addr().context("find a free port")?.port());
+    if cfg!(target_os = "linux") {
+        sockets.leak();
     }
-    Ok(ports.chunks_exact(2).map(|pair| (pair[0], pair[1])).collect())
+    Ok(ports)
 }
 
 /// Returns an error if the command line asks for another size or other ports than the existing
@@ -471,6 +483,15 @@ mod tests {
         assert!(error.contains("cluster of 2 nodes, not 3"), "{error}");
         let error = error_of(DevClusterLayout::open(directory.path(), None, Some(1), None));
         assert!(error.contains("leave --base-port out"), "{error}");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn a_free_port_stays_reserved_for_its_node() {
+        let address = (Ipv4Addr::LOCALHOST, free_ports(1).expect("free ports")[0].0);
+        let other_program = TcpSocket::new_v4().expect("a socket");
+        other_program.bind(address.into()).expect_err("the port is reserved");
+        TcpListener::bind(address).expect("a node can listen");
     }
 
     #[test]
