@@ -87,7 +87,8 @@ pub use restore::{
     verification::{ArchiveVerification, verify},
 };
 pub use sites::{
-    RoleChangeError, RoleChangePlan, SiteObservations, Sites, SitesOptions, WitnessError,
+    CheckedOrder, RoleChangeError, RoleChangePlan, SiteObservations, Sites, SitesOptions,
+    WitnessError,
 };
 pub use snapshot_file::{
     SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,

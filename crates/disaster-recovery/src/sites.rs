@@ -64,7 +64,7 @@ use crate::{
 
 pub(crate) use self::witness_client::{ENDPOINTS_MAX, WitnessClient};
 pub use self::{
-    commands::{RoleChangeError, RoleChangePlan},
+    commands::{CheckedOrder, RoleChangeError, RoleChangePlan},
     observations::SiteObservations,
     witness_client::WitnessError,
 };

@@ -65,28 +65,24 @@ pub struct RoleChangePlan {
     pub epoch: u64,
 }
 
-impl Sites {
-    /// Checks an order. Unless it is a dry run, stores it and waits until the primary that it asks for
-    /// takes writes.
+/// An order that this site can carry out, and that is not stored yet.
+pub struct CheckedOrder<'a> {
+    order: Order,
+    decision: Decision<'a>,
+    change: Change,
+    /// What the order would do.
+    pub plan: RoleChangePlan,
+}
+
+impl<'a> CheckedOrder<'a> {
+    /// Stores the order, and waits until the primary that it asks for takes writes.
     ///
     /// # Errors
-    /// [`RoleChangeError`].
-    pub fn order(
-        &self,
-        order: Order,
-        dry_run: bool,
-    ) -> BoxFuture<'_, Result<RoleChangePlan, RoleChangeError>> {
+    /// [`RoleChangeError`]. The order is refused if the site has changed since the check.
+    pub fn carry_out(self) -> BoxFuture<'a, Result<RoleChangePlan, RoleChangeError>> {
         Box::pin(async move {
-            let mut decision = Decision::new(self, self.current_view().await?);
-            let change = match decision.run(|facts| check_order(order, facts)).await {
-                Step::Change(change) => change,
-                Step::Wait(obstacle) => return Err(obstacle.into()),
-                other => unreachable!("an order is stored or refused, and not {other:?}"),
-            };
-            let (plan, started) = (decision.plan(order, &change).await?, Instant::now());
-            if dry_run {
-                return Ok(plan);
-            }
+            let Self { order, decision, change, plan } = self;
+            let (sites, started) = (decision.sites, Instant::now());
             let is_stored = match decision.change(&change).await {
                 Err(SiteStepError::Refused(Refusal::SiteChanged)) => {
                     return Err(Obstacle::Busy.into());
@@ -98,10 +94,45 @@ impl Sites {
             };
             match order {
                 Order::Cancel | Order::ForcedCancel if is_stored => {}
-                Order::Cancel | Order::ForcedCancel => return Err(self.unfinished()),
-                _ => self.await_outcome(&decision.view, &change).await?,
+                Order::Cancel | Order::ForcedCancel => return Err(sites.unfinished()),
+                _ => sites.await_outcome(&decision.view, &change).await?,
             }
             Ok(RoleChangePlan { duration: started.elapsed(), ..plan })
+        })
+    }
+}
+
+impl Sites {
+    /// Checks an order, and carries it out unless it is a dry run.
+    ///
+    /// # Errors
+    /// [`RoleChangeError`].
+    pub fn order(
+        &self,
+        order: Order,
+        dry_run: bool,
+    ) -> BoxFuture<'_, Result<RoleChangePlan, RoleChangeError>> {
+        Box::pin(async move {
+            let checked = self.check(order).await?;
+            if dry_run { Ok(checked.plan) } else { checked.carry_out().await }
+        })
+    }
+
+    /// Checks an order against the newest state of this cluster, which this node has applied
+    /// afterwards.
+    ///
+    /// # Errors
+    /// [`RoleChangeError::Refused`].
+    pub fn check(&self, order: Order) -> BoxFuture<'_, Result<CheckedOrder<'_>, RoleChangeError>> {
+        Box::pin(async move {
+            let mut decision = Decision::new(self, self.current_view().await?);
+            let change = match decision.run(|facts| check_order(order, facts)).await {
+                Step::Change(change) => change,
+                Step::Wait(obstacle) => return Err(obstacle.into()),
+                other => unreachable!("an order is stored or refused, and not {other:?}"),
+            };
+            let plan = decision.plan(order, &change).await?;
+            Ok(CheckedOrder { order, decision, change, plan })
         })
     }
 

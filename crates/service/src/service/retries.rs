@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
-use mainstay_kv::Txn;
-use mainstay_world::Instant;
+use mainstay_kv::{Store, Txn};
+use mainstay_world::{Instant, sleep};
 use serde::Serialize;
 
 use crate::{
-    auth::rules::Access, context::RequestContext, request_id::RequestId, service::Service,
-    write::command,
+    auth::rules::Access, context::RequestContext, error::ServiceError, request_id::RequestId,
+    service::Service, write::command,
 };
 
-/// The longest time for which a command waits for its marks to be read or written.
-const MARK_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a command tries to write its mark, with fast links and disks.
+const MARK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause after an attempt that the node has rejected.
+const MARK_RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 impl Service {
     /// The id of the administrative command `content`, for this user. It is `None` for a dry run, for
@@ -30,22 +33,37 @@ impl Service {
     }
 
     /// Stores `mark` for the command `id` among the idempotency keys, where every node of both sites
-    /// finds it. A site that takes no writes stores nothing, and the command runs all the same.
-    pub async fn add_mark(&self, context: &RequestContext, id: RequestId, mark: u64) {
-        let (origin, deadline) = (id.origin(mark), Instant::now() + MARK_TIMEOUT);
-        let context = RequestContext { origin, deadline, ..context.clone() };
-        let nothing = Txn { compares: Vec::new(), success: Vec::new(), failure: Vec::new() };
-        if let Err(error) = self.0.pipeline.write(&context, command::txn(nothing)).await {
-            tracing::info!(%error, "another node may not recognise a retry of this command");
+    /// finds it. It waits for a site that is about to take writes, as after a role change.
+    ///
+    /// # Errors
+    /// As [`Service::put`], for the last attempt.
+    pub async fn add_mark(
+        &self,
+        context: &RequestContext,
+        id: RequestId,
+        mark: u64,
+    ) -> Result<(), ServiceError> {
+        let deadline = Instant::now() + MARK_TIMEOUT + self.consensus().commit_time();
+        let context = RequestContext { origin: id.origin(mark), deadline, ..context.clone() };
+        loop {
+            let nothing = Txn { compares: Vec::new(), success: Vec::new(), failure: Vec::new() };
+            match self.0.pipeline.write(&context, command::txn(nothing)).await {
+                Err(ServiceError::RequestRejection(_) | ServiceError::OutcomeUnknown { .. })
+                    if Instant::now() + MARK_RETRY_PAUSE < deadline =>
+                {
+                    sleep(MARK_RETRY_PAUSE).await;
+                }
+                written => return written.map(drop),
+            }
         }
     }
 
-    /// The marks of the command `id`, in ascending order.
-    pub async fn marks(&self, context: &RequestContext, id: RequestId) -> Vec<u64> {
-        // Without a quorum the command itself fails, so the marks of this node are enough.
-        drop(self.consensus().read_index(Instant::now() + MARK_TIMEOUT).await);
+    /// The highest mark of the command `id` that this node has applied.
+    #[must_use]
+    pub fn last_mark(&self, context: &RequestContext, id: RequestId) -> Option<u64> {
         let principal = self.principal(context);
-        self.consensus().read(|store| id.writes(store, &principal).map(|(mark, _)| mark).collect())
+        let last = |store: &Store| id.writes(store, &principal).next_back().map(|(mark, _)| mark);
+        self.consensus().read(last)
     }
 
     /// The name under which the store remembers the writes of a client.

@@ -3,8 +3,8 @@
 use std::fs;
 
 use mainstay_tests::{
-    BackgroundWriter, Client, CommandLine, RunbookRunner, Signal, cluster_permit, free_port_range,
-    send, until,
+    BackgroundWriter, Client, CommandLine, Response, RunbookRunner, Signal, cluster_permit,
+    free_port_range, send, until,
 };
 use serde_json::Value;
 
@@ -318,23 +318,16 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
 async fn a_role_change_that_is_retried_at_either_site_changes_the_roles_once() {
     let mut runner = sites("").await;
     let clients = ["n1", "n2"].map(|name| runner.client(name));
-    let send = async |site: usize, path: &str| {
-        until(path, async || {
-            let response = clients[site].request("POST", path).key("same").response().await;
-            if response.status == 200 { Ok(response) } else { Err(response.text()) }
-        })
-        .await
-    };
     for (path, first, retries) in [
         ("/v1/dr/drill", 0, &[1, 0][..]),
         ("/v1/dr/switchover", 0, &[1, 0]),
         ("/v1/dr/failback", 1, &[0, 1]),
         ("/v1/dr/failover?force=true", 1, &[1]),
     ] {
-        let done = send(first, path).await;
+        let done = retry_with_one_key(&clients[first], path).await;
         assert_eq!(done.header("mainstay-repeated"), "", "{path}");
         for site in retries {
-            let retry = send(*site, path).await;
+            let retry = retry_with_one_key(&clients[*site], path).await;
             assert_eq!(retry.header("mainstay-repeated"), "true", "{path} at {site}");
             assert_eq!(retry.json()["epoch"], done.json()["epoch"], "{path} at {site}");
         }
@@ -342,6 +335,37 @@ async fn a_role_change_that_is_retried_at_either_site_changes_the_roles_once() {
     // A restart forgets the response, but not the mark.
     runner.kill("n2").await;
     runner.start("n2");
-    succeeds(&runner, "mainstay put after restart").await;
-    assert_eq!(send(1, "/v1/dr/failover?force=true").await.header("mainstay-repeated"), "true");
+    let retry = retry_with_one_key(&clients[1], "/v1/dr/failover?force=true").await;
+    assert_eq!(retry.header("mainstay-repeated"), "true");
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn copies_of_a_role_change_that_race_at_both_sites_change_the_roles_once() {
+    let runner = sites("").await;
+    let [n1, n2] = ["n1", "n2"].map(|name| runner.client(name));
+    // In the middle of a drill, the standby is the primary and could begin a drill of its own.
+    for (path, epoch) in
+        [("/v1/dr/drill", "3"), ("/v1/dr/switchover", "4"), ("/v1/dr/failback", "5")]
+    {
+        let copies = tokio::join!(retry_with_one_key(&n1, path), retry_with_one_key(&n2, path));
+        let copies = <[Response; 2]>::from(copies);
+        assert_eq!(
+            copies.each_ref().map(|copy| copy.json()["epoch"].clone()),
+            [epoch; 2],
+            "{path}"
+        );
+        let retries = copies.iter().filter(|copy| copy.header("mainstay-repeated") == "true");
+        assert_eq!(retries.count(), 1, "{path}");
+    }
+}
+
+/// Sends a command with the same idempotency key until it succeeds.
+async fn retry_with_one_key(client: &Client, path: &str) -> Response {
+    until(path, async || {
+        let sent = client.request("POST", path).key("same").send().await;
+        let response = sent.map_err(|error| error.to_string())?;
+        if response.status == 200 { Ok(response) } else { Err(response.text()) }
+    })
+    .await
 }

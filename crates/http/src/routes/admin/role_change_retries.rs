@@ -5,15 +5,17 @@
 //! primary can write that mark: a planned change writes it before it begins, and a failover after it
 //! has finished.
 
-use mainstay_api::SitePlan;
-use mainstay_disaster_recovery::{RoleChange, Sites};
-use mainstay_kv::{SiteEvent, SiteEventKind};
+use std::time::Duration;
+
+use mainstay_disaster_recovery::{RoleChange, RoleChangeError, RoleChangePlan, Sites};
+use mainstay_kv::{Site, SiteEvent, SiteEventKind};
 use mainstay_service::{RequestContext, RequestId, Service};
+
+use crate::response::Repeated;
 
 /// A role change that has an idempotency key or a session number.
 pub(super) struct KeyedRoleChange<'a> {
     service: &'a Service,
-    sites: &'a Sites,
     context: &'a RequestContext,
     change: RoleChange,
     id: RequestId,
@@ -23,60 +25,146 @@ impl<'a> KeyedRoleChange<'a> {
     /// `None` if a retry of the request cannot be recognised.
     pub(super) async fn of(
         service: &'a Service,
-        sites: Option<&'a Sites>,
         context: &'a RequestContext,
         change: RoleChange,
     ) -> Option<Self> {
-        let id = service.command_id(context, &("role change", format!("{change:?}"))).await?;
-        Some(Self { service, sites: sites?, context, change, id })
+        let id = service.command_id(context, &("role change", stored_name(change))).await?;
+        Some(Self { service, context, change, id })
     }
 
-    /// The response for a retry, if an earlier copy of the request has changed the roles.
-    pub(super) async fn earlier_result(&self) -> Option<SitePlan> {
-        let epoch = self.service.marks(self.context, self.id).await.pop()?;
-        let site = self.sites.consensus().site();
-        let event = site.history.iter().rfind(|event| event.epoch == epoch && self.leads_to(event));
-        // The mark of a planned change does not say whether that change has finished.
-        (event.is_some() || self.is_failover()).then(|| SitePlan {
-            dry_run: false,
+    /// Changes the roles, unless an earlier copy of the request has done so.
+    pub(super) async fn run_once(
+        &self,
+        sites: &Sites,
+    ) -> Result<(Repeated, RoleChangePlan), RoleChangeError> {
+        // The check can take seconds, which most retries need not wait for.
+        if let Some(plan) = self.earlier_result(sites)? {
+            return Ok((Repeated(true), plan));
+        }
+        let checked = sites.check(self.change).await;
+        // Only now does this node have every mark that is older than the state that was checked.
+        if let Some(plan) = self.earlier_result(sites)? {
+            return Ok((Repeated(true), plan));
+        }
+        let checked = checked?;
+        let epoch = checked.plan.epoch;
+        let (marked, mut plan);
+        if is_failover(self.change) {
+            plan = checked.carry_out().await?;
+            marked = self.service.add_mark(self.context, self.id, epoch).await;
+        } else {
+            marked = self.service.add_mark(self.context, self.id, epoch).await;
+            plan = checked.carry_out().await?;
+        }
+        // Earlier releases ignored the key, so it is no reason to fail.
+        plan.steps.extend(marked.err().map(|error| {
+            format!(
+                "a retry may run again, because the idempotency key could not be stored: {error}"
+            )
+        }));
+        Ok((Repeated(false), plan))
+    }
+
+    fn earlier_result(&self, sites: &Sites) -> Result<Option<RoleChangePlan>, RoleChangeError> {
+        let Some(epoch) = self.service.last_mark(self.context, self.id) else { return Ok(None) };
+        result_of_mark(self.change, epoch, &sites.consensus().site())
+    }
+}
+
+/// What has become of a `change` that has marked `epoch`; `None` if it can be tried again.
+///
+/// # Errors
+/// If the roles have changed since it began, and not yet, or not at all, as it asked.
+fn result_of_mark(
+    change: RoleChange,
+    epoch: u64,
+    site: &Site,
+) -> Result<Option<RoleChangePlan>, RoleChangeError> {
+    let event = site.history.iter().rfind(|event| event.epoch == epoch && records(change, event));
+    // The mark of a planned change does not say whether that change has finished.
+    if event.is_some() || is_failover(change) {
+        return Ok(Some(RoleChangePlan {
             steps: vec![
                 "an earlier request with this idempotency key has changed the roles".into(),
             ],
             kept_revision: event.map_or(0, |event| event.revision),
-            loss_ms_max: (!self.is_failover()).then_some(0),
+            loss_ms_max: (!is_failover(change)).then_some(0),
             overrides: None,
-            duration_ms: event.and_then(|event| event.rto_ms).unwrap_or_default(),
+            duration: Duration::from_millis(event.and_then(|event| event.rto_ms).unwrap_or(0)),
             epoch,
-        })
+        }));
     }
+    // A drill takes two epochs: there and back.
+    let began_in = epoch.saturating_sub(if change == RoleChange::Drill { 2 } else { 1 });
+    if site.chain.epoch <= began_in {
+        return Ok(None);
+    }
+    Err(RoleChangeError::Refused(
+        "an earlier request with this idempotency key has begun a role change, which is still under \
+         way or has ended differently; see mainstay dr history, and use a new key for another change"
+            .to_owned(),
+    ))
+}
 
-    /// Marks a planned change that is about to begin, with the epoch that its dry run gives.
-    pub(super) async fn begin(&self) {
-        if !self.is_failover()
-            && let Ok(plan) = self.sites.order(self.change, true).await
-        {
-            self.service.add_mark(self.context, self.id, plan.epoch).await;
+const fn is_failover(change: RoleChange) -> bool {
+    matches!(change, RoleChange::Failover | RoleChange::ForcedFailover)
+}
+
+/// Whether this kind of `change` records `event` at one of the sites.
+const fn records(change: RoleChange, event: &SiteEvent) -> bool {
+    use SiteEventKind::{Failover, HandedOver, Switchover, SwitchoverDrill};
+    match event.kind {
+        Failover => is_failover(change),
+        Switchover | SwitchoverDrill | HandedOver => !is_failover(change),
+        _ => false,
+    }
+}
+
+/// The name from which the key of a mark is derived. It must be the same in every version.
+const fn stored_name(change: RoleChange) -> &'static str {
+    match change {
+        RoleChange::Switchover => "switchover",
+        RoleChange::Failback => "failback",
+        RoleChange::Drill => "drill",
+        RoleChange::Failover => "failover",
+        RoleChange::ForcedFailover => "forced failover",
+        RoleChange::Cancel => "cancel",
+        RoleChange::ForcedCancel => "forced cancel",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_kv::Chain;
+
+    use super::*;
+
+    /// What a retry of `change`, which has marked epoch 5, gets at a site in `epoch` that it has
+    /// entered with the event `kind`.
+    fn retry(change: RoleChange, epoch: u64, kind: SiteEventKind) -> &'static str {
+        let detail = String::new();
+        let event =
+            SiteEvent { wall_ms: 0, kind, epoch, revision: 1, rto_ms: None, rpo_ms: None, detail };
+        let chain = Chain { epoch, ..Chain::default() };
+        match result_of_mark(change, 5, &Site { chain, history: vec![event], ..Site::default() }) {
+            Ok(None) => "runs again",
+            Ok(Some(_plan)) => "repeated",
+            Err(_refused) => "rejected",
         }
     }
 
-    /// Marks a failover that has led to `epoch`.
-    pub(super) async fn finish(&self, epoch: u64) {
-        if self.is_failover() {
-            self.service.add_mark(self.context, self.id, epoch).await;
-        }
-    }
+    #[test]
+    fn a_marked_change_runs_again_only_while_the_roles_are_as_it_found_them() {
+        use RoleChange::{Drill, ForcedFailover, Switchover};
+        use SiteEventKind as Event;
 
-    const fn is_failover(&self) -> bool {
-        matches!(self.change, RoleChange::Failover | RoleChange::ForcedFailover)
-    }
-
-    /// Whether this kind of change records `event` at one of the sites.
-    fn leads_to(&self, event: &SiteEvent) -> bool {
-        use SiteEventKind::{Failover, HandedOver, Switchover, SwitchoverDrill};
-        match event.kind {
-            Failover => self.is_failover(),
-            Switchover | SwitchoverDrill | HandedOver => !self.is_failover(),
-            _ => false,
-        }
+        assert_eq!(retry(Switchover, 4, Event::SwitchoverAbandoned), "runs again");
+        assert_eq!(retry(Switchover, 5, Event::Switchover), "repeated");
+        assert_eq!(retry(Switchover, 5, Event::HandedOver), "repeated");
+        assert_eq!(retry(Switchover, 5, Event::Failover), "rejected");
+        assert_eq!(retry(Drill, 3, Event::SwitchoverAbandoned), "runs again");
+        assert_eq!(retry(Drill, 4, Event::SwitchoverDrill), "rejected");
+        assert_eq!(retry(Drill, 5, Event::Switchover), "repeated");
+        assert_eq!(retry(ForcedFailover, 5, Event::Fill), "repeated");
     }
 }

@@ -63,22 +63,18 @@ pub(super) async fn order(
     };
     let operation = if dry_run { "site_dry_run" } else { operation };
     let audit = (operation, format!("{order:?}"));
-    let keyed = KeyedRoleChange::of(&state.service, state.sites.as_ref(), &context, order).await;
-    if let Some(keyed) = &keyed {
-        if let Some(plan) = keyed.earlier_result().await {
-            return Ok((Repeated(true), Json(plan)));
-        }
-        keyed.begin().await;
-    }
-    let plan = administer(&state, &context, audit, |sites| sites.order(order, dry_run)).await?;
+    let keyed = KeyedRoleChange::of(&state.service, &context, order).await;
+    let run = async |sites| match &keyed {
+        Some(keyed) => keyed.run_once(sites).await,
+        None => Ok((Repeated(false), sites.order(order, dry_run).await?)),
+    };
+    let (repeated, plan) =
+        administer(&state, &context, audit, |sites| Box::pin(run(sites))).await?;
     let RoleChangePlan { steps, kept_revision, loss_ms_max, overrides, duration, epoch } = plan;
-    if let Some(keyed) = &keyed {
-        keyed.finish(epoch).await;
-    }
     let duration_ms = whole_ms(duration);
     let plan =
         SitePlan { dry_run, steps, kept_revision, loss_ms_max, overrides, duration_ms, epoch };
-    Ok((Repeated(false), Json(plan)))
+    Ok((repeated, Json(plan)))
 }
 
 /// `POST /v1/dr/cancel`.
