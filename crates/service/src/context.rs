@@ -6,6 +6,9 @@ use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use mainstay_kv::{Origin, auth::Secret};
 use mainstay_world::Instant;
+use serde::Serialize;
+
+use crate::request_id::RequestId;
 
 /// The context of one request, created before the request is dispatched and passed down to the
 /// store.
@@ -63,6 +66,17 @@ impl RequestContext {
     /// remembers whatever outcome the request has. Through etcd's API, only changes are remembered.
     pub(crate) fn has_own_origin(&self) -> bool {
         self.origin != Origin::Unnumbered && self.listener == ClientApi::Native
+    }
+
+    /// Whether a retry of this request can be recognised: it has an idempotency key or a session
+    /// number, and is no dry run.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        self.origin != Origin::Unnumbered && !self.dry_run
+    }
+
+    /// The id of this request, which asks for `content`; `None` unless it [`Self::is_repeatable`].
+    pub(crate) fn request_id(&self, content: &impl Serialize) -> Option<RequestId> {
+        self.is_repeatable().then(|| RequestId::of(&self.origin, content))
     }
 
     /// A copy with another priority. Boxed: few requests need it, and it keeps the futures of all

@@ -17,10 +17,9 @@ const DERIVED: u8 = 0;
 pub struct RequestId([u8; 32]);
 
 impl RequestId {
-    /// The id of the request with this `origin` and `content`; `None` if the client has sent neither
-    /// a key nor a session number.
-    pub(crate) fn of(origin: &Origin, content: &impl Serialize) -> Option<Self> {
-        (*origin != Origin::Unnumbered).then(|| Self::digest(&(origin, content)))
+    /// The id of the request with this `origin` and `content`.
+    pub(crate) fn of(origin: &Origin, content: &impl Serialize) -> Self {
+        Self::digest(&(origin, content))
     }
 
     /// The id of one part of the request, whose writes are numbered separately.
@@ -49,7 +48,7 @@ impl RequestId {
     pub(crate) fn last_change<'a>(&self, store: &'a Store, principal: &str) -> Option<&'a Applied> {
         let mut newest_first =
             self.writes(store, principal).rev().map(|(_number, applied)| applied);
-        newest_first.find(|applied| applied.result.as_ref().is_ok_and(has_effect))
+        newest_first.find(|applied| has_changed_store(applied))
     }
 
     /// Whether `origin` is one of [`Self::origin`].
@@ -66,6 +65,11 @@ impl RequestId {
             mainstay_codec::encode(content).expect("requests have no sequences of unknown length");
         Self(Sha256::digest(bytes).into())
     }
+}
+
+/// Whether a write that the store remembers has succeeded and changed something.
+pub(crate) fn has_changed_store(applied: &Applied) -> bool {
+    applied.result.as_ref().is_ok_and(has_effect)
 }
 
 /// Whether a write with this outcome has changed the store.
@@ -92,7 +96,7 @@ mod tests {
     use super::*;
 
     fn id(key: &'static str, content: &str) -> RequestId {
-        RequestId::of(&Origin::Key(key.into()), &content).expect("has a key")
+        RequestId::of(&Origin::Key(key.into()), &content)
     }
 
     #[test]
@@ -108,7 +112,6 @@ mod tests {
             assert!(!origins[..at].contains(origin), "{at}");
             assert!(matches!(origin, Origin::Key(key) if key.len() <= IDEMPOTENCY_KEY_LEN_MAX));
         }
-        assert_eq!(RequestId::of(&Origin::Unnumbered, &"a"), None);
     }
 
     /// A retry may reach a node of another version, which has to derive the same key.

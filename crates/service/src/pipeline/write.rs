@@ -16,7 +16,7 @@ use crate::{
     error::{Denied, ServiceError},
     pipeline::Pipeline,
     read::values::read_with_values,
-    request_id::{RequestId, has_effect},
+    request_id::{RequestId, has_changed_store, has_effect},
     response::WriteResult,
     write::{
         command::{TypedCommand, cost},
@@ -73,10 +73,10 @@ impl Pipeline {
         proposal: &mut Proposal,
         mut sample: Option<&mut WriteSample>,
     ) -> Result<WriteResult<Outcome>, ServiceError> {
-        let id = RequestId::of(&context.origin, &proposal.command).expect("the write has a key");
+        let id = RequestId::of(&context.origin, &proposal.command);
         let principal = self.authorizer.principal(&context.identity);
         let next_number = |store: &Store| match id.writes(store, &principal).next_back() {
-            Some((number, last)) if last.result.as_ref().is_ok_and(has_effect) => number,
+            Some((number, last)) if has_changed_store(last) => number,
             Some((number, _without_effect)) => number + 1,
             None => 0,
         };

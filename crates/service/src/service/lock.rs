@@ -32,7 +32,6 @@ use crate::{
         validation::check_range,
         values::{complete, pairs_bytes},
     },
-    request_id::RequestId,
     response::{Consistency, ReadResult, TxnResult},
     service::Service,
 };
@@ -112,8 +111,7 @@ impl Service {
     ) -> Result<LockRelease, LockError> {
         let (shared, token) = (self.queue(&guard.name)?, guard.token);
         // The client may have used the same key for the acquisition.
-        let id = RequestId::of(&context.origin, &("release", &guard.name, token));
-        let id = id.filter(|_id| !context.dry_run);
+        let id = context.request_id(&("release", &guard.name, token));
         let principal = id.map(|_id| self.principal(context)).unwrap_or_default();
         let mut context = step(context, context.deadline);
         let found = self.read_queue(&context, &shared, |store, state| {
@@ -350,11 +348,6 @@ fn step(context: &RequestContext, deadline: Instant) -> RequestContext {
 /// a rate or a queue.
 fn next_step(context: &RequestContext) -> RequestContext {
     RequestContext { priority: Priority::Urgent, ..step(context, Instant::now() + STEP_TIMEOUT) }
-}
-
-/// Whether the store recognises a repetition of the call.
-fn is_repeatable(context: &RequestContext) -> bool {
-    context.origin != Origin::Unnumbered && !context.dry_run
 }
 
 const fn equals(range: KeyRange, operand: Operand) -> Compare {

@@ -26,7 +26,7 @@ impl Service {
         context: &RequestContext,
         content: &(impl Serialize + Sync),
     ) -> Option<RequestId> {
-        let id = RequestId::of(&context.origin, content).filter(|_id| !context.dry_run)?;
+        let id = context.request_id(content)?;
         let caller =
             self.0.pipeline.authorizer.authorize(context, Access::Administer).await.ok()?;
         Some(id.part(&caller.user()))

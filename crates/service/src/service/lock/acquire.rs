@@ -20,7 +20,6 @@ use tokio::sync::oneshot;
 use super::{
     StoredState,
     attempt::Attempt,
-    is_repeatable,
     new_lease::{NewLease, has_ended},
     next_step,
     place::{Place, after_joining},
@@ -237,7 +236,7 @@ impl Acquisition {
 
     /// Whether the call has a lease that its caller has no way to find.
     fn has_unknown_lease(&self) -> bool {
-        self.new_lease.is_some() && !is_repeatable(&self.context) && !self.context.dry_run
+        self.new_lease.is_some() && !self.context.is_repeatable() && !self.context.dry_run
     }
 
     /// Takes the caller out of the queue; returns false if another call has its place.

@@ -8,7 +8,6 @@
 
 use mainstay_kv::Origin;
 
-use super::is_repeatable;
 use crate::{context::RequestContext, lock::LockRequest, request_id::RequestId, service::Service};
 
 /// The idempotency keys for the writes of one attempt.
@@ -26,15 +25,13 @@ impl Attempt {
         context: &RequestContext,
         LockRequest { name, limit, lease, .. }: &LockRequest,
     ) -> Option<Self> {
-        let request = RequestId::of(&context.origin, &("acquire", name, limit, lease))?;
-        is_repeatable(context).then(|| {
-            let principal = service.principal(context);
-            let number = service.consensus().read(|store| {
-                let left = request.part(&"leave").last_change(store, &principal);
-                left.map_or(0, |applied| applied.sequence)
-            });
-            Self { request, number }
-        })
+        let request = context.request_id(&("acquire", name, limit, lease))?;
+        let principal = service.principal(context);
+        let number = service.consensus().read(|store| {
+            let left = request.part(&"leave").last_change(store, &principal);
+            left.map_or(0, |applied| applied.sequence)
+        });
+        Some(Self { request, number })
     }
 
     /// For the grant of a new lease. The first attempt uses the `client`'s own key, as all releases

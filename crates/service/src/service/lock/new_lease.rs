@@ -9,7 +9,7 @@ use std::time::Duration;
 use mainstay_kv::{LEASE_TTL_MS_MAX, LOCK_RETRY_FORMAT, Refusal};
 use mainstay_world::{Instant, planted, sleep, sleep_until};
 
-use super::{PATIENCE, is_repeatable, next_step};
+use super::{PATIENCE, next_step};
 use crate::{context::RequestContext, error::ServiceError, service::Service};
 
 /// The time to live of a lease that nobody else knows.
@@ -40,7 +40,7 @@ impl NewLease {
         context: &RequestContext,
         wanted_ms: u64,
     ) -> Result<Self, ServiceError> {
-        let mut begins_short = !is_repeatable(context)
+        let mut begins_short = !context.is_repeatable()
             && !context.dry_run
             && (UNKNOWN_TTL_MS + 1..=LEASE_TTL_MS_MAX).contains(&wanted_ms)
             && service.settings().format >= LOCK_RETRY_FORMAT;
