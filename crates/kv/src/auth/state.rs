@@ -140,11 +140,21 @@ impl Auth {
 
     /// The rows of a snapshot, without the first `skipped` ones.
     pub(crate) fn rows(&self, skipped: usize) -> impl Iterator<Item = AuthRow> {
-        let users = self.users.keys().cloned().map(RowId::User);
-        let roles = self.roles.keys().cloned().map(RowId::Role);
-        let revocations = self.revocations.keys().cloned().map(RowId::Revocation);
-        let ids = std::iter::once(RowId::State).chain(users).chain(roles).chain(revocations);
-        ids.skip(skipped).filter_map(|id| self.row(&id))
+        // Each part is skipped before its names are cloned.
+        let in_users = skipped.saturating_sub(1);
+        let in_roles = in_users.saturating_sub(self.users.size());
+        let in_revocations = in_roles.saturating_sub(self.roles.size());
+        let state = (skipped == 0).then_some(RowId::State);
+        let users = self.users.keys().skip(in_users).cloned().map(RowId::User);
+        let roles = self.roles.keys().skip(in_roles).cloned().map(RowId::Role);
+        let revocations =
+            self.revocations.keys().skip(in_revocations).cloned().map(RowId::Revocation);
+        state
+            .into_iter()
+            .chain(users)
+            .chain(roles)
+            .chain(revocations)
+            .filter_map(|id| self.row(&id))
     }
 
     /// The row `id`, if it exists.
