@@ -111,10 +111,9 @@ impl StorageOptions {
     /// # Panics
     /// If a size or the interval is 0, or a segment cannot hold a header and a frame.
     pub(crate) fn assert_valid(&self) {
-        let smallest = SEGMENT_BYTES_MIN;
         assert!(
-            self.segment_bytes >= smallest && self.first_segment_bytes >= smallest,
-            "a segment holds at least {smallest} bytes"
+            self.segment_bytes.min(self.first_segment_bytes) >= SEGMENT_BYTES_MIN,
+            "a segment holds at least {SEGMENT_BYTES_MIN} bytes"
         );
         assert!(self.preallocate_step_bytes > 0, "segments are filled in steps of some bytes");
         assert!(self.batch_bytes_max > 0, "a batch holds some bytes");

@@ -59,6 +59,7 @@ pub(crate) async fn rewrite_tail(
             replay.frames.push_empty(len);
         }
     }
+    // Read only now, because the start has just removed the reserve and the old spare segment.
     let free = target.disk.free_bytes().await.unwrap_or(u64::MAX);
     let free_after = free.saturating_sub(image.bytes.len() as u64);
     image.store(target, target.options.start_segment_bytes(replay.frames.bytes(), free_after)).await
