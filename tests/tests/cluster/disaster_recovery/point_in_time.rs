@@ -11,7 +11,7 @@ use crate::{
     cluster::{
         cli::refused_starts::assert_refused,
         disaster_recovery::archive::{archived, wait_until_archived},
-        released::{FORMAT_3, unpack},
+        released::{formats::FORMAT_3, unpack},
     },
 };
 
