@@ -182,10 +182,11 @@ impl FormatUpgradeTask {
         let (format, present) = (self.own.formats.1, self.present());
         let (mut of_members, mut by) = format_of_members(&self.node.peers, format, present);
         planted!(self.node.buggify, RaiseFormatEarly, (of_members, by) = (format, BTreeSet::new()));
-        let short_of_memory = self.short_of_memory();
-        if !short_of_memory.is_empty() {
-            of_members = of_members.min(COLD_FORMAT - 1);
-            by.extend(short_of_memory);
+        for (voter, memory) in self.memory_of_voters() {
+            if let Some(limit) = memory.format_limit(present) {
+                of_members = of_members.min(limit);
+                by.insert(voter);
+            }
         }
         let other_site = self.may_have_standby().then(|| self.record.lock().other_site.clone());
         let limit = match other_site {
@@ -198,19 +199,23 @@ impl FormatUpgradeTask {
         (of_members.min(limit), held)
     }
 
-    /// The voters that would refuse writes under the limit of memory that comes with cold values,
-    /// or whose limit is not known yet.
-    fn short_of_memory(&self) -> Vec<u64> {
+    /// Whether each voter could take writes under the memory limit that comes with cold values.
+    fn memory_of_voters(&self) -> Vec<(u64, VoterMemory)> {
         if self.present() >= COLD_FORMAT {
             return Vec::new();
         }
         let needed = self.node.store.read(mainstay_kv::Store::fixed_memory_bytes_once_movable);
         let voters = (self.voter_options)();
-        let short = voters.0.iter().filter(|(id, options)| match options {
-            Some(options) => options.fixed_memory_bytes_max.is_some_and(|max| needed > max),
-            None => self.node.peers.links.peer_versions().speaks(**id, OPTIONS_SINCE),
+        let memory = voters.0.iter().map(|(id, options)| match options {
+            Some(options) if options.fixed_memory_bytes_max.is_some_and(|max| needed > max) => {
+                (*id, VoterMemory::TooLittle)
+            }
+            None if self.node.peers.links.peer_versions().speaks(*id, OPTIONS_SINCE) => {
+                (*id, VoterMemory::Unknown)
+            }
+            _ => (*id, VoterMemory::Enough),
         });
-        short.map(|(id, _options)| *id).collect()
+        memory.collect()
     }
 
     fn may_have_standby(&self) -> bool {
@@ -234,6 +239,28 @@ impl FormatUpgradeTask {
             "a newer format cannot come into force: start these members with the version that \
              this node runs and with enough memory for the store, or remove them"
         );
+    }
+}
+
+/// Whether a voter has enough memory for the store under [`COLD_FORMAT`].
+#[derive(Debug, Clone, Copy)]
+enum VoterMemory {
+    Enough,
+    TooLittle,
+    /// Its options have not arrived yet.
+    Unknown,
+}
+
+impl VoterMemory {
+    /// The newest format that the voter allows, if it limits the format.
+    const fn format_limit(self, present: u64) -> Option<u64> {
+        match self {
+            Self::Enough => None,
+            Self::TooLittle => Some(COLD_FORMAT - 1),
+            // A new cluster must not stop at a format in between. Authentication could be enabled
+            // there, and a write that is retried across that change would run twice.
+            Self::Unknown => Some(present),
+        }
     }
 }
 
@@ -271,5 +298,12 @@ mod tests {
         assert_eq!(common(&[(2, knows(3)), (3, None)]), (1, vec![3]));
         assert_eq!(common(&[(2, knows(3)), (3, knows(4))]), (3, vec![]));
         assert_eq!(common(&[]), (3, vec![]));
+    }
+
+    #[test]
+    fn the_format_stays_as_it_is_until_the_memory_of_a_voter_is_known() {
+        assert_eq!(VoterMemory::Unknown.format_limit(1), Some(1));
+        assert_eq!(VoterMemory::TooLittle.format_limit(1), Some(3));
+        assert_eq!(VoterMemory::Enough.format_limit(1), None);
     }
 }
