@@ -48,7 +48,8 @@ pub struct Site {
     pub term: u64,
     /// Its newest known revision.
     pub revision: u64,
-    /// The number of working voters minus the quorum.
+    /// The number of working voters minus the quorum. A voter that was asked and did not respond is
+    /// not counted, but while its peers hear it, that alone does not make the number negative.
     pub failures_tolerated: i64,
     /// Its members, by name; empty if the site is known only from its report at the witness.
     pub members: Vec<Member>,

@@ -84,12 +84,34 @@ fn is_led(view: &NodeView) -> bool {
         }
 }
 
+fn has_failed_storage(view: &NodeView) -> bool {
+    read_only(view) == Some(ReadOnly::StorageFailed)
+}
+
+/// How many of the voters that `view` counts as healthy meet `condition`. Peers take a moment to
+/// notice that a voter has stopped working.
+fn healthy_voters_where(view: &NodeView, condition: impl Fn(u64) -> bool) -> i64 {
+    let voters = view.cluster.members.iter().filter(|it| it.voter && it.healthy);
+    voters.map(|voter| i64::from(condition(voter.id))).sum()
+}
+
 fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
     let leads = |view: &NodeView| view.cluster.leader == Some(view.cluster.node.id);
-    let best = *views.iter().max_by_key(|view| (is_led(view), view.cluster.term, leads(view)))?;
+    // A node whose storage has failed no longer hears its peers, so its view is out of date.
+    let rank = |it: &NodeView| (!has_failed_storage(it), is_led(it), it.cluster.term, leads(it));
+    let best = *views.iter().max_by_key(|view| rank(view))?;
     let cluster = &best.cluster;
-    let members = cluster.members.iter().map(|known| member(known, best, views, unanswered));
+    let failed = || views.iter().filter(|view| has_failed_storage(view));
+    let spare_voters = cluster.failures_tolerated
+        - healthy_voters_where(best, |id| failed().any(|view| view.cluster.node.id == id));
+    let has_quorum = is_led(best) && (spare_voters >= 0 || failed().next().is_none());
+    let leader = cluster.leader.filter(|_leader| has_quorum);
+    let members = cluster.members.iter().map(|known| member(known, leader, views, unanswered));
     let mut members: Vec<Member> = members.collect();
+    let is_silent = |id| members.iter().any(|it| it.id == id && it.error.is_some());
+    // Silence does not prove that the quorum is lost: only the client addresses may be failing.
+    let failures_tolerated =
+        (spare_voters - healthy_voters_where(best, is_silent)).max(spare_voters.min(0));
     members.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
     note_replacements(&mut members);
     let with_status = iter::once(best).chain(views.iter().copied()).find(|it| it.site.is_some());
@@ -107,10 +129,10 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
         pair_id: backup.map(|backup| backup.cluster_id),
         epoch: views.iter().map(|view| view.cluster.epoch).max()?,
         role: role(status.as_ref(), read_only.as_ref()),
-        leader: cluster.leader.filter(|_leader| is_led(best)),
+        leader,
         term: cluster.term,
         revision: views.iter().map(|view| view.cluster.revision).max()?,
-        failures_tolerated: cluster.failures_tolerated,
+        failures_tolerated,
         links: members.iter().flat_map(|from| links(from.id, views)).collect(),
         members,
         read_only,
@@ -155,7 +177,7 @@ fn role(status: Option<&SiteStatus>, read_only: Option<&ReadOnly>) -> SiteRole {
 
 fn member(
     known: &mainstay_api::Member,
-    best: &NodeView,
+    leader: Option<u64>,
     views: &[&NodeView],
     unanswered: &[Unanswered],
 ) -> Member {
@@ -167,7 +189,7 @@ fn member(
         zone: known.zone.clone(),
         peer_address: known.peer_address.clone(),
         client_urls: known.client_urls.clone(),
-        role: match (is_led(best) && best.cluster.leader == Some(known.id), known.voter) {
+        role: match (leader == Some(known.id), known.voter) {
             (true, _) => MemberRole::Leader,
             (false, true) => MemberRole::Follower,
             (false, false) => MemberRole::Learner,
@@ -180,8 +202,7 @@ fn member(
         ..Member::default()
     };
     if let Some(own) = own {
-        let has_failed = member.read_only == Some(ReadOnly::StorageFailed);
-        if is_led(best) && !has_failed && !(is_led(own) && known.healthy) {
+        if leader.is_some() && !has_failed_storage(own) && !(is_led(own) && known.healthy) {
             member.state = MemberState::CutOff;
         }
         return member;

@@ -124,7 +124,8 @@ fn verified(site: &Site, now_ms: u64) -> impl Iterator<Item = Finding> {
 fn quorum(site: &Site, subject: &str) -> Finding {
     let (voters, tolerated) = (site.voters().count(), site.failures_tolerated.max(0));
     let found = format!("{}; failures tolerated now: {tolerated}", count(voters, "voter"));
-    if site.voters().any(|voter| matches!(voter.state, MemberState::Down | MemberState::CutOff)) {
+    let away = [MemberState::Down, MemberState::CutOff, MemberState::Unreachable];
+    if site.voters().any(|voter| away.contains(&voter.state)) {
         Finding::warn("quorum", subject, found, BRING_BACK)
     } else if tolerated > 0 {
         Finding::ok("quorum", subject, found)

@@ -50,10 +50,24 @@ fn no_quorum(deployment: &Deployment, site: &Site, too_slow: &mut Vec<Condition>
     let missing: Vec<&Member> = site.voters().filter(is_missing).collect();
     let voters = site.voters().count();
     let (running, needed) = (voters - missing.len(), voters / 2 + 1);
-    let refused = "Writes and linearizable reads are refused. Stale reads (--consistency stale) \
-                   and watches still work.";
+    let refused = "Writes and linearizable reads are rejected, and watches end. Only stale reads \
+                   (--consistency stale) and stale watches (--allow-stale) still work.";
     if let Some(moved) = moved(site) {
         return moved.with(refused);
+    }
+    let failed: Vec<&Member> =
+        site.voters().filter(|it| it.read_only == Some(ReadOnly::StorageFailed)).collect();
+    if running >= needed && running - failed.len() < needed {
+        let (working, who) = (running - failed.len(), names(failed));
+        let headline = format!("No quorum: the storage of {who} has failed");
+        return Condition::new(State::NoQuorum, Severity::Critical, headline)
+            .with(format!("{working} of {voters} voters can vote, and a quorum takes {needed}."))
+            .with(refused)
+            .advise(
+                format!("Follow the advice for {who} before you restart any node."),
+                "mainstay status",
+                DAMAGED_DATA,
+            );
     }
     if running >= needed && !too_slow.is_empty() {
         let cause = too_slow.remove(0);
@@ -231,7 +245,8 @@ fn client_error(member: &Member) -> Option<String> {
 /// What is left of the fault tolerance.
 fn tolerance(site: &Site) -> String {
     match site.failures_tolerated {
-        ..=0 => "The cluster has a quorum, but the next failure would stop it.".to_owned(),
+        ..0 => "Too few voters work to form a quorum.".to_owned(),
+        0 => "The cluster has a quorum, but the next failure would stop it.".to_owned(),
         more => format!("The cluster has a quorum, and tolerates {}.", count(more, "more failure")),
     }
 }
@@ -295,7 +310,7 @@ fn only_copy(member: &Member) -> Condition {
     Condition::new(State::StorageFailed, Severity::Critical, headline)
         .about(&member.name)
         .with("Its storage has failed, its files are damaged or gone, and no other voter has its state.")
-        .with("It stays up, and serves only stale reads and watches.")
+        .with("It stays up, and serves only stale reads and stale watches.")
         .advise(
             "Do not stop or restart it. Save its store, and restore the cluster from that file.",
             &format!("mainstay snapshot save FILE --consistency stale --endpoints {endpoint}"),
@@ -311,7 +326,7 @@ fn storage_failed(member: &Member) -> Option<Condition> {
         let headline = format!("The storage of {} has failed", member.name);
         Condition::new(State::StorageFailed, Severity::Warning, headline)
             .about(&member.name)
-            .with("It serves only stale reads and watches, and ends by itself.")
+            .with("It serves only stale reads and stale watches, and exits by itself.")
             .advise(
                 "Read the cause in its log and restart it. If it fails again, replace its disk.",
                 "",

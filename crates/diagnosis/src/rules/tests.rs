@@ -219,6 +219,45 @@ fn a_dead_node_is_one_condition_under_its_name() {
 }
 
 #[test]
+fn a_voter_that_did_not_respond_is_not_counted_although_its_peers_still_hear_it() {
+    let tolerated = |views: &[NodeView], silent| model(views, silent).sites[0].failures_tolerated;
+    assert_eq!(tolerated(&cluster(1)[..2], &[]), 1, "it was not asked");
+    assert_eq!(tolerated(&cluster(1)[..2], &[3]), 0);
+    assert_eq!(tolerated(&cluster(1)[1..], &[1]), 0, "the leader is silent");
+    assert_eq!(tolerated(&without(cluster(1), &[3]), &[3]), 0, "it is subtracted only once");
+    assert_eq!(tolerated(&cluster(1)[..1], &[2, 3]), 0, "silence is no proof of a lost quorum");
+    assert_eq!(tolerated(&without(cluster(1), &[2, 3]), &[2, 3]), -1);
+    let with_learner = changed(cluster(1), |view| {
+        view.cluster.members.push(mainstay_api::Member { voter: false, ..member(4) });
+    });
+    assert_eq!(tolerated(&with_learner, &[4]), 1);
+}
+
+#[test]
+fn voters_with_failed_storage_are_no_part_of_a_quorum() {
+    let failing = |failed: &[u64]| {
+        let views = changed(cluster(1), |view| {
+            let node = &mut view.cluster.node;
+            node.read_only = failed.contains(&node.id).then(|| "storage_failed".to_owned());
+        });
+        model(&views, &[])
+    };
+    let found = only(&failing(&[3]), Severity::Warning, "The storage of n3 has failed");
+    assert_says(&found, &["only stale reads and stale watches"]);
+    assert_eq!(failing(&[3]).sites[0].failures_tolerated, 0);
+    for (failed, who) in [([1, 2], "n1 and n2"), ([2, 3], "n2 and n3")] {
+        let deployment = failing(&failed);
+        assert_eq!(
+            (deployment.sites[0].leader, deployment.sites[0].failures_tolerated),
+            (None, -1)
+        );
+        let found = diagnose(&deployment);
+        assert_eq!(found.main.headline, format!("No quorum: the storage of {who} has failed"));
+        assert!(found.conditions().all(|it| !it.to_string().contains("has a quorum")), "{found:?}");
+    }
+}
+
+#[test]
 fn only_a_node_with_a_new_directory_is_sent_to_the_page_for_wiped_nodes() {
     let mut views = without(cluster(1), &[3]);
     views.push(outsider(3, "its directory is new"));
@@ -234,6 +273,7 @@ fn without_a_quorum_the_advice_is_to_start_the_others() {
     assert_eq!(deployment.sites[0].leader, None);
     let found = only(&deployment, Severity::Critical, "No quorum: n2 and n3 are down");
     assert_says(&found, &["Start n2 and n3", "--consistency stale", "lost-quorum.md"]);
+    assert_says(&found, &["watches end", "stale watches (--allow-stale) still work"]);
     only(&model(&views, &[]), Severity::Critical, "No quorum: n1 cannot reach n2 and n3");
     let electing = changed(cluster(1), |view| view.cluster.leader = None);
     only(&model(&electing, &[]), Severity::Critical, "No leader, although 3 of 3 voters are up");

@@ -15,7 +15,7 @@ use mainstay_consensus::ReadOnlyReason;
 pub enum WriteMode {
     /// Writes are accepted.
     Writable,
-    /// Writes are refused; stale reads and watches continue. If several reasons apply, the one that
+    /// Writes are refused; stale reads and stale watches continue. If several reasons apply, the one that
     /// is hardest to clear is reported.
     ReadOnly(ReadOnlyReason),
 }

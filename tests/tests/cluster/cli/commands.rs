@@ -207,6 +207,9 @@ async fn status_health_and_completion_print_the_expected_output() {
     .await;
     assert_eq!([0, 1, 2].map(|at| &health[at]["health"]), ["true"; 3], "{health}");
     shell.cluster[2].kill().await;
+    // The runbook relies on this number, even before the peers have noticed.
+    let status = shell.run(&["status"]).await.stdout;
+    assert!(status.contains("failures tolerated now: 0"), "{status}");
     let sick = shell.run(&["health"]).await;
     assert!(sick.expect_exit(UNAVAILABLE).stdout.contains("unreachable"), "{}", sick.stdout);
     // A cluster with two of three nodes serves requests, whichever endpoint comes first.

@@ -41,6 +41,10 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     cluster.members.sort_by(|one, other| one.name.cmp(&other.name));
     let (states, diagnosis) = (states(&examination, &cluster), &examination.diagnosis);
     let site = examination.deployment.sites.iter().find(|it| it.cluster_id == cluster.cluster_id);
+    // The view of one node may still count a voter that has just stopped.
+    if let Some(site) = site {
+        cluster.failures_tolerated = cluster.failures_tolerated.min(site.failures_tolerated);
+    }
     let mut screen = BufferedStdout::new();
     if output == Output::Json {
         let mut document = json(&cluster, &states);
@@ -60,9 +64,9 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     let mut text = match output {
         Output::Table if members.is_empty() => diagnosis::text(diagnosis),
         Output::Table => {
-            let (summary, doubt) = (summary.trim_end(), site.and_then(doubt).unwrap_or_default());
+            let (summary, silent) = (summary.trim_end(), site.and_then(silent).unwrap_or_default());
             let times = site.and_then(|site| times(site, cluster.node.id)).unwrap_or_default();
-            format!("{}\n{summary}{doubt}{times}\n\n{table}", diagnosis::text(diagnosis))
+            format!("{}\n{summary}{silent}{times}\n\n{table}", diagnosis::text(diagnosis))
         }
         _ => summary + &table + &diagnosis::lines(diagnosis),
     };
@@ -127,13 +131,12 @@ fn times(site: &Site, of: u64) -> Option<String> {
     })
 }
 
-/// What the fault tolerance is if the voters have stopped whose peers still hear them.
-fn doubt(site: &Site) -> Option<String> {
+/// Names the voters that are not counted because they did not respond, although their peers hear them.
+fn silent(site: &Site) -> Option<String> {
     let silent = site.voters().filter(|voter| voter.state == MemberState::Unreachable);
     let names: Vec<_> = silent.map(|voter| legible_line(&voter.name)).collect();
-    let left = (site.failures_tolerated - i64::try_from(names.len()).ok()?).max(0);
-    let names = text::list(names.iter().map(String::as_str));
-    (left < site.failures_tolerated).then(|| format!(", or {left} without {names}"))
+    let list = text::list(names.iter().map(String::as_str));
+    (!names.is_empty()).then(|| format!(", not counting {list}, which did not respond"))
 }
 
 /// The states that the members of `cluster` report about themselves.
