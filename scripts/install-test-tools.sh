@@ -3,13 +3,15 @@
 #
 #   PATH="$(scripts/install-test-tools.sh):$PATH" cargo test --workspace
 #
-# Its arguments name what to install, by default the first five:
+# Its arguments name what to install, by default the first seven:
 #
 #   etcd           with etcdctl: Debian's packages, extracted below the target directory, so no
 #                  service is started
 #   moto           an S3 server, in a Python environment below the target directory
 #   chromedriver   Debian's package, installed with Chromium on the system; this needs root
 #   nginx          Debian's package, extracted as that of etcd
+#   haproxy        the same, with the libraries that it needs
+#   promtool       from Debian's package of Prometheus, extracted as that of etcd
 #   openapi        a generator of clients, in a Python environment as moto
 #   kubernetes     its servers, kubeadm, kubectl and Helm: the packages of conda-forge, below the
 #                  target directory; this needs micromamba
@@ -58,6 +60,29 @@ install_nginx() {
   nginx -v &>/dev/null || { from_debian nginx usr/sbin/nginx nginx && nginx -v &>/dev/null; }
 }
 
+install_haproxy() {
+  haproxy -v &>/dev/null && return
+  local packages libraries
+  # The package, and those of its dependencies that the system lacks.
+  packages=$(apt_get install --simulate --reinstall --no-install-recommends haproxy | awk '$1 == "Inst" {print $2}')
+  # shellcheck disable=SC2086 # one word for each package
+  from_debian haproxy usr/sbin/haproxy $packages || return
+  libraries=$(find "$tools/haproxy" -name 'lib*.so*' -printf '%h\n' | sort -u | paste -sd :)
+  rm "$tools/bin/haproxy" &&
+    printf '#!/usr/bin/env bash\nLD_LIBRARY_PATH=%q exec %q "$@"\n' \
+      "$libraries" "$tools/haproxy/usr/sbin/haproxy" >"$tools/bin/haproxy" &&
+    chmod +x "$tools/bin/haproxy" && haproxy -v >/dev/null
+}
+
+install_promtool() {
+  promtool --version &>/dev/null ||
+    { from_debian promtool usr/bin/promtool "$(promtool_package)" && promtool --version &>/dev/null; }
+}
+
+promtool_package() { # it has a package of its own from Debian 13 on
+  if apt-cache show promtool &>/dev/null; then echo promtool; else echo prometheus; fi
+}
+
 install_moto() {
   from_pip moto moto_server "moto[s3]==5.2.7" "flask==3.1.3" "flask-cors==6.0.5"
 }
@@ -98,7 +123,7 @@ install_linters() {
   from_conda_forge linters "shellcheck ruff mypy" shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0
 }
 
-(($#)) || set -- etcd moto chromedriver nginx openapi
+(($#)) || set -- etcd moto chromedriver nginx haproxy promtool openapi
 missing=()
 for name; do "install_$name" || missing+=("$name"); done
 if ((${#missing[@]})); then
