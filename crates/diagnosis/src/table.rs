@@ -140,6 +140,9 @@ table! {
     /// The site is not the primary, or cannot prove that it is. That is normal at a standby.
     SiteClosed "site_closed" => Rule::through(&[State::Standby, State::SiteAlarm])
         .fails(Check::Primary, Blocks::Writes);
+    /// The node is a standby that has not loaded the primary's data yet.
+    StandbyEmpty "standby_empty" => Rule::through(&[State::ChangingRoles])
+        .fails(Check::Site, Blocks::Readiness);
     /// The archive fails or falls behind.
     ArchiveFailing "archive_failing" => Rule::through(&[State::ArchiveAway, State::Forked])
         .fails(Check::Archive, Blocks::Nothing)

@@ -12,13 +12,19 @@ use axum::{
     extract::Request,
     handler::Handler,
     middleware::{Next, from_fn},
-    response::IntoResponse,
+    response::{IntoResponse, Response},
     routing::{MethodFilter, MethodRouter},
 };
-use http::{HeaderMap, HeaderValue, Method};
+use http::{
+    HeaderMap, HeaderValue, Method,
+    header::{ACCESS_CONTROL_REQUEST_METHOD, ALLOW},
+};
 use mainstay_service::Priority;
 
 use crate::{conditions::Honours, problem::Problem, recent_commands, response, state::SharedState};
+
+/// The methods of a probe.
+pub(crate) const PROBE_METHODS: HeaderValue = HeaderValue::from_static("GET, HEAD, OPTIONS");
 
 /// Routes with their declarations.
 #[derive(Default)]
@@ -178,3 +184,26 @@ macro_rules! operation_for {
 }
 
 operation_for!(get: GET, put: PUT, post: POST, delete: DELETE);
+
+/// A `GET` whose status is a verdict on the node. `OPTIONS` fails whenever `GET` does, because
+/// HAProxy checks with that method by default.
+pub(crate) fn probe<T: 'static>(
+    handler: impl ApiHandler<T>,
+    id: &'static str,
+    summary: &'static str,
+) -> RouteOperation {
+    let operation = get(handler.clone(), id, summary);
+    let router = operation.router.options(handler.layer(from_fn(options_of_probe)));
+    RouteOperation { router, ..operation }
+}
+
+async fn options_of_probe(request: Request, probe: Next) -> Response {
+    // A browser's preflight asks which requests are allowed, not how the node is.
+    if !request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD) {
+        let verdict = probe.run(request).await;
+        if !verdict.status().is_success() {
+            return ([(ALLOW, PROBE_METHODS)], verdict).into_response();
+        }
+    }
+    response::options(HeaderMap::new(), PROBE_METHODS).into_response()
+}

@@ -15,13 +15,14 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
 use tokio::sync::{Mutex, watch};
 
 use crate::{
+    api_router::PROBE_METHODS,
     dispatch::Dispatcher,
     port_policy::{METRICS, STATUS, is_below},
     problem::Problem,
@@ -143,8 +144,8 @@ impl ProbeListener {
             refused("metrics_access is users, and this port accepts none; ask the client port")
         } else if !is_metrics && !is_below(path, &STATUS) {
             refused("this port serves only probes and metrics; ask the client port")
-        } else if method != Method::GET && method != Method::HEAD {
-            Err(Problem::method_not_allowed(method, HeaderValue::from_static("GET, HEAD")))
+        } else if ![Method::GET, Method::HEAD, Method::OPTIONS].contains(method) {
+            Err(Problem::method_not_allowed(method, PROBE_METHODS))
         } else {
             Ok(())
         }

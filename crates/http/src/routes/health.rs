@@ -16,13 +16,13 @@ use axum::{
 };
 use http::{StatusCode, Uri, header::CONTENT_TYPE, request::Parts};
 use mainstay_api::{AllVersions, OPENAPI, Version};
-use mainstay_diagnosis::NodeHealth;
+use mainstay_diagnosis::{FactKind, NodeHealth};
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
 use mainstay_monitoring::{VERSION, report::facts};
 use serde::Deserialize;
 
 use crate::{
-    api_router::{ApiRouter, get},
+    api_router::{ApiRouter, get, probe},
     extract::{Json, NoQuery, Path},
     problem::Problem,
     response::TextResponse,
@@ -33,13 +33,13 @@ pub(super) fn routes() -> ApiRouter {
     let (is_live, is_ready) =
         ("Whether the process responds", "Whether this node should get traffic");
     ApiRouter::default()
-        .route("/health", [get(health, "health", "Says what this node can serve")])
-        .route("/health/live", [get(live, "live", is_live)])
-        .route("/health/ready", [get(ready, "ready", is_ready)])
-        .route("/livez", [get(live, "livez", is_live)])
-        .route("/livez/{check}", [get(live_check, "livezCheck", "The same, as a check of etcd")])
-        .route("/readyz", [get(ready, "readyz", is_ready)])
-        .route("/readyz/{check}", [get(ready_check, "readyzCheck", "Whether one check passes")])
+        .route("/health", [probe(health, "health", "Says what this node can serve")])
+        .route("/health/live", [probe(live, "live", is_live)])
+        .route("/health/ready", [probe(ready, "ready", is_ready)])
+        .route("/livez", [probe(live, "livez", is_live)])
+        .route("/livez/{check}", [probe(live_check, "livezCheck", "The same, as a check of etcd")])
+        .route("/readyz", [probe(ready, "readyz", is_ready)])
+        .route("/readyz/{check}", [probe(ready_check, "readyzCheck", "Whether one check passes")])
         .route(
             "/version",
             [get(version, "version", "The versions of the program and the etcd API")],
@@ -137,6 +137,9 @@ async fn live_check(
 async fn ready(State(state): State<SharedState>, query: ProbeQuery) -> (StatusCode, TextResponse) {
     let mut health = checks(&state).without(query.exclude.split(','));
     if query.voter {
+        // An empty standby carries its quorum, too. If it failed here, a rolling update that
+        // corrects the options of its archive would stall at the first node.
+        health = health.without(FactKind::StandbyEmpty.check().into_iter());
         health = health.with_voter_check(state.service.check_votes_and_has_caught_up().await);
     }
     (status_code(health.is_ready()), TextResponse(health.readiness(query.verbose)))

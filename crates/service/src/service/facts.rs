@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mainstay_consensus::{Damage, ReadOnlyReason, Role};
 use mainstay_diagnosis::{Fact, FactKind};
+use mainstay_kv::{SiteRole, Store};
 use mainstay_world::{Instant, planted};
 
 use crate::service::Service;
@@ -71,6 +72,11 @@ impl Service {
                 FactKind::SiteClosed,
                 ReadOnlyReason::DisasterRecovery.why(),
             ),
+            (
+                !conditions.is_site_open && self.is_empty_standby(),
+                FactKind::StandbyEmpty,
+                "this standby has not loaded the primary's data from the archive yet",
+            ),
         ];
         let refusals = [
             (is(ReadOnlyReason::DiskReserve), FactKind::DiskReserve, ReadOnlyReason::DiskReserve),
@@ -99,6 +105,16 @@ impl Service {
         let memory = self.0.pipeline.admission.memory_refusal();
         facts.extend(memory.map(|why| FactKind::Memory.fact(why)));
         facts
+    }
+
+    /// Whether this node waits for its first data from the primary. A standby that is filled again
+    /// serves its earlier data meanwhile.
+    fn is_empty_standby(&self) -> bool {
+        let consensus = self.consensus();
+        // A new standby has the default role, `Primary`, until it has found the primary's archive.
+        matches!(consensus.site().role, SiteRole::Primary | SiteRole::Filling)
+            && consensus.primary_epoch().is_err()
+            && consensus.read(Store::revision) <= 1
     }
 }
 
