@@ -19,8 +19,9 @@ tests:
       - {series: 'mainstay_failures_tolerated{job="single", instance="n1"}', values: "0x60"}
       - {series: 'mainstay_voters{job="single", instance="n1"}', values: "1x60"}
       - {series: 'mainstay_read_only_reason{job="m", instance="n1", reason="quota"}', values: "0x60"}
-      - {series: 'mainstay_http_requests_total{job="m", instance="n1", status="200"}', values: "0+6000x60"}
-      - {series: 'mainstay_http_requests_total{job="m", instance="n1", status="503"}', values: "0+30x60"}
+      - {series: 'mainstay_error_budget_requests_total{job="m", instance="n1", budget="availability", result="good"}', values: "0+6000x60"}
+      - {series: 'mainstay_error_budget_requests_total{job="m", instance="n1", budget="availability", result="bad"}', values: "0+30x60"}
+      - {series: 'mainstay_http_requests_total{job="m", instance="n1", route="/readyz/primary", status="503"}', values: "0+600x60"}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="m", instance="n1"}', values: "33x60"}
       - {series: 'etcd_server_quota_backend_bytes{job="m", instance="n1"}', values: "100x60"}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="m", instance="n1", le="0.004"}', values: "0+600x60"}
@@ -94,8 +95,8 @@ tests:
   - name: requests fail, the store is nearly full, the disk is slow, the machine is too busy
     interval: 1m
     input_series:
-      - {series: 'mainstay_http_requests_total{job="m", instance="n1", status="200"}', values: "0+95x40"}
-      - {series: 'mainstay_http_requests_total{job="m", instance="n1", status="503"}', values: "0+5x40"}
+      - {series: 'mainstay_error_budget_requests_total{job="m", instance="n1", budget="availability", result="good"}', values: "0+95x40"}
+      - {series: 'mainstay_error_budget_requests_total{job="m", instance="n1", budget="availability", result="bad"}', values: "0+5x40"}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="m", instance="n1"}', values: "85x40"}
       - {series: 'etcd_server_quota_backend_bytes{job="m", instance="n1"}', values: "100x40"}
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="m", instance="n1", le="0.128"}', values: "0+9x40"}

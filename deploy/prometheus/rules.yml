@@ -65,9 +65,10 @@ groups:
           runbook: docs/runbook/damaged-data.md
 
       - alert: MainstayRequestsFail
+        # The requests of both APIs as the error budget counts them: without probes and planned refusals.
         expr: >
-          sum by (job) (rate(mainstay_http_requests_total{status=~"5.."}[5m]))
-          / sum by (job) (rate(mainstay_http_requests_total[5m])) > 0.01
+          sum by (job) (rate(mainstay_error_budget_requests_total{budget="availability", result="bad"}[5m]))
+          / sum by (job) (rate(mainstay_error_budget_requests_total{budget="availability"}[5m])) > 0.01
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -4,6 +4,7 @@
 use std::fmt;
 
 use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget};
+use mainstay_resilience::Counts;
 
 use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
@@ -14,6 +15,8 @@ impl NodeMetricsCollector {
         page.gauges(&[("mainstay_alerts_firing", "Alerts that this node raises", firing)])?;
         checks(page, &report.monitor)?;
         error_budgets(page, &report.error_budgets)?;
+        let recorded = self.reliability.state().ledger.recorded();
+        counted_requests(page, &recorded)?;
         latency_budgets(page, &report.latency_budgets)?;
         breakers(page, &report.breakers)
     }
@@ -59,6 +62,19 @@ fn error_budgets(page: &mut MetricsEncoder<'_>, budgets: &[ErrorBudget]) -> fmt:
             ["page", "ticket"].map(|urgency| {
                 let burns = budget.alert.as_deref() == Some(urgency);
                 ([label(budget), ("urgency", urgency.to_owned())], burns.into())
+            })
+        }),
+    )
+}
+
+/// The shipped alert and the dashboard use these, so that they agree with the budgets on what a failed
+/// request is.
+fn counted_requests(page: &mut MetricsEncoder<'_>, budgets: &[(&str, Counts)]) -> fmt::Result {
+    page.labelled_counter(
+        ("mainstay_error_budget_requests", "Requests that a budget has counted as good or bad"),
+        budgets.iter().flat_map(|&(budget, counts)| {
+            [("good", counts.good), ("bad", counts.bad)].map(|(result, count)| {
+                ([("budget", budget.to_owned()), ("result", result.to_owned())], count)
             })
         }),
     )

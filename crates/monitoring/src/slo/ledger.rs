@@ -52,6 +52,8 @@ const BURN_WINDOWS: [(&str, u64); 5] =
 pub(crate) struct SloLedger {
     history: Arc<dyn History>,
     sums: SloTotals,
+    /// The requests that this run of the node has recorded.
+    recorded: RequestCounts,
 }
 
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -114,7 +116,7 @@ impl SloLedger {
                 sums.add(&entry);
             }
         }
-        Self { history, sums }
+        Self { history, sums, recorded: RequestCounts::default() }
     }
 
     /// Counts the checks that were due since the last entry: as passed while the node ran, since a
@@ -138,6 +140,13 @@ impl SloLedger {
     pub(crate) fn record(&mut self, event: SloEvent, requests: RequestCounts, now: Duration) {
         let is_idle = matches!(event, SloEvent::Checked { failure: None, .. })
             && [requests.availability, requests.latency] == [Counts::default(); 2];
+        for (total, counts) in [
+            (&mut self.recorded.availability, requests.availability),
+            (&mut self.recorded.latency, requests.latency),
+        ] {
+            total.good += counts.good;
+            total.bad += counts.bad;
+        }
         let entry =
             SloLedgerEntry { number: self.sums.number.saturating_add(1), at: now, event, requests };
         self.sums.add(&entry);
@@ -149,6 +158,11 @@ impl SloLedger {
         } else {
             self.history.append(ENTRIES, json(&entry), ENTRIES_KEPT);
         }
+    }
+
+    /// The requests that each budget has counted since the start of the node.
+    pub(crate) const fn recorded(&self) -> [(&'static str, Counts); 2] {
+        [("availability", self.recorded.availability), ("latency", self.recorded.latency)]
     }
 
     /// The last checks, newest first. A downtime appears as one.
