@@ -1,13 +1,18 @@
 //! Formats the events of `tracing` and the panics of tasks as lines.
 
+mod raft_stop;
+
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
     panic,
 };
 
 use tracing::Metadata;
-use tracing_subscriber::{EnvFilter, fmt::MakeWriter};
+use tracing_subscriber::{
+    EnvFilter, fmt::MakeWriter, layer::SubscriberExt as _, util::SubscriberInitExt as _,
+};
 
+use self::raft_stop::RaftStopFilter;
 use crate::background_writer::BackgroundWriter;
 
 /// The log of the process.
@@ -29,9 +34,9 @@ impl Log {
         let is_json = self.is_json;
         let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(self);
         if is_json {
-            builder.json().init()
+            builder.json().finish().with(RaftStopFilter).init();
         } else {
-            builder.with_ansi(false).init()
+            builder.with_ansi(false).finish().with(RaftStopFilter).init();
         }
         // The default hook writes to standard error directly, and would block if nobody reads it.
         panic::set_hook(Box::new(|panic| {

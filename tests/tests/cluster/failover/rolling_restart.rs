@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_client::{Watch, WatchMessage, WatchRequest};
-use mainstay_tests::{Cluster, Signal, assert_holds, until};
+use mainstay_tests::{BackgroundWriter, Cluster, Signal, assert_holds, until};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -80,6 +80,25 @@ async fn a_rolling_restart_loses_nothing_and_fails_no_request_of_the_client() {
     for reader in cluster.clients() {
         assert_holds(&reader, "rolling/", &written).await;
     }
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn leaders_and_followers_that_are_stopped_under_load_log_no_error() {
+    let mut cluster = Cluster::three(PROGRAM).await;
+    let writer = BackgroundWriter::start(&cluster.clients(), "load/", PROGRAMS);
+    for stops_leader in [true, false].repeat(3) {
+        writer.acknowledges(SOME).await;
+        let leader = cluster.leader().await;
+        let at = if stops_leader { leader } else { cluster.others(leader)[0] };
+        cluster[at].signal(Signal::Terminate);
+        assert_eq!(cluster[at].ended().await, 0);
+        let log = cluster[at].log();
+        assert_eq!(log.lines().find(|line| line.contains(" ERROR ")), None);
+        cluster.start(at);
+        cluster.serves().await;
+    }
+    writer.stop().await;
 }
 
 async fn connect(cluster: &Cluster, at: usize) -> TcpStream {
