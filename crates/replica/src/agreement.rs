@@ -10,8 +10,8 @@ use tokio::sync::{Notify, watch};
 
 use crate::damage::{Damage, DamageReports};
 
-/// A voter whose confirmations do not advance for this long counts as not responding.
-const PROGRESS_DEADLINE: Duration = Duration::from_secs(2);
+/// The least time for which confirmations must stand still before the voters count as not responding.
+const PROGRESS_WAIT_MIN: Duration = Duration::from_secs(2);
 
 /// What a member reports about its own state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +61,8 @@ pub struct AgreementState {
     pub disputed_sequence: Option<u64>,
     /// What the other members last reported.
     pub members: BTreeMap<u64, MemberIntegrity>,
+    /// How long a voter may take to apply an entry and to confirm it, by the measured times.
+    pub confirmation_time: Duration,
 }
 
 /// The results of the comparison; clones share them.
@@ -117,16 +119,17 @@ impl Agreement {
     pub async fn confirm(&self, index: u64, damage: &DamageReports) -> Result<(), UntrustedState> {
         let mut changes = self.state.subscribe();
         let begun = Instant::now();
-        let (mut progress, mut deadline) = (None, begun + PROGRESS_DEADLINE);
+        let (mut progress, mut advanced_at) = (None, begun);
         loop {
             if let Some(damage) = damage.of_store() {
                 return Err(UntrustedState::Damaged(damage));
             }
-            {
+            let deadline = {
                 let state = changes.borrow_and_update();
                 if std::mem::replace(&mut progress, state.matching_index) != state.matching_index {
-                    deadline = Instant::now() + PROGRESS_DEADLINE;
+                    advanced_at = Instant::now();
                 }
+                let deadline = advanced_at + PROGRESS_WAIT_MIN.max(state.confirmation_time);
                 let is_over = Instant::now() >= deadline;
                 if state.disputed_sequence.is_some() || state.is_contested && is_over {
                     return Err(UntrustedState::Disputed);
@@ -135,7 +138,8 @@ impl Agreement {
                 if !state.is_contested && (state.matching_index >= Some(index) || lacks_confirmer) {
                     return Ok(());
                 }
-            }
+                deadline
+            };
             self.hurry.notify_one();
             let _either = world::timeout(deadline.since(Instant::now()), changes.changed()).await;
         }
@@ -158,6 +162,17 @@ mod tests {
         assert_eq!(agreement.confirm(7, &damage).await, Err(UntrustedState::Disputed));
         damage.report(Damage::Diverged { sequence: 9 });
         assert!(matches!(at_once(7), Some(Err(UntrustedState::Damaged(_)))));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_voters_get_their_measured_time_before_a_state_is_passed_on_unconfirmed() {
+        for (measured, expected) in [(1, 2), (7, 7)] {
+            let (agreement, damage) = (Agreement::default(), DamageReports::default());
+            agreement.state.send_modify(|it| it.confirmation_time = Duration::from_secs(measured));
+            let began = Instant::now();
+            assert_eq!(agreement.confirm(7, &damage).await, Ok(()));
+            assert_eq!(began.elapsed().as_secs(), expected);
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -195,6 +195,11 @@ impl ComparisonTask {
             question.checkpoints.clear();
             self.end_dispute();
         }
+        // The voter catches up, and may just have missed a round. Nobody waits for this change.
+        store.agreement().state.send_if_modified(|state| {
+            state.confirmation_time = 2 * self.peers.timeouts().catch_up() + UNCONFIRMED_PAUSE;
+            false
+        });
         let asked_at = Instant::now();
         let mut responses = self.ask(&others, voters, &question.checkpoints).await;
         responses

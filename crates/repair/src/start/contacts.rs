@@ -15,7 +15,7 @@ use mainstay_peer::{
 };
 use mainstay_replica::versions::COPIES_SINCE;
 use mainstay_storage::{DamagedDirectory, LogEntry, TermSpan};
-use mainstay_world::{self as world, Net, World};
+use mainstay_world::{self as world, Instant, Net, World};
 use tokio::sync::watch;
 
 use crate::known_peers;
@@ -33,6 +33,7 @@ pub(crate) struct Contacts {
     own_address: String,
     removal: watch::Sender<bool>,
     by_address: BTreeMap<String, (Dialer, RpcChannel)>,
+    slowest_outline: Duration,
 }
 
 /// What came back from an address.
@@ -66,6 +67,7 @@ impl Contacts {
             own_address: own_address.to_owned(),
             removal: watch::Sender::new(false),
             by_address: BTreeMap::new(),
+            slowest_outline: Duration::ZERO,
         };
         let remembered = known_peers::load(world.history.as_ref());
         configured.iter().chain(&remembered).for_each(|address| contacts.add(address));
@@ -104,17 +106,35 @@ impl Contacts {
         *self.removal.borrow()
     }
 
-    /// Asks all at once, for a node whose vote is in `term`.
-    pub(super) async fn outlines(&self, term: u64, within: Duration) -> BTreeMap<String, Reply> {
+    /// Asks all at once, for a node whose vote is in `term`. Without `within`, a peer is waited for
+    /// as long as its connection shows that it is alive.
+    pub(super) async fn outlines(
+        &mut self,
+        term: u64,
+        within: Option<Duration>,
+    ) -> BTreeMap<String, Reply> {
+        let (contacts, began) = (&*self, Instant::now());
         let ask = |address: &String| {
             let address = address.clone();
             async move {
-                let reply = world::timeout(within, self.outline(&address, term)).await;
-                (address, reply.ok().and_then(Result::ok).unwrap_or(Reply::Silent))
+                let outline = contacts.outline(&address, term);
+                let reply = match within {
+                    Some(within) => world::timeout(within, outline).await.ok(),
+                    None => Some(outline.await),
+                };
+                (address, reply.and_then(Result::ok).unwrap_or(Reply::Silent), began.elapsed())
             }
         };
         let asked: Vec<_> = self.addresses().map(ask).collect();
-        join_all(asked).await.into_iter().collect()
+        let replies = join_all(asked).await;
+        let outlines = replies.iter().filter(|(_address, reply, _took)| reply.outline().is_some());
+        self.slowest_outline = outlines.map(|(.., took)| *took).max().unwrap_or_default();
+        replies.into_iter().map(|(address, reply, _took)| (address, reply)).collect()
+    }
+
+    /// How long the slowest outline of the last round took.
+    pub(super) const fn slowest_outline(&self) -> Duration {
+        self.slowest_outline
     }
 
     async fn outline(&self, address: &str, term: u64) -> Result<Reply, RpcFailure> {

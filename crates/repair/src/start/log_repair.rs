@@ -43,12 +43,9 @@ use crate::{
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// The time limit for the outlines of one round.
-const ROUND_DEADLINE: Duration = Duration::from_secs(3);
-
 /// How long a node goes on serving its entries once it knows that it cannot start, so that the
-/// other members get their responses, too.
-const LINGER: Duration = Duration::from_secs(3);
+/// other members get their responses, too. Slow rounds prolong it.
+const LINGER_MIN: Duration = Duration::from_secs(3);
 
 impl StartRepair {
     /// Completes the files that have caused `error`, however long that takes. It is impossible if the
@@ -234,8 +231,9 @@ impl<'a> LogRepair<'a> {
                     hopeless.get_or_insert((gap.first, Instant::now()));
                 }
                 let is_alone = self.other_members().is_empty();
+                let linger = LINGER_MIN.max(2 * self.contacts.slowest_outline());
                 match hopeless {
-                    Some((_first, since)) if is_alone || since.elapsed() >= LINGER => {
+                    Some((_first, since)) if is_alone || since.elapsed() >= linger => {
                         return Err(self.give_up(damage, &gap));
                     }
                     Some(_) => {}
@@ -253,7 +251,7 @@ impl<'a> LogRepair<'a> {
 
     async fn ask_for_outlines(&mut self) {
         let earlier: Vec<_> = self.outlines().cloned().collect();
-        let replies = self.contacts.outlines(self.own.term, ROUND_DEADLINE).await;
+        let replies = self.contacts.outlines(self.own.term, None).await;
         let silent = replies.keys().filter(|address| self.is_silent(address));
         self.silent_before = silent.cloned().collect();
         (self.replies, self.rounds) = (replies, self.rounds + 1);

@@ -59,7 +59,7 @@ async fn ask_peers(
     if let Some(members) = storage.snapshot().and_then(|info| members_in(&info.meta)) {
         contacts.add_members(&members);
     }
-    let replies = contacts.outlines(vote.term, within).await;
+    let replies = contacts.outlines(vote.term, Some(within)).await;
     let continuations = replies.iter().filter_map(|(address, reply)| {
         let Reply::Outline(outline) = reply else { return None };
         let spans = continuation(last, vote.term, outline.terms.trace(outline.last?));

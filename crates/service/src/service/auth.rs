@@ -181,7 +181,8 @@ impl Service {
     /// Waits briefly for the format that has users: a new cluster raises its format just after
     /// it has begun to serve.
     async fn await_format(&self, context: &RequestContext) {
-        let until = context.deadline.min(Instant::now() + FORMAT_WAIT);
+        let until =
+            context.deadline.min(Instant::now() + FORMAT_WAIT + 2 * self.consensus().commit_time());
         while self.settings().format < AUTH_FORMAT && Instant::now() < until {
             sleep(FORMAT_CHECK).await;
         }

@@ -36,12 +36,9 @@ use crate::{
     service::Service,
 };
 
-/// The time for each operation of a call after it has waited.
-const STEP_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// For how long a wait goes on after its renewals began to fail, or its site became the standby. As
-/// without a leader, this is time for the caller to find a node that works when it repeats the call.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// [`Service::step_deadline`] and [`Service::wait_grace`] on a fast network.
+const STEP_TIMEOUT_MIN: Duration = Duration::from_secs(5);
+const WAIT_GRACE_MIN: Duration = Duration::from_secs(3);
 
 /// The most bytes of keys and values of holders in one response.
 const HOLDERS_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -71,7 +68,7 @@ impl Service {
                 Err(found) => return Ok(found.complete(context.deadline).await?),
             }
             (wait.after, wait.limit) = (0, None);
-            context = step(&context, Instant::now() + STEP_TIMEOUT);
+            context = step(&context, self.step_deadline());
         }
     }
 
@@ -170,6 +167,24 @@ impl Service {
         }
     }
 
+    /// The deadline for one operation of a call after it has waited.
+    fn step_deadline(&self) -> Instant {
+        Instant::now() + STEP_TIMEOUT_MIN + self.consensus().commit_time()
+    }
+
+    /// As [`step`], after a wait. It is urgent: a call that was admitted is not refused at its turn by
+    /// a rate or a queue.
+    fn next_step(&self, context: &RequestContext) -> RequestContext {
+        RequestContext { priority: Priority::Urgent, ..step(context, self.step_deadline()) }
+    }
+
+    /// For how long a wait goes on after its renewals began to fail, or its site became the standby.
+    /// As without a leader, this is time for the caller to find a node that works when it retries. It
+    /// has to outlast an election, which takes about as long as three commits.
+    fn wait_grace(&self) -> Duration {
+        WAIT_GRACE_MIN.max(WAIT_GRACE_MIN / 3 + 3 * self.consensus().commit_time())
+    }
+
     fn queue(&self, name: &LockName) -> Result<Arc<SharedQueue>, ServiceError> {
         check_range(&name.range(), &self.settings())?;
         self.0.locks.get(name)
@@ -215,7 +230,7 @@ impl Service {
         let mut site = self.consensus().site_changes();
         let handed_over = async {
             drop(site.wait_for(|site| site.role == SiteRole::Standby).await);
-            sleep(PATIENCE).await;
+            sleep(self.wait_grace()).await;
         };
         tokio::select! {
             biased;
@@ -342,12 +357,6 @@ impl StoredState {
 /// and an idempotency key can name only one write.
 fn step(context: &RequestContext, deadline: Instant) -> RequestContext {
     RequestContext { deadline, origin: Origin::Unnumbered, stale_if_error: None, ..context.clone() }
-}
-
-/// As [`step`], after a wait. It is urgent: a call that was admitted is not refused at its turn by
-/// a rate or a queue.
-fn next_step(context: &RequestContext) -> RequestContext {
-    RequestContext { priority: Priority::Urgent, ..step(context, Instant::now() + STEP_TIMEOUT) }
 }
 
 const fn equals(range: KeyRange, operand: Operand) -> Compare {

@@ -21,7 +21,6 @@ use super::{
     StoredState,
     attempt::Attempt,
     new_lease::{NewLease, has_ended},
-    next_step,
     place::{Place, after_joining},
     step,
 };
@@ -71,7 +70,7 @@ impl Service {
         let context = match request.wait {
             Some(_wait) => context.clone(),
             // The deadline is that of the whole wait.
-            None => step(context, next_step(context).deadline),
+            None => step(context, self.step_deadline()),
         };
         let (service, until) = (self.clone(), request.wait.map(|wait| Instant::now() + wait));
         let call = Acquisition { service, context, request, until, new_lease: None, place: None };
@@ -120,7 +119,7 @@ impl Acquisition {
                 joined => return joined,
             }
             // The attempt is over, and this node may not have applied the write that ended it yet.
-            self.service.catch_up(&next_step(&self.context)).await?;
+            self.service.catch_up(&self.service.next_step(&self.context)).await?;
             let newest = Attempt::current(&self.service, &self.context, &self.request);
             if std::mem::replace(&mut attempt, newest) == newest {
                 return Err(LockError::AcquisitionEnded);
@@ -153,7 +152,7 @@ impl Acquisition {
             return Ok(());
         }
         // The client may have sent another value in between, and now wants this one again.
-        let rewritten = place.rewrite(&next_step(context), request.value.clone()).await;
+        let rewritten = place.rewrite(&service.next_step(context), request.value.clone()).await;
         rewritten.map_err(|error| match after_joining(error) {
             LockError::Lost { .. } | LockError::LeaseEnded { .. } => LockError::AcquisitionEnded,
             other => other,
@@ -191,7 +190,7 @@ impl Acquisition {
             Err(it @ (LockError::Blocked { .. } | LockError::LimitDiffers { .. })) => Some(it),
             Err(error) => return Err(error),
         };
-        let context = next_step(&self.context);
+        let context = self.service.next_step(&self.context);
         if !self.leave(&context).await.map_err(after_joining)? {
             return Err(LockError::Superseded);
         }
@@ -254,7 +253,7 @@ impl Acquisition {
     /// Tries once to end the unknown lease of a call that has failed, and says so in its error.
     async fn end_with(&mut self, error: LockError) -> LockError {
         let deadline = Instant::now() + self.service.consensus().commit_time() + REVOKE_TIMEOUT;
-        let context = RequestContext { deadline, ..next_step(&self.context) };
+        let context = RequestContext { deadline, ..self.service.next_step(&self.context) };
         let has_left = self.leave(&context).await.is_ok();
         match error {
             LockError::Interrupted(cause)
@@ -271,7 +270,7 @@ impl Acquisition {
             return;
         }
         let until = Instant::now() + LEAVE_TIMEOUT;
-        while let Err(error) = self.leave(&next_step(&self.context)).await {
+        while let Err(error) = self.leave(&self.service.next_step(&self.context)).await {
             let is_cut_off = error == Denied::CutOff.into();
             let is_denied = matches!(error, ServiceError::Denied(_)) && !is_cut_off;
             let is_standby = self.service.consensus().site().role == SiteRole::Standby;

@@ -9,7 +9,6 @@ use std::time::Duration;
 use mainstay_kv::{LEASE_TTL_MS_MAX, LOCK_RETRY_FORMAT, Refusal};
 use mainstay_world::{Instant, planted, sleep, sleep_until};
 
-use super::{PATIENCE, next_step};
 use crate::{context::RequestContext, error::ServiceError, service::Service};
 
 /// The time to live of a lease that nobody else knows.
@@ -74,7 +73,7 @@ impl NewLease {
             }
             let began = Instant::now();
             while let Err(error) = self.renew(context).await {
-                if has_ended(&error) || began.elapsed() >= PATIENCE {
+                if has_ended(&error) || began.elapsed() >= self.service.wait_grace() {
                     return error;
                 }
                 sleep(FAILURE_PAUSE).await;
@@ -90,7 +89,7 @@ impl NewLease {
         if let Some(ttl_ms) = self.extended_ttl_ms {
             return Ok(self
                 .service
-                .lease_extend(&next_step(context), self.id, ttl_ms)
+                .lease_extend(&self.service.next_step(context), self.id, ttl_ms)
                 .await?
                 .outcome);
         }
@@ -110,7 +109,7 @@ impl NewLease {
 
     async fn renew(&mut self, context: &RequestContext) -> Result<(), ServiceError> {
         let began = Instant::now();
-        self.service.lease_keep_alive(next_step(context), self.id).await?;
+        self.service.lease_keep_alive(self.service.next_step(context), self.id).await?;
         self.renewed_at = Some(began);
         Ok(())
     }

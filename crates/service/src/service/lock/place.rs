@@ -15,7 +15,7 @@ use mainstay_kv::{
 };
 use mainstay_world::{Instant, planted};
 
-use super::{attempt::Attempt, equals, next_step, step};
+use super::{attempt::Attempt, equals, step};
 use crate::{
     context::RequestContext,
     error::ServiceError,
@@ -111,7 +111,7 @@ impl Place {
         until: Option<Instant>,
     ) -> Result<bool, LockError> {
         loop {
-            let context = next_step(context);
+            let context = self.service.next_step(context);
             match self.look(&context).await? {
                 Turn::Holds(written) if written == self.written => return Ok(true),
                 Turn::Holds(_by_another_call) => {
