@@ -9,5 +9,6 @@ pub(crate) mod data;
 pub(crate) mod dev;
 pub(crate) mod etcd;
 pub(crate) mod man;
+pub(crate) mod node_timeout;
 pub(crate) mod recovery;
 pub(crate) mod serve;

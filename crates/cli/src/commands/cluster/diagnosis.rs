@@ -3,30 +3,46 @@
 use std::time::Duration;
 
 use mainstay_client::{
-    Client, ClientOptions, Endpoint,
+    Client, Endpoint,
     diagnosis::{Condition, Diagnosis, MemberState, Severity},
     doctor::{self, Examination},
 };
 use serde_json::{Value, json};
 
-use crate::output::format::legible_line;
+use crate::{commands::node_timeout, output::format::legible_line};
 
 /// The width at which sentences are wrapped.
 const WIDTH: usize = 100;
 
-/// Asks `endpoints` and all members that they know; each call may take `timeout`. If a member does
-/// not respond in that time although its peers hear it, it may be far away, and gets longer.
+/// Asks `endpoints` and all members that they know. On a fast network, each call may take `floor`.
 pub(super) async fn examine(
     client: &Client,
     endpoints: Vec<Endpoint>,
-    timeout: Duration,
+    floor: Duration,
 ) -> Examination {
-    let within = async |timeout: Duration| {
-        let options = client.options().clone();
-        let options = ClientOptions { timeout: timeout.min(options.timeout), ..options };
-        doctor::examine(&client.with_options(options), endpoints.clone()).await
+    let examination = examine_expecting(client, &endpoints, floor, Duration::ZERO).await;
+    if slowest_response(&examination).is_none()
+        && let Some(expected) = node_timeout::fastest_response(client).await
+        && node_timeout::is_worth_retrying(floor, expected)
+    {
+        return examine_expecting(client, &endpoints, floor, expected).await;
+    }
+    examination
+}
+
+/// As [`examine`], where a call is known to take `expected`. If a member does not respond in time
+/// although its peers hear it, it may be far away, and gets longer.
+pub(super) async fn examine_expecting(
+    client: &Client,
+    endpoints: &[Endpoint],
+    floor: Duration,
+    expected: Duration,
+) -> Examination {
+    let ask = async |expected| {
+        let options = node_timeout::options(client.options(), floor, expected);
+        doctor::examine(&client.with_options(options), endpoints.to_vec()).await
     };
-    let examination = within(timeout).await;
+    let examination = ask(expected).await;
     let sites = examination.deployment.sites.iter();
     let round_trips_ms = sites.flat_map(|site| {
         let is_unreachable =
@@ -37,11 +53,21 @@ pub(super) async fn examine(
             .filter_map(|it| it.round_trip_ms)
     });
     // TCP, TLS and the call take up to four round trips.
-    let needed = Duration::try_from_secs_f64(4.0 * round_trips_ms.fold(0.0, f64::max) / 1_000.0);
-    match needed {
-        Ok(needed) if needed > timeout / 2 => within(timeout.saturating_add(needed)).await,
-        Ok(_) | Err(_) => examination,
+    let beyond = round_trips_ms.reduce(f64::max).map(|ms| 4.0 * ms / 1_000.0);
+    let beyond = beyond.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
+    match beyond.zip(slowest_response(&examination)).map(|(far, near)| far.saturating_add(near)) {
+        Some(needed) if node_timeout::is_worth_retrying(floor.max(2 * expected), needed) => {
+            ask(needed).await
+        }
+        _ => examination,
     }
+}
+
+/// `None` if no node has responded.
+fn slowest_response(examination: &Examination) -> Option<Duration> {
+    let responses = examination.probe.probes.iter().filter_map(|it| it.observation.as_ref().ok());
+    // The uncertainty of a clock's offset is half the time of the call.
+    responses.map(|it| Duration::from_millis(2 * it.clock.uncertainty_ms)).max()
 }
 
 /// For a terminal: each headline, with its consequences and the advice below it.

@@ -19,7 +19,7 @@ use mainstay_client::{
 };
 
 use crate::{
-    commands::cluster::{diagnosis, each_member::MEMBER_TIMEOUT},
+    commands::{cluster::diagnosis, node_timeout::NODE_TIMEOUT_MIN},
     exit::Exit,
     output::{Output, stdio::BufferedStdout},
 };
@@ -48,7 +48,7 @@ pub(crate) async fn run(
         None if arguments.capacity => (capacity::check(client).await?, None),
         None => {
             let endpoints = client.options().endpoints.clone();
-            let examination = diagnosis::examine(client, endpoints, MEMBER_TIMEOUT).await;
+            let examination = diagnosis::examine(client, endpoints, NODE_TIMEOUT_MIN).await;
             (examination.findings, Some(examination.diagnosis))
         }
     };

@@ -1,20 +1,16 @@
 //! Makes one call on each member, for state that is local to each node.
 
-use std::time::Duration;
-
 use anyhow::bail;
 use futures_util::future::join_all;
-use mainstay_client::{CallError, Client, ClientOptions, doctor::probe_cluster};
+use mainstay_client::{CallError, Client};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::{
+    commands::{cluster::diagnosis, node_timeout::NODE_TIMEOUT_MIN},
     exit::{Exit, UsageError},
     output::stdio::note,
 };
-
-/// The timeout for one member.
-pub(crate) const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The results of a call on each member.
 pub(crate) struct PerMemberResults<T> {
@@ -37,11 +33,10 @@ impl<T> PerMemberResults<T> {
         // If the cluster is unreachable or requires a login, this fails as every other command
         // does.
         client.cluster().await?;
-        let options = client.options().clone();
-        let (timeout, endpoints) = (options.timeout.min(MEMBER_TIMEOUT), options.endpoints.clone());
-        let impatient = client.with_options(ClientOptions { timeout, ..options });
+        let endpoints = client.options().endpoints.clone();
+        let examination = diagnosis::examine(client, endpoints, NODE_TIMEOUT_MIN).await;
         let (mut members, mut failures) = (Vec::new(), Vec::new());
-        for asked in probe_cluster(&impatient, endpoints).await.probes {
+        for asked in examination.probe.probes {
             match asked.observation {
                 Ok(status) => {
                     let member = client.only(asked.endpoint.parse()?);

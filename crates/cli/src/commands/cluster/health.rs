@@ -15,7 +15,7 @@ use crate::{
     output::{Output, error_report::note, stdio::BufferedStdout, table::Table},
 };
 
-/// The timeout for one call that looks for the cause of a failure.
+/// The timeout, on a fast network, for one call that looks for the cause of a failure.
 const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Args)]

@@ -20,7 +20,7 @@ use mainstay_client::{
 use mainstay_world::{Instant, timeout, wall_clock_ms};
 
 use crate::{
-    commands::cluster::diagnosis,
+    commands::{cluster::diagnosis, node_timeout},
     exit::Exit,
     output::{
         Output,
@@ -30,7 +30,7 @@ use crate::{
     },
 };
 
-/// The timeout for one member.
+/// The timeout for one member on a fast network.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
@@ -92,13 +92,15 @@ async fn examine(
     time_left: impl Fn() -> Duration,
 ) -> anyhow::Result<(Cluster, Examination)> {
     let endpoints = &client.options().endpoints;
-    let examination = diagnosis::examine(client, endpoints.clone(), time_left()).await;
+    let examination =
+        diagnosis::examine_expecting(client, endpoints, time_left(), Duration::ZERO).await;
     if let Some(cluster) = majority_view(&examination) {
         return Ok((cluster.clone(), examination));
     }
     // Waits for a node that is slow or starting, and otherwise fails as every other command does.
     let cluster = client.cluster().await?.value;
-    let examination = diagnosis::examine(client, endpoints.clone(), time_left()).await;
+    let expected = node_timeout::fastest_response(client).await.unwrap_or_default();
+    let examination = diagnosis::examine_expecting(client, endpoints, time_left(), expected).await;
     Ok((majority_view(&examination).cloned().unwrap_or(cluster), examination))
 }
 

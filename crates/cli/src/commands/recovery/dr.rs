@@ -8,16 +8,14 @@ mod pair;
 use std::{collections::BTreeMap, time::Duration};
 
 use clap::{Args, Subcommand};
-use futures_util::future::join_all;
 use mainstay_client::{
-    CallError, Client, ClientOptions, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteStatus,
-    TookEffect,
+    CallError, Client, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteStatus, TookEffect,
 };
 use mainstay_world::whole_ms;
 use serde_json::json;
 
 use crate::{
-    commands::recovery::recover::is_confirmed,
+    commands::{node_timeout::ask_each_endpoint, recovery::recover::is_confirmed},
     exit::{CommandRefused, Exit, SiteOrderOutcomeUnknown},
     output::{
         Output,
@@ -26,9 +24,6 @@ use crate::{
         table::Table,
     },
 };
-
-/// How long a node is waited for; those of a lost site may never answer.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[command(
@@ -186,26 +181,11 @@ async fn with_role(client: &Client, roles: &[&str]) -> anyhow::Result<Client> {
     Ok(found.unwrap_or(&sites[0]).client.clone())
 }
 
-/// An impatient client for each endpoint.
-fn each_endpoint(client: &Client) -> impl Iterator<Item = Client> {
-    let options = client.options();
-    options.endpoints.iter().map(|endpoint| {
-        client.with_options(ClientOptions {
-            endpoints: vec![endpoint.clone()],
-            discover: false,
-            timeout: options.timeout.min(RESPONSE_TIMEOUT),
-            unreachable_patience: Duration::ZERO,
-            ..options.clone()
-        })
-    })
-}
-
 /// The status of each site among the endpoints, from its leader if that answers; never empty.
 async fn probe_all(client: &Client) -> anyhow::Result<Vec<SiteProbe>> {
-    let ask = each_endpoint(client).map(async |client| {
-        client.site().await.map(|response| SiteProbe { client, status: response.value })
-    });
-    let mut answers: Vec<SiteProbe> = join_all(ask).await.into_iter().flatten().collect();
+    let responses = ask_each_endpoint(client, Client::site).await.into_iter();
+    let mut answers: Vec<SiteProbe> =
+        responses.map(|(client, response)| SiteProbe { client, status: response.value }).collect();
     if answers.is_empty() {
         // Retry with the regular client, for the same timeout and error as in any other command.
         answers.push(SiteProbe { client: client.clone(), status: client.site().await?.value });

@@ -15,10 +15,10 @@ use std::{
     io::{self, BufRead as _, Write as _},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, PoisonError},
-    time::Duration,
 };
 
 use clap::Args;
+use futures_util::future::join_all;
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, ClientOptions, Endpoint};
 use mainstay_disaster_recovery::{
@@ -36,9 +36,6 @@ use crate::{
         stdio::{BufferedStdout, line, note},
     },
 };
-
-/// The timeout for a member at its client address.
-const CLIENT_DEADLINE: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 #[command(
@@ -211,26 +208,24 @@ fn refusal(findings: &RecoveryReport, answering: &[RunningMember]) -> Option<Str
     })
 }
 
-/// The members of the old cluster that still answer at their client addresses.
+/// The members of the old cluster that still answer at their client addresses. Each gets the full
+/// time of an ordinary call, because a slow member that is taken for dead leads to two clusters.
 async fn answering_clients(findings: &RecoveryReport, net: &Arc<dyn Net>) -> Vec<RunningMember> {
-    let mut answering = Vec::new();
+    let ask = async |name: &String, url: &String| {
+        let options = ClientOptions::new(vec![url.parse::<Endpoint>().ok()?]);
+        // Requesting the version needs no login, even if authentication is enabled.
+        let answer = Client::new(Arc::clone(net), options).version().await.ok()?;
+        (answer.header.cluster_id == findings.cluster_id).then(|| RunningMember {
+            name: name.clone(),
+            address: url.clone(),
+            is_certain: true,
+        })
+    };
+    let mut calls = Vec::new();
     for member in &findings.members {
-        for url in &member.record.client_urls {
-            let Ok(endpoint) = url.parse::<Endpoint>() else { continue };
-            let options =
-                ClientOptions { timeout: CLIENT_DEADLINE, ..ClientOptions::new(vec![endpoint]) };
-            // Requesting the version needs no login, even if authentication is enabled.
-            let answer = Client::new(Arc::clone(net), options).version().await;
-            if answer.is_ok_and(|answer| answer.header.cluster_id == findings.cluster_id) {
-                answering.push(RunningMember {
-                    name: member.record.name.clone(),
-                    address: url.clone(),
-                    is_certain: true,
-                });
-            }
-        }
+        calls.extend(member.record.client_urls.iter().map(|url| ask(&member.record.name, url)));
     }
-    answering
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
 /// Asks for confirmation. Every response except `yes` declines.

@@ -1,13 +1,12 @@
 //! `mainstay dr pair`: the stored rules of the archive and of the pair of sites.
 
 use clap::{Args, Subcommand};
-use futures_util::future::join_all;
 use mainstay_client::{Client, PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest};
 use serde_json::{Value, json};
 
-use super::{DryRunArguments, each_endpoint, name, numbered};
+use super::{DryRunArguments, name, numbered};
 use crate::{
-    commands::recovery::recover::is_confirmed,
+    commands::{node_timeout::ask_each_endpoint, recovery::recover::is_confirmed},
     exit::{CommandRefused, Exit},
     output::{
         Output,
@@ -131,8 +130,8 @@ pub(super) fn print_plan(plan: &PairPlan, output: Output) -> anyhow::Result<Exit
 /// The rules at each endpoint that answers, first those of the primary's nodes that can lead; never
 /// empty.
 async fn ask_all(client: &Client) -> anyhow::Result<Vec<(Client, PairStatus)>> {
-    let ask = each_endpoint(client).map(async |node| node.pair().await.map(|it| (node, it.value)));
-    let mut nodes: Vec<_> = join_all(ask).await.into_iter().flatten().collect();
+    let responses = ask_each_endpoint(client, Client::pair).await.into_iter();
+    let mut nodes: Vec<_> = responses.map(|(node, response)| (node, response.value)).collect();
     if nodes.is_empty() {
         // Retry with the regular client, for the same timeout and error as in any other command.
         nodes.push((client.clone(), client.pair().await?.value));
