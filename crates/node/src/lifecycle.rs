@@ -196,7 +196,7 @@ async fn open_and_run(
     }
     let tls = NodeTls::open(&config, &net)?;
     sole_member::force_if_asked(&config, &node_dir, &lock, &net).await?;
-    let log_disk = etcd_data::start_disk(&node_dir, "log-disk")?;
+    let [log_disk, snapshot_disk] = etcd_data::start_disks(&config, &node_dir)?;
     if let BootstrapMode::BootstrapOrJoin(..) = &config.birth {
         reset_if_removed(&node_dir, &log_disk).await?;
     }
@@ -207,7 +207,7 @@ async fn open_and_run(
     record_last_run(history.as_ref(), last_run);
     let world = World {
         log_disk,
-        snapshot_disk: etcd_data::start_disk(&node_dir, "snapshot-disk")?,
+        snapshot_disk,
         net: client_net(&config, net)?,
         history: Arc::clone(&history) as _,
         archive: archive::open_store(&config, faults.as_ref())?,

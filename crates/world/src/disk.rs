@@ -11,6 +11,7 @@
 //! again (Rebello et al., "Can Applications Recover from fsync Failures?", 2020).
 
 pub(crate) mod data_dir_lock;
+mod directory;
 pub(crate) mod interposed;
 mod paced_removal;
 pub(crate) mod read_only;

@@ -200,6 +200,7 @@ impl HistoryDirectory {
         let replaced = self.path.join(REPLACED);
         remove(&replaced)?;
         remove(next)?;
+        create_private(&self.path)?;
         create_private(next)?;
         let database = self.database.insert(HistoryDatabase::open(
             next,
@@ -245,6 +246,7 @@ fn read(
         Err(error) if !is_damage(&error) => {
             let parent = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir())?;
             let copy = parent.path().join("history");
+            create_private(&copy)?;
             create_private(&copy.join("blobs"))?;
             let blobs = names(&path.join("blobs"))?.into_iter().map(|it| format!("blobs/{it}"));
             let files = sled_files(path)?.into_iter().filter(|name| name != "blobs");
@@ -285,8 +287,13 @@ fn names(directory: &Path) -> io::Result<BTreeSet<String>> {
     }
 }
 
+/// Creates a directory unless it exists. Parents are not created: a node would take a data directory
+/// that the history has created again for somebody else's.
 fn create_private(directory: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(directory)
+    match DirBuilder::new().mode(0o700).create(directory) {
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+        created => created,
+    }
 }
 
 /// Removes a file or a directory, if it exists.

@@ -118,6 +118,20 @@ async fn the_newest_records_survive_restarts_in_a_private_directory() {
 }
 
 #[test]
+fn the_history_does_not_create_a_deleted_data_directory_and_is_complete_once_that_is_back() {
+    let data_dir = temporary();
+    let path = data_dir.path().join("history");
+    let mut opened = Opened::at(&path);
+    opened.store(0..3, 4).directory.close();
+    fs::remove_dir_all(data_dir.path()).expect("is removed");
+    assert!(opened.directory.write(|stored| stored.missing(&opened.kinds)).is_err());
+    assert!(!data_dir.path().exists());
+    fs::create_dir(data_dir.path()).expect("is created");
+    opened.store(3..4, 4).directory.close();
+    assert_eq!(Opened::at(&path).kinds[KIND].iter().count(), 4);
+}
+
+#[test]
 fn a_deferred_record_is_written_only_with_another_or_at_the_end() {
     let history = SledHistory { shared: Arc::default() };
     history.append_deferred(KIND, record(1, 4), KEEP);

@@ -12,6 +12,7 @@ use mainstay_etcd_migration::data_dir::{
     refuse_log_alone, refuse_undecided,
 };
 use mainstay_kv::Store;
+use mainstay_repair::RepairMode;
 use mainstay_world::{DataDirLock, Disk, Listener, RealDisk, World};
 
 use crate::{
@@ -50,7 +51,19 @@ pub(crate) async fn lock_node_dir(config: &Config) -> Result<(PathBuf, DataDirLo
     Ok((node_dir, lock))
 }
 
-pub(crate) fn start_disk(node_dir: &Path, thread: &'static str) -> Result<Arc<dyn Disk>, RunError> {
+/// The disks for the log and for snapshots. A node that repairs its files also restores their
+/// directory.
+pub(crate) fn start_disks(
+    config: &Config,
+    node_dir: &Path,
+) -> Result<[Arc<dyn Disk>; 2], RunError> {
+    let failed = |source| RunError::Disk { folder: node_dir.display().to_string(), source };
+    let restored = (config.repair == RepairMode::On).then_some(config.data_dir.as_path());
+    let disks = RealDisk::start_pair(node_dir, restored, ["log-disk", "snapshot-disk"]);
+    Ok(disks.map_err(failed)?.map(|disk| Arc::new(disk) as _))
+}
+
+fn start_disk(node_dir: &Path, thread: &'static str) -> Result<Arc<dyn Disk>, RunError> {
     let failed = |source| RunError::Disk { folder: node_dir.display().to_string(), source };
     Ok(Arc::new(RealDisk::start(node_dir, thread).map_err(failed)?))
 }

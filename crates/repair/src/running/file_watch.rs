@@ -12,6 +12,9 @@ use crate::running::RunningNode;
 /// How often a node that writes checks that its files still exist.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// An idle node checks only once in this many intervals, since each check wakes a disk thread.
+const IDLE_INTERVALS: u32 = 3;
+
 /// The files that a start needs and would not find. The newest segment comes first, since
 /// writes go there.
 pub(crate) async fn missing_files(node: &RunningNode) -> std::io::Result<Vec<Damage>> {
@@ -33,17 +36,17 @@ pub(crate) async fn damaged_secret(node: &RunningNode) -> Option<Damage> {
     node.member.identity.secret.is_file_damaged().await.then_some(Damage::SmallFile(place))
 }
 
-/// Reports files that are removed while the node acknowledges writes.
+/// Reports files that are removed while the node runs. It only reads the directory.
 pub(crate) async fn follow_removals(node: &RunningNode) {
-    let mut checked = None;
-    let mut applied = node.store.applied_index();
+    let (mut checked, mut skipped) = (None, 0);
     loop {
         world::sleep_aligned(PRESENCE_INTERVAL).await;
         let synced = node.storage.progress().synced;
-        if std::mem::replace(&mut checked, synced) == synced {
-            let _ends_with_the_store = applied.changed().await;
+        if std::mem::replace(&mut checked, synced) == synced && skipped + 1 < IDLE_INTERVALS {
+            skipped += 1;
             continue;
         }
+        skipped = 0;
         let mut missing = missing_files(node).await.unwrap_or_default();
         if !missing.is_empty() {
             missing.extend(damaged_secret(node).await);

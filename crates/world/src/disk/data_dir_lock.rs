@@ -142,7 +142,7 @@ fn create_durably(directory: &Path, sync: impl Fn(&Path) -> io::Result<()>) -> i
     Ok(())
 }
 
-fn sync_directory(directory: &Path) -> io::Result<()> {
+pub(super) fn sync_directory(directory: &Path) -> io::Result<()> {
     match File::open(directory).and_then(|directory| directory.sync_all()) {
         // The parent may belong to another user, or its file system may not support syncing
         // directories.

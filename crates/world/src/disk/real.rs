@@ -10,8 +10,8 @@ use std::{
     fmt,
     fs::{File, OpenOptions},
     io,
-    os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
-    path::{Path, PathBuf},
+    os::unix::fs::{FileExt, OpenOptionsExt},
+    path::Path,
     sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard, mpsc},
 };
 
@@ -22,7 +22,8 @@ use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use tokio::sync::oneshot;
 
 use crate::disk::{
-    Disk, DiskFuture, FileId, data_dir_lock::FILE_MODE, paced_removal::PacedRemoval,
+    Disk, DiskFuture, FileId, data_dir_lock::FILE_MODE, directory::DiskDirectory,
+    paced_removal::PacedRemoval,
 };
 
 /// The zeros that are written per call to allocate a file.
@@ -43,12 +44,7 @@ struct OpenFiles(RwLock<BTreeMap<FileId, Arc<File>>>);
 
 /// The state of the thread.
 struct DiskThread {
-    path: PathBuf,
-    /// The directory itself, opened at start, so that syncing it never fails for lack of a
-    /// descriptor.
-    directory: File,
-    /// Its device and inode.
-    identity: (u64, u64),
+    directory: Arc<DiskDirectory>,
     files: Arc<OpenFiles>,
     /// The files that are read with direct I/O.
     direct: BTreeSet<FileId>,
@@ -78,26 +74,41 @@ impl RealDisk {
     /// # Errors
     /// If the directory cannot be opened or the thread cannot be started.
     pub fn start(directory: &Path, thread_name: &'static str) -> io::Result<Self> {
-        Self::start_thread(directory, thread_name, false)
+        Self::start_thread(Arc::new(DiskDirectory::open(directory, None)?), thread_name, false)
+    }
+
+    /// As [`Self::start`], for two disks that share `directory`.
+    ///
+    /// With `data_dir`, which is the directory or one of its parents, they survive its deletion: the
+    /// next call that needs the directory creates and locks an empty one, as if only its files had
+    /// been deleted. One that was moved or unmounted is not created again, because its files still exist.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_pair(
+        directory: &Path,
+        data_dir: Option<&Path>,
+        thread_names: [&'static str; 2],
+    ) -> io::Result<[Self; 2]> {
+        let directory = Arc::new(DiskDirectory::open(directory, data_dir)?);
+        let start = |name| Self::start_thread(Arc::clone(&directory), name, false);
+        Ok([start(thread_names[0])?, start(thread_names[1])?])
     }
 
     /// As [`Self::start`], but opens files read-only; see [`crate::ReadOnlyDisk`].
     pub(crate) fn start_reading(directory: &Path, thread_name: &'static str) -> io::Result<Self> {
-        Self::start_thread(directory, thread_name, true)
+        Self::start_thread(Arc::new(DiskDirectory::open(directory, None)?), thread_name, true)
     }
 
     fn start_thread(
-        directory: &Path,
+        directory: Arc<DiskDirectory>,
         thread_name: &'static str,
         is_read_only: bool,
     ) -> io::Result<Self> {
         let (jobs, queue) = mpsc::channel::<Job>();
         let files = Arc::<OpenFiles>::default();
-        let opened = File::open(directory)?;
         let mut directory = DiskThread {
-            path: directory.to_path_buf(),
-            identity: identity_of(directory)?,
-            directory: opened,
+            directory,
             files: Arc::clone(&files),
             direct: BTreeSet::new(),
             next_file: 0,
@@ -244,7 +255,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
-        self.submit(|directory| directory.path().and_then(|_path| directory.directory.sync_all()))
+        self.submit(|thread| thread.directory.sync())
     }
 
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {
@@ -278,18 +289,13 @@ impl Disk for RealDisk {
     }
 
     fn free_bytes(&self) -> DiskFuture<u64> {
-        self.submit(|directory| free_bytes(&directory.path))
+        self.submit(|thread| free_bytes(thread.directory.unchecked_path()))
     }
 }
 
 impl DiskThread {
-    /// The path of the directory, if it still leads there. Another directory at that path, such as a
-    /// restored backup, is neither locked nor synced, and must not be changed.
     fn path(&self) -> io::Result<&Path> {
-        if identity_of(&self.path)? != self.identity {
-            return Err(io::Error::new(io::ErrorKind::NotFound, "the directory was replaced"));
-        }
-        Ok(&self.path)
+        self.directory.path()
     }
 
     fn open(&mut self, name: &str, options: &OpenOptions) -> io::Result<FileId> {
@@ -314,10 +320,6 @@ impl OpenFiles {
     fn lock_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<FileId, Arc<File>>> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn identity_of(path: &Path) -> io::Result<(u64, u64)> {
-    path.metadata().map(|found| (found.dev(), found.ino()))
 }
 
 fn read_up_to(file: &File, offset: u64, len: usize) -> io::Result<Bytes> {

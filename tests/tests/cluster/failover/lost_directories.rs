@@ -17,6 +17,57 @@ fn remove_directory(node: &Node) {
     node.signal(Signal::Continue);
 }
 
+/// Waits until the node has written all of its files again, and has no damage left.
+async fn wait_until_restored(node: &Node) {
+    until("the restored directory", async || {
+        let entries = fs::read_dir(&node.plan.data_dir).into_iter().flatten().flatten();
+        let names: Vec<_> = entries.map(|entry| entry.file_name()).collect();
+        let has = |prefix| names.iter().any(|name| name.to_string_lossy().starts_with(prefix));
+        let is_complete = ["LOCK", "folder", "secret", "vote-", "log-", "snapshot-"].map(has);
+        let words = ["status", "--endpoints", node.client().url()];
+        let status = CommandLine::new(PROGRAM).run(&words).await.stdout;
+        let is_restored = is_complete == [true; 6] && status.contains("Healthy");
+        if is_restored { Ok(()) } else { Err(format!("{names:?}\n{status}")) }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_idle_leader_restores_its_deleted_directory_and_starts_from_it() {
+    let mut cluster = Cluster::three(PROGRAM).await;
+    cluster[0].client().put("app/colour", "blue").response().await.expect_status(200);
+    let leader = cluster.leader().await;
+    remove_directory(&cluster[leader]);
+    wait_until_restored(&cluster[leader]).await;
+    cluster[leader].client().put("app/size", "9").response().await.expect_status(200);
+    cluster[leader].kill().await;
+    cluster.start(leader);
+    cluster.serves().await;
+    cluster[leader].client().get("app/colour").response().await.expect_status(200);
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_sole_member_restores_its_deleted_directory_with_its_cold_values() {
+    let mut cluster = sole_member_with_cold_values().await;
+    remove_directory(&cluster[0]);
+    wait_until_restored(&cluster[0]).await;
+    cluster[0].kill().await;
+    cluster.start(0);
+    cluster.serves().await;
+    assert_values(cluster[0].client(), KEYS, 0).await;
+}
+
+async fn sole_member_with_cold_values() -> Cluster {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    cluster[0].plan.extra.extend(small_cache());
+    cluster.start_all();
+    cluster.serves().await;
+    write_values(cluster[0].client(), 0..KEYS).await;
+    wait_for_cold_values(cluster[0].client()).await;
+    cluster
+}
+
 #[tokio::test]
 async fn a_node_with_a_new_disk_answers_no_read_and_clients_move_on() {
     let mut cluster = Cluster::three(PROGRAM).await;
@@ -54,18 +105,14 @@ async fn a_node_with_a_new_disk_answers_no_read_and_clients_move_on() {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_sole_member_without_its_directory_says_how_to_save_its_memory_and_that_works() {
-    let mut cluster = Cluster::planned(PROGRAM, 1).await;
-    cluster[0].plan.extra.extend(small_cache());
-    cluster.start_all();
-    cluster.serves().await;
+    let mut cluster = sole_member_with_cold_values().await;
     let client = cluster[0].client().clone();
-    write_values(&client, 0..KEYS).await;
-    wait_for_cold_values(&client).await;
-    remove_directory(&cluster[0]);
+    // To the node this looks like a volume that was unmounted.
+    let directory = &cluster[0].plan.data_dir;
+    fs::rename(directory, directory.with_extension("away")).expect("is moved");
     let commands = CommandLine::new(PROGRAM);
     let advice = format!("snapshot save FILE --consistency stale --endpoints {}", client.url());
     let status = until("the advice", async || {
-        commands.run(&["scrub", "--endpoints", client.url()]).await;
         let status = commands.run(&["status", "--endpoints", client.url()]).await.stdout;
         if status.contains(&advice) { Ok(status) } else { Err(status) }
     })
@@ -75,10 +122,7 @@ async fn a_sole_member_without_its_directory_says_how_to_save_its_memory_and_tha
     let save = advice.replace("FILE", &file);
     commands.run(&save.split(' ').collect::<Vec<_>>()).await.expect_exit(0);
     cluster[0].kill().await;
-    // The local history may have made the directory again.
-    let directory = cluster[0].plan.data_dir.with_extension("restored");
-    cluster[0].plan.data_dir.clone_from(&directory);
-    let into = directory.display().to_string();
+    let into = cluster[0].plan.data_dir.display().to_string();
     let name = cluster[0].plan.name.clone();
     commands
         .run(&["restore", "--from", &file, "--into", &into, "--name", &name, "--yes"])
