@@ -10,6 +10,7 @@ import statistics
 import subprocess
 import sys
 import time
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -20,18 +21,25 @@ QUIET_WRITES = 12
 REQUEST_TIMEOUT_S = 3
 WAIT_MAX_S = 30
 SETTLE_S = 3
+CHUNK_BYTES = 8192
 Json = dict[str, Any]
+# Waits until a link has taken so many bytes, and returns the seconds after which they arrive.
+Transmit = Callable[[int], Awaitable[float]]
 
 
-async def relay(source: asyncio.StreamReader, sink: asyncio.StreamWriter, delay_s: float) -> None:
-    """Passes bytes on, each `delay_s` after it has arrived, and so the end of the stream."""
+async def relay(source: asyncio.StreamReader, sink: asyncio.StreamWriter, link: Transmit) -> None:
+    """Passes bytes on over `link`, and so the end of the stream."""
     in_flight: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue()
+
+    async def send(data: bytes) -> None:
+        delay_s = await link(len(data))
+        in_flight.put_nowait((time.monotonic() + delay_s, data))
 
     async def receive() -> None:
         with contextlib.suppress(OSError):
-            while data := await source.read(1 << 16):
-                in_flight.put_nowait((time.monotonic() + delay_s, data))
-        in_flight.put_nowait((time.monotonic() + delay_s, b""))
+            while data := await source.read(CHUNK_BYTES):
+                await send(data)
+        await send(b"")
 
     with contextlib.closing(sink):
         async with asyncio.TaskGroup() as tasks:
@@ -93,18 +101,22 @@ class Cluster:
         process.wait()
 
     async def proxy(self, member: int) -> asyncio.Server:
+        async def link(_size: int) -> float:
+            return self.round_trip_ms / 2000
+
         async def connect(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             with contextlib.closing(writer), contextlib.suppress(OSError, asyncio.CancelledError):
                 far = await asyncio.open_connection("127.0.0.1", self.port(member, PEER))
-                delay_s = self.round_trip_ms / 2000
-                await asyncio.gather(relay(reader, far[1], delay_s), relay(far[0], writer, delay_s))
+                await asyncio.gather(relay(reader, far[1], link), relay(far[0], writer, link))
 
         return await asyncio.start_server(connect, "127.0.0.1", self.port(member, PROXY))
 
-    async def call(self, member: int, path: str, body: str = "{}") -> Json | None:
+    async def call(
+        self, member: int, path: str, body: str = "{}", timeout_s: float = REQUEST_TIMEOUT_S
+    ) -> Json | None:
         """The response of the gateway, if the call succeeds in time."""
         with contextlib.suppress(OSError, ValueError):
-            async with asyncio.timeout(REQUEST_TIMEOUT_S):
+            async with asyncio.timeout(timeout_s):
                 port = self.port(member, CLIENT)
                 reader, writer = await asyncio.open_connection("127.0.0.1", port)
                 with contextlib.closing(writer):
