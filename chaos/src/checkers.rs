@@ -21,6 +21,7 @@ pub mod recovery_time;
 pub(crate) mod sites;
 pub mod staleness;
 mod topology;
+pub(crate) mod verdicts;
 mod whole_run;
 
 use mainstay_checkers::known_writes;

@@ -33,6 +33,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
+use mainstay_client::diagnosis::NodeView;
 use mainstay_consensus::{Consensus, Election, Versions};
 use mainstay_kv::{
     command::KeyRange,
@@ -58,6 +59,7 @@ use crate::{
     simulated::{
         addresses::{EPOCH_MS, host_name},
         bucket::SimulatedBucket,
+        connections::Connections,
         disk::{DiskCounters, DiskFaults},
         trace::Trace,
     },
@@ -89,6 +91,7 @@ pub struct Cluster {
     spec: ClusterSpec,
     hosts: Vec<Host>,
     bucket: SimulatedBucket,
+    connections: Connections,
     up: Vec<bool>,
     observers: Vec<NodeObserver>,
     identities: BTreeMap<u64, u32>,
@@ -110,6 +113,8 @@ pub struct Cluster {
     seen_damage: SeenDamage,
     seen_repairs: SeenRepairs,
     health_checkers: BTreeMap<u32, crate::checkers::health::HealthChecker>,
+    /// The newest view of each node, and when it was taken.
+    views: BTreeMap<u32, (u64, NodeView)>,
     over: Option<RunAbortReason>,
     crash_points: BTreeMap<&'static str, u64>,
     /// The right options of the nodes that run with other ones.
@@ -135,10 +140,12 @@ impl Cluster {
         sim.set_message_latency_curve(spec.link_curve);
         let order = Arc::default();
         let bucket = SimulatedBucket::new(seed);
+        let connections = Connections::default();
         let bootstrap_nodes = spec.nodes as usize;
         let hosts: Vec<Host> = (0..spec.nodes + spec.spares)
             .map(|number| {
-                Host::new(seed, number, &spec, trace.clone(), &bucket, Arc::clone(&order))
+                let (connections, order) = (connections.clone(), Arc::clone(&order));
+                Host::new(seed, number, &spec, trace.clone(), &bucket, connections, order)
             })
             .collect();
         for host in &hosts {
@@ -162,6 +169,7 @@ impl Cluster {
             sim,
             hosts,
             bucket,
+            connections,
             up: bootstraps.clone(),
             observers: (0..).take(count).map(NodeObserver::new).collect(),
             identities: BTreeMap::new(),
@@ -178,6 +186,7 @@ impl Cluster {
             seen_damage: SeenDamage::default(),
             seen_repairs: SeenRepairs::default(),
             health_checkers: BTreeMap::new(),
+            views: BTreeMap::new(),
             over: None,
             crash_points: BTreeMap::new(),
             usual_options: BTreeMap::new(),

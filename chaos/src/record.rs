@@ -14,7 +14,7 @@ use mainstay_client::Credentials;
 use crate::{
     checkers::{
         DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftChecker, RaftNodeEvent,
-        Topology, Violation, sites::RoleRecord,
+        Topology, Violation, sites::RoleRecord, verdicts::Verdict,
     },
     history::{Call, History, Operation, OperationId, Outcome, Response},
     slowest_times::SlowestTimes,
@@ -51,6 +51,8 @@ pub struct RunRecord {
     pub timeline: Timeline,
     /// The violations found so far.
     pub violations: Vec<Violation>,
+    /// What the nodes have said about their health, in order of time.
+    pub(crate) verdicts: Vec<Verdict>,
     /// The clusters, and which of them was the primary when.
     pub(crate) roles: RoleRecord,
     /// Checks the rules of consensus during the run, for each cluster.

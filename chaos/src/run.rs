@@ -19,7 +19,7 @@ use mainstay_world::Rng;
 use crate::{
     checkers::{
         self, CheckerTolerances, Coverage, FinalState, Rule, Violation, durability::WriteLoss,
-        recovery_time::FaultRecovery,
+        recovery_time::FaultRecovery, verdicts,
     },
     cluster::{Cluster, ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
@@ -177,6 +177,12 @@ pub fn run(plan: RunPlan) -> RunReport {
     let mut record = std::mem::take(&mut *record.lock());
     let mut results =
         checkers::check_run(&record.history, &record.timeline, &record.roles, &end, &bounds);
+    results.violations.extend(verdicts::check(
+        &record.verdicts,
+        &record.history,
+        &record.timeline,
+        &bounds,
+    ));
     let measured = measurements::of(&record, &results.elections, ended.then_some(results.loss));
     if ended {
         results.violations.extend(measured.check(&plan.scenario.bounds()));

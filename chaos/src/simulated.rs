@@ -4,6 +4,7 @@
 pub mod addresses;
 pub mod bucket;
 pub mod buggify_hook;
+pub(crate) mod connections;
 pub(crate) mod cpu;
 pub mod disk;
 pub(crate) mod failing_calls;

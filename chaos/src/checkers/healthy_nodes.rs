@@ -4,7 +4,7 @@
 //! pinned clients count, which stay at one node. A fault is single if no other was active in the
 //! seconds before; it is checked until the next one begins. A fault during a requested leadership
 //! transfer does not count as single, because the leader has already stopped accepting writes.
-//! Slow, jittery and lossy links are excluded: the leader stays in office while a quorum responds,
+//! Slow, narrow, jittery and lossy links are excluded: the leader stays in office while a quorum responds,
 //! and commits at the speed of the links.
 
 use std::collections::BTreeMap;
@@ -22,6 +22,10 @@ const CALM_US: u64 = 3_000_000;
 
 /// The maximum duration of a leadership transfer, in simulated microseconds.
 const TRANSFER_US: u64 = 1_000_000;
+
+/// The additional time for a fault that lets heartbeats pass, in milliseconds. The leader first has
+/// to tell it from a slow link.
+const PARTIAL_FAULT_MS: u64 = 3_000;
 
 /// Checks the time after every single fault.
 #[must_use]
@@ -74,8 +78,10 @@ fn single_until_us(
     bounds: &CheckerTolerances,
 ) -> Option<u64> {
     let window = &faults[number];
-    let degrades_links =
-        matches!(window.fault.kind, FaultKind::Step(Fault::Delay | Fault::PacketLoss));
+    let degrades_links = matches!(
+        window.fault.kind,
+        FaultKind::Step(Fault::Delay | Fault::PacketLoss | Fault::Bandwidth)
+    );
     let began_us = window.began_us;
     let others = || faults.iter().enumerate().filter(|(at, _)| *at != number).map(|(_, at)| at);
     let is_single = !others().any(|at| {
@@ -93,11 +99,17 @@ struct NonOverlappingFault<'a> {
 }
 
 impl NonOverlappingFault<'_> {
+    /// The time for which a healthy node may refuse writes.
+    fn bound_ms(&self) -> u64 {
+        let is_partial = self.window.fault.kind.step().is_some_and(Fault::is_of_connections);
+        self.bounds.healthy_node_ms + if is_partial { PARTIAL_FAULT_MS } else { 0 }
+    }
+
     /// After the fault, a write through the node must be acknowledged within the bound. This is
     /// checked only if a client waited for a response during that time.
     fn serves(&self, node: u32, calls: &[&Operation]) -> Option<Violation> {
         let began_us = self.window.began_us;
-        let due_us = began_us + self.bounds.longest_us(self.bounds.healthy_node_ms);
+        let due_us = began_us + self.bounds.longest_us(self.bound_ms());
         let is_sent = |call: &&&Operation| (began_us..self.until_us).contains(&call.invoked_us);
         let writes = || calls.iter().filter(is_sent).filter(|call| call.call.write().is_some());
         let served_us = writes()
@@ -112,7 +124,7 @@ impl NonOverlappingFault<'_> {
             node: Some(node),
             what: format!(
                 "it is healthy and took no write for {} ms after {} on {:?} at {}",
-                self.bounds.healthy_node_ms,
+                self.bound_ms(),
                 self.window.fault.kind.as_str(),
                 self.window.fault.nodes,
                 SecondsDisplay(began_us),
@@ -139,7 +151,7 @@ impl NonOverlappingFault<'_> {
                     }
                     let (renewed_us, ttl_ms) = *known;
                     let half_us = 500 * ttl_ms;
-                    if ttl_ms > 2 * self.bounds.healthy_node_ms
+                    if ttl_ms > 2 * self.bound_ms()
                         && renewed_us + half_us >= began_us
                         && call.settled_us() > began_us
                     {

@@ -1,7 +1,7 @@
 //! Derives the state of links, disks, clocks and processes from all active faults.
 //!
-//! Delays and slow syncs add up, a cut wins over a hold, and of two wrong clock rates the worse one
-//! counts. Cutting a link drops the messages in transit. Connecting over a cut link fails at once;
+//! Delays and slow syncs add up, a cut wins over a hold, and of two limits or wrong clock rates the
+//! worse one counts. Cutting a link drops the messages in transit. Connecting over a cut link fails at once;
 //! connecting to a machine without power hangs.
 
 use std::{ops::RangeInclusive, time::Duration};
@@ -10,7 +10,7 @@ use mainstay_scenario::{Fault, LinkEnd, SUPPORTED_MS_MAX};
 
 use crate::{
     cluster::{CLIENTS, Cluster, at},
-    simulated::{addresses::host_name, disk::DiskFaults},
+    simulated::{addresses::host_name, connections::ConnectionFaults, disk::DiskFaults},
     timeline::FaultKind,
 };
 
@@ -70,6 +70,7 @@ struct LinkState {
     loss_per_mille: i64,
     /// What distance and faults add to the usual latency.
     delay_ms: RangeInclusive<u64>,
+    of_connections: ConnectionFaults,
 }
 
 impl Cluster {
@@ -137,12 +138,27 @@ impl Cluster {
     fn link(&self, from: LinkEnd, to: LinkEnd) -> LinkState {
         let delay_ms =
             self.distances_ms.get(&(from.min(to), from.max(to))).cloned().unwrap_or(0..=0);
-        let mut link = LinkState { is_cut: false, is_held: false, loss_per_mille: 0, delay_ms };
+        let mut link = LinkState {
+            is_cut: false,
+            is_held: false,
+            loss_per_mille: 0,
+            delay_ms,
+            of_connections: ConnectionFaults::default(),
+        };
         for fault in self.active_faults.values().filter(|fault| fault.links.contains(&(from, to))) {
+            let (amount, faults) = (fault.amount().end().unsigned_abs(), &mut link.of_connections);
+            let lower =
+                |limit: &mut Option<u64>| *limit = Some(amount.min(limit.unwrap_or(amount)));
             match fault.kind.step() {
                 Some(Fault::Hold | Fault::ClientPartition) => link.is_held = true,
                 Some(Fault::Delay | Fault::ClientDelay) => fault.add_to(&mut link.delay_ms),
                 Some(Fault::PacketLoss) => link.loss_per_mille += fault.amount().end(),
+                Some(Fault::Bandwidth) => lower(&mut faults.kilobits_per_second),
+                Some(Fault::DropLarge) => lower(&mut faults.message_bytes_max),
+                Some(Fault::SlowConnect) => faults.connect_ms += amount,
+                Some(Fault::Undialable) => faults.is_undialable = true,
+                // It has had its effect when it began.
+                Some(Fault::StuckConnection) => {}
                 _ => link.is_cut = true,
             }
         }
@@ -152,6 +168,10 @@ impl Cluster {
     /// Sets both directions of a link, whatever their state is.
     pub(super) fn apply_link(&mut self, one: LinkEnd, other: LinkEnd) {
         let (there, back) = (self.link(one, other), self.link(other, one));
+        if let (LinkEnd::Node(one), LinkEnd::Node(other)) = (one, other) {
+            self.connections.set_faults((one, other), there.of_connections);
+            self.connections.set_faults((other, one), back.of_connections);
+        }
         let names = [one, other].map(|end| match end {
             LinkEnd::Node(node) => host_name(node),
             LinkEnd::Clients | LinkEnd::Store => CLIENTS.to_owned(),
@@ -177,6 +197,17 @@ impl Cluster {
             other,
             Duration::from_millis(self.spec.link_ms_max + most),
         );
+    }
+
+    /// Stops one connection between the two nodes of each link.
+    pub(super) fn stop_connections(&mut self, links: &[(LinkEnd, LinkEnd)]) {
+        for link in links {
+            if let (LinkEnd::Node(one), LinkEnd::Node(other)) = *link
+                && one < other
+            {
+                self.connections.stop_one((one, other), |count| self.rng.index(count));
+            }
+        }
     }
 
     /// Whether some node reaches a majority of working voters.
@@ -221,6 +252,9 @@ impl Cluster {
             !link.is_cut
                 && !link.is_held
                 && link.loss_per_mille == 0
+                && ConnectionFaults { connect_ms: 0, ..link.of_connections }
+                    == ConnectionFaults::default()
+                && link.of_connections.connect_ms <= SUPPORTED_MS_MAX
                 && 2 * link.delay_ms.end() <= SUPPORTED_MS_MAX
         })
     }

@@ -36,7 +36,7 @@ impl Cluster {
         self.inject_by(fault, nodes, 0..=0)
     }
 
-    /// Begins a fault whose amount is `by`, in milliseconds or thousandths. No disk is lost or
+    /// Begins a fault whose amount is `by`, in the unit of that fault. No disk is lost or
     /// damaged unless a majority of sound ones remains.
     pub fn inject_by(&mut self, fault: Fault, nodes: &[u32], by: RangeInclusive<i64>) -> FaultId {
         let (first, amount) = (self.next_fault, fault.show_amount(&by));
@@ -46,6 +46,9 @@ impl Cluster {
             ..ActiveFault::new(FaultKind::Step(fault), nodes)
         };
         let links = fault.links(nodes, &self.all_hosts().collect::<Vec<_>>());
+        if fault == Fault::StuckConnection {
+            self.stop_connections(&links);
+        }
         if !links.is_empty() {
             let _first = self.begin(ActiveFault { links, ..on(nodes) }, &detail);
         } else if !fault.is_between_nodes() {

@@ -21,8 +21,9 @@ use crate::{
     },
     planted_bugs,
     simulated::{
-        addresses::EPOCH_MS, bucket::SimulatedBucket, buggify_hook::BuggifyHook, cpu::SimulatedCpu,
-        disk::SimulatedDisk, failing_calls::FailingCalls, network::SimulatedNet, trace::Trace,
+        addresses::EPOCH_MS, bucket::SimulatedBucket, buggify_hook::BuggifyHook,
+        connections::Connections, cpu::SimulatedCpu, disk::SimulatedDisk,
+        failing_calls::FailingCalls, network::SimulatedNet, trace::Trace,
     },
 };
 
@@ -44,6 +45,7 @@ pub(crate) struct Host {
 struct SimulatedHostState {
     seed: u64,
     trace: Trace,
+    connections: Connections,
     config: Mutex<Config>,
     /// Where the cluster is archived.
     bucket: Option<SimulatedBucket>,
@@ -79,6 +81,7 @@ impl Host {
         spec: &ClusterSpec,
         trace: Trace,
         bucket: &SimulatedBucket,
+        connections: Connections,
         order: Arc<AtomicU64>,
     ) -> Self {
         let (planted, storage) = (spec.planted, storage_options(spec));
@@ -96,6 +99,7 @@ impl Host {
             state: Arc::new(SimulatedHostState {
                 seed,
                 trace,
+                connections,
                 config: Mutex::new(config(spec, number)),
                 bucket: spec.has_archive(number).then(|| bucket.clone()),
                 storage,
@@ -155,7 +159,8 @@ impl Host {
 
     async fn run_node(self) -> String {
         let state = &self.state;
-        let net = SimulatedNet::new(self.number, state.trace.clone());
+        let net = SimulatedNet::new(self.number, state.trace.clone())
+            .with_connections(state.connections.clone());
         let bucket = state.bucket.as_ref().filter(|_bucket| self.config().archive.is_some());
         let archive = bucket.map(|bucket| Arc::new(bucket.for_host(self.number)) as _);
         let world = World {

@@ -27,3 +27,8 @@ pub(crate) fn peer_address(node: u32) -> String {
 pub(crate) fn host_name(node: u32) -> String {
     format!("n{}", node + 1)
 }
+
+/// The node with this name; `None` for any other host.
+pub(crate) fn node_named(name: &str) -> Option<u32> {
+    name.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1)
+}

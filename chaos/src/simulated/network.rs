@@ -1,5 +1,5 @@
 //! The network of a simulated host: turmoil's sockets behind the interface `Net`. All bytes are
-//! traced.
+//! traced, and the faults of [`connections`](super::connections) are applied.
 //!
 //! Turmoil has no retransmission: a lost segment blocks its stream for ever, and connecting over a
 //! cut link may hang. This is harsher than TCP, but acceptable because all callers use timeouts.
@@ -8,14 +8,23 @@ use std::{
     io,
     net::SocketAddr,
     pin::Pin,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use mainstay_world::{Listener, Net, NetFuture, Stream};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::{Sleep, sleep},
+};
 use turmoil::net::{TcpListener, TcpStream};
 
-use crate::simulated::{failing_calls::FailingCalls, trace::Trace};
+use crate::simulated::{
+    addresses::node_named,
+    connections::{Connections, Stuck},
+    failing_calls::FailingCalls,
+    trace::Trace,
+};
 
 /// The sockets of one host.
 #[derive(Debug, Clone)]
@@ -23,13 +32,14 @@ pub struct SimulatedNet {
     host: u32,
     trace: Trace,
     failures: Option<FailingCalls>,
+    connections: Connections,
 }
 
 impl SimulatedNet {
     /// The network from the point of view of `host`.
     #[must_use]
-    pub const fn new(host: u32, trace: Trace) -> Self {
-        Self { host, trace, failures: None }
+    pub fn new(host: u32, trace: Trace) -> Self {
+        Self { host, trace, failures: None, connections: Connections::default() }
     }
 
     /// The same network, in which these calls fail.
@@ -37,18 +47,46 @@ impl SimulatedNet {
         Self { failures: Some(failures), ..self }
     }
 
-    fn stream(&self, stream: TcpStream, may_break: bool) -> io::Result<Stream> {
-        let ports = [stream.local_addr()?.port(), stream.peer_addr()?.port()].map(u64::from);
-        Ok(Box::new(TracedStream { stream, ports, may_break, net: self.clone() }))
+    /// The same network, with the faults of these connections.
+    pub(crate) fn with_connections(self, connections: Connections) -> Self {
+        Self { connections, ..self }
+    }
+
+    fn stream(&self, stream: TcpStream) -> io::Result<TracedStream> {
+        let peer_address = stream.peer_addr()?;
+        Ok(TracedStream {
+            ports: [stream.local_addr()?.port(), peer_address.port()].map(u64::from),
+            peer: turmoil::reverse_lookup(peer_address.ip()).and_then(|name| node_named(&name)),
+            stream,
+            may_break: false,
+            stuck: Stuck::default(),
+            has_lost_message: false,
+            arriving: None,
+            net: self.clone(),
+        })
     }
 }
 
 impl Net for SimulatedNet {
     fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
         Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
+            let peer = address.split(':').next().and_then(node_named);
+            let direction = peer.map(|peer| (self.host, peer));
+            let faults = || direction.map(|way| self.connections.faults(way)).unwrap_or_default();
+            if faults().connect_ms > 0 {
+                sleep(Duration::from_millis(faults().connect_ms)).await;
+            }
+            let was_undialable = faults().is_undialable;
+            let stream = TcpStream::connect(address).await;
+            if was_undialable || faults().is_undialable {
+                drop(stream);
+                return std::future::pending().await;
+            }
+            let mut stream = self.stream(stream?)?;
             self.trace.record("connected", self.host, &[], address.as_bytes());
-            self.stream(stream, self.failures.as_ref().is_some_and(|it| it.concerns(address)))
+            stream.may_break = self.failures.as_ref().is_some_and(|calls| calls.concerns(address));
+            stream.stuck = direction.map(|way| self.connections.opened(way)).unwrap_or_default();
+            Ok(Box::new(stream) as Stream)
         })
     }
 
@@ -71,7 +109,7 @@ impl Listener for SimulatedListener {
     fn accept(&mut self) -> NetFuture<'_, (Stream, SocketAddr)> {
         Box::pin(async move {
             let (stream, peer) = self.listener.accept().await?;
-            Ok((self.net.stream(stream, false)?, peer))
+            Ok((Box::new(self.net.stream(stream)?) as Stream, peer))
         })
     }
 
@@ -84,13 +122,64 @@ impl Listener for SimulatedListener {
 struct TracedStream {
     stream: TcpStream,
     ports: [u64; 2],
+    /// The node at the other end; `None` for the clients.
+    peer: Option<u32>,
     may_break: bool,
+    /// Only the end that has dialled knows it, and applies it to both directions.
+    stuck: Stuck,
+    /// Whether a message was lost, so that nothing behind it is delivered.
+    has_lost_message: bool,
+    /// Bytes that are on their way over a link with a limited bandwidth, and when they arrive.
+    arriving: Option<(Vec<u8>, Pin<Box<Sleep>>)>,
     net: SimulatedNet,
 }
 
 impl TracedStream {
     fn breaks_now(&self) -> bool {
         self.may_break && self.net.failures.as_ref().is_some_and(FailingCalls::breaks_now)
+    }
+
+    /// Reads at the link's bandwidth. The sender is not slowed down, as if its buffers had no limit,
+    /// so it cannot tell from its own writes how much has arrived.
+    fn poll_arrival(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let (mut bytes, mut arrival) = match self.arriving.take() {
+            Some(arriving) => arriving,
+            None => {
+                let connections = &self.net.connections;
+                let direction = self.peer.map(|peer| (peer, self.net.host));
+                let limit = direction.and_then(|way| Some((way, connections.turn_bytes(way)?)));
+                let Some((direction, turn_bytes)) = limit else {
+                    return Pin::new(&mut self.stream).poll_read(context, buffer);
+                };
+                let mut bytes = vec![0; turn_bytes];
+                let mut turn = ReadBuf::new(&mut bytes);
+                ready!(Pin::new(&mut self.stream).poll_read(context, &mut turn))?;
+                let (count, now) =
+                    (turn.filled().len(), turmoil::sim_elapsed().unwrap_or_default());
+                bytes.truncate(count);
+                (bytes, Box::pin(sleep(connections.take_turn(direction, count, now))))
+            }
+        };
+        if arrival.as_mut().poll(context).is_pending() {
+            self.arriving = Some((bytes, arrival));
+            return Poll::Pending;
+        }
+        let rest = bytes.split_off(bytes.len().min(buffer.remaining()));
+        buffer.put_slice(&bytes);
+        self.arriving = (!rest.is_empty()).then_some((rest, arrival));
+        Poll::Ready(Ok(()))
+    }
+
+    /// Whether a message of this length does not arrive.
+    fn loses(&mut self, bytes: usize) -> bool {
+        let faults = self.peer.map(|peer| self.net.connections.faults((self.net.host, peer)));
+        let bytes_max = faults.and_then(|faults| faults.message_bytes_max);
+        self.has_lost_message |= bytes_max.is_some_and(|bytes_max| bytes as u64 > bytes_max);
+        self.has_lost_message || self.stuck.get()
     }
 }
 
@@ -100,8 +189,11 @@ impl AsyncRead for TracedStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.stuck.get() {
+            return Poll::Pending;
+        }
         let before = buffer.filled().len();
-        let polled = Pin::new(&mut self.stream).poll_read(context, buffer);
+        let polled = self.poll_arrival(context, buffer);
         if polled.is_ready() {
             if self.breaks_now() {
                 buffer.set_filled(before);
@@ -122,6 +214,9 @@ impl AsyncWrite for TracedStream {
     ) -> Poll<io::Result<usize>> {
         if self.breaks_now() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        if self.loses(bytes.len()) {
+            return Poll::Ready(Ok(bytes.len()));
         }
         let polled = Pin::new(&mut self.stream).poll_write(context, bytes);
         if let Poll::Ready(Ok(written)) = &polled {

@@ -234,6 +234,12 @@ rules! {
     HealthIsTrue => "health-is-true",
     /// A member that stays down is named by the diagnosis of every other member.
     FaultIsNamed => "fault-is-named",
+    /// When the clients of a node have failed for five seconds, no verdict says that it is healthy.
+    FailureIsReported => "failure-is-reported",
+    /// A voter that has been down or without the log for five seconds does not count as tolerance.
+    ToleranceIsTrue => "tolerance-is-true",
+    /// While all clients are served and no fault is in force, nothing advises a repair or alerts.
+    NoFalseAlarm => "no-false-alarm",
     /// Every value that the scenario bounds is measured, and is within its bound.
     Expectation => "expectation",
     /// Every step of the scenario has an effect.

@@ -7,8 +7,10 @@ use std::{convert::Infallible, time::Duration};
 
 use futures_util::future::{OptionFuture, join_all};
 use mainstay_api::{Alert, CertificateReport};
-use mainstay_diagnosis::{FactKind, NodeHealth, NodeView, alert_conditions};
-use mainstay_world::{Instant, NodeEvent, restarted, sleep_aligned, sleep_until, wall_clock_ms};
+use mainstay_diagnosis::{FactKind, NodeView, alert_conditions};
+use mainstay_world::{
+    Attachment, Instant, NodeEvent, restarted, sleep_aligned, sleep_until, wall_clock_ms,
+};
 use tracing::{info, warn};
 
 use crate::{
@@ -133,13 +135,11 @@ async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> Infallible {
 fn announce(node: MonitoredNode<'_>, certificates: Vec<CertificateReport>) {
     let view = NodeView::of(String::new(), &crate::report::present_state(node, certificates, None));
     let (reliability, conditions) = (node.reliability, alert_conditions(&view, wall_clock_ms()));
-    reliability.buggify.note(|| {
-        let health = NodeHealth::of(view.stated_facts());
-        let says_healthy = health.takes_writes() && health.report().checks.iter().all(|it| it.ok);
-        let names_lost_member = conditions.iter().any(|it| it.name == "member_lost");
-        NodeEvent::HealthJudged { says_healthy, names_lost_member }
-    });
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
+    reliability.buggify.note(|| {
+        let alerts = reliability.state().alerts.firing().into_iter().map(|alert| alert.name);
+        NodeEvent::HealthJudged { view: Attachment::new(view), alerts: alerts.collect() }
+    });
     for change in changes {
         let Alert { name, subject, summary, .. } = &change.alert;
         if change.fires {

@@ -80,6 +80,16 @@ faults! {
     ClockJump => "clock-jump",
     /// The clocks run too fast or too slow.
     ClockRate => "clock-rate",
+    /// The links to and from the other nodes have a limited bandwidth.
+    Bandwidth => "bandwidth",
+    /// New connections to and from the other nodes take longer to open.
+    SlowConnect => "slow-connect",
+    /// Large messages to and from the other nodes are lost, as with a wrong MTU.
+    DropLarge => "drop-large",
+    /// One connection with each other node stops delivering; the rest and new ones work.
+    StuckConnection => "stuck-connection",
+    /// The other nodes cannot connect to these nodes, whose own connections work.
+    Undialable => "undialable",
 }
 
 /// One end of a link.
@@ -108,6 +118,9 @@ impl Fault {
             Self::Delay | Self::ClientDelay => (Unit::Milliseconds, 0..=60_000, 40..=40),
             Self::SlowDisk => (Unit::Milliseconds, 1..=60_000, 10..=80),
             Self::PacketLoss => (Unit::Thousandths, 1..=1_000, 30..=30),
+            Self::Bandwidth => (Unit::KilobitsPerSecond, 100..=100_000_000, 500..=5_000),
+            Self::SlowConnect => (Unit::Milliseconds, 1..=60_000, 300..=1_000),
+            Self::DropLarge => (Unit::Bytes, 400..=1_000_000, 400..=1_400),
             Self::ClockJump => (Unit::Milliseconds, -DAY..=DAY, -10_000..=10_000),
             Self::ClockRate => (Unit::Thousandths, -100..=100, -100..=100),
             _ => return None,
@@ -129,17 +142,18 @@ impl Fault {
         let others = all.iter().filter(|node| group.len() == all.len() || !group.contains(node));
         let others: Vec<_> = others.copied().map(LinkEnd::Node).collect();
         let (one, other): (&[_], &[_]) = match self {
-            Self::Partition | Self::DropOutgoing | Self::Hold | Self::Delay | Self::PacketLoss => {
-                (&own, &others)
-            }
-            Self::DropIncoming => (&others, &own),
+            Self::DropIncoming | Self::Undialable => (&others, &own),
             Self::Bridge if group.len() == 1 => others.split_at(others.len() / 2),
+            Self::Bridge => return Vec::new(),
+            _ if self.is_between_nodes() => (&own, &others),
             Self::ClientPartition | Self::ClientDelay => (&own, &[LinkEnd::Clients]),
             Self::StoreOutage => (&own, &[LinkEnd::Store]),
             _ => return Vec::new(),
         };
-        let is_one_way =
-            matches!(self, Self::DropIncoming | Self::DropOutgoing | Self::StoreOutage);
+        let is_one_way = matches!(
+            self,
+            Self::DropIncoming | Self::DropOutgoing | Self::Undialable | Self::StoreOutage
+        );
         let pairs = one.iter().flat_map(|from| other.iter().map(move |to| (*from, *to)));
         let pairs = pairs.filter(|(from, to)| from != to);
         let back = pairs.clone().filter(|_pair| !is_one_way).map(|(from, to)| (to, from));
@@ -151,6 +165,21 @@ impl Fault {
     pub const fn is_between_nodes(self) -> bool {
         use Fault::{Bridge, Delay, DropIncoming, DropOutgoing, Hold, PacketLoss, Partition};
         matches!(self, Partition | DropIncoming | DropOutgoing | Bridge | Hold | Delay | PacketLoss)
+            || self.is_of_connections()
+    }
+
+    /// Whether it lets some of the traffic between two nodes pass, depending on the connection that
+    /// carries it or on its size.
+    #[must_use]
+    pub const fn is_of_connections(self) -> bool {
+        use Fault::{Bandwidth, DropLarge, SlowConnect, StuckConnection, Undialable};
+        matches!(self, Bandwidth | SlowConnect | DropLarge | StuckConnection | Undialable)
+    }
+
+    /// Whether one amount is drawn when it begins, instead of one for each message or sync.
+    pub(crate) const fn has_constant_amount(self) -> bool {
+        matches!(self, Self::PacketLoss | Self::ClockJump | Self::ClockRate)
+            || self.is_of_connections()
     }
 
     /// Whether it affects only links to clients.

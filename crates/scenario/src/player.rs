@@ -316,7 +316,7 @@ impl<'a> Player<'a> {
         by: Option<RangeInclusive<i64>>,
     ) -> Injection {
         let mut by = by.or_else(|| Some(fault.amount()?.default)).unwrap_or(0..=0);
-        if matches!(fault, Fault::PacketLoss | Fault::ClockJump | Fault::ClockRate) {
+        if fault.has_constant_amount() && fault.amount().is_some() {
             let drawn =
                 by.start() + self.rng.between(0..=by.end().abs_diff(*by.start())).cast_signed();
             by = drawn..=drawn;

@@ -25,7 +25,7 @@ pub struct Step {
     pub faults: Vec<Fault>,
     /// The nodes; none for the default of the fault.
     pub on: Vec<Target>,
-    /// The amount of the fault, in milliseconds or thousandths.
+    /// The amount of the fault, in milliseconds, thousandths, bytes or kbit/s.
     pub by: Option<RangeInclusive<i64>>,
     /// The least time for which it lasts, in milliseconds.
     pub for_ms: Option<RangeInclusive<u64>>,

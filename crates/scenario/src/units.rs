@@ -1,4 +1,4 @@
-//! Times, percentages and ranges of them, as they are written in a file.
+//! Times, percentages, sizes, bandwidths and ranges of them, as they are written in a file.
 
 use std::ops::RangeInclusive;
 
@@ -9,6 +9,8 @@ use mainstay_world::whole_ms;
 pub(crate) enum Unit {
     Milliseconds,
     Thousandths,
+    Bytes,
+    KilobitsPerSecond,
 }
 
 impl Unit {
@@ -27,11 +29,17 @@ impl Unit {
                 // What is shorter than the simulator's step must not become 0.
                 whole_ms(time).checked_add(u64::from(time.subsec_nanos() % 1_000_000 > 0))?
             }
-            Self::Thousandths => {
-                let percent = text.strip_suffix('%')?.trim();
-                let (whole, tenths) = percent.split_once('.').unwrap_or((percent, "0"));
-                let tenths = tenths.parse::<u64>().ok().filter(|_tenths| tenths.len() == 1)?;
-                whole.parse::<u64>().ok()?.checked_mul(10)?.checked_add(tenths)?
+            Self::Thousandths => parse_tenths(text.strip_suffix('%')?)?,
+            Self::Bytes => text.strip_suffix('B')?.trim().parse().ok()?,
+            Self::KilobitsPerSecond => {
+                let text = text.strip_suffix("bit/s")?;
+                if let Some(kilobits) = text.strip_suffix('k') {
+                    kilobits.trim().parse().ok()?
+                } else if let Some(megabits) = text.strip_suffix('M') {
+                    parse_tenths(megabits)?.checked_mul(100)?
+                } else {
+                    parse_tenths(text.strip_suffix('G')?)?.checked_mul(100_000)?
+                }
             }
         };
         Some(sign * i64::try_from(amount).ok()?)
@@ -52,6 +60,11 @@ impl Unit {
             Self::Milliseconds => format!("{sign}{amount}ms"),
             Self::Thousandths if amount % 10 == 0 => format!("{sign}{}%", amount / 10),
             Self::Thousandths => format!("{sign}{}.{}%", amount / 10, amount % 10),
+            Self::Bytes => format!("{sign}{amount}B"),
+            Self::KilobitsPerSecond if amount % 1_000 == 0 => {
+                format!("{sign}{}Mbit/s", amount / 1_000)
+            }
+            Self::KilobitsPerSecond => format!("{sign}{amount}kbit/s"),
         }
     }
 
@@ -59,8 +72,18 @@ impl Unit {
         match self {
             Self::Milliseconds => "a time such as \"500ms\" or \"2s\"",
             Self::Thousandths => "a percentage such as \"5%\"",
+            Self::Bytes => "a number of bytes such as \"1400B\"",
+            Self::KilobitsPerSecond => "a bandwidth such as \"500kbit/s\" or \"2.4Mbit/s\"",
         }
     }
+}
+
+/// A number with at most one decimal place, in tenths.
+fn parse_tenths(text: &str) -> Option<u64> {
+    let text = text.trim();
+    let (whole, tenths) = text.split_once('.').unwrap_or((text, "0"));
+    let tenths = tenths.parse::<u64>().ok().filter(|_tenths| tenths.len() == 1)?;
+    whole.parse::<u64>().ok()?.checked_mul(10)?.checked_add(tenths)
 }
 
 /// A range of milliseconds as a string of TOML.
@@ -80,5 +103,38 @@ pub(crate) fn quoted_words<T: ToString>(words: &[T]) -> String {
     match &words[..] {
         [one] => one.to_string(),
         _ => toml::Value::Array(words).to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_world::Rng;
+
+    use super::*;
+
+    #[test]
+    fn sizes_and_bandwidths_need_their_units() {
+        for (unit, text, amount) in [
+            (Unit::KilobitsPerSecond, "2.4Mbit/s", Some(2_400)),
+            (Unit::KilobitsPerSecond, "1 Gbit/s", Some(1_000_000)),
+            (Unit::KilobitsPerSecond, "500kbit/s", Some(500)),
+            (Unit::KilobitsPerSecond, "2MB/s", None),
+            (Unit::KilobitsPerSecond, "2.45Mbit/s", None),
+            (Unit::Bytes, "1400B", Some(1_400)),
+            (Unit::Bytes, "1400", None),
+        ] {
+            assert_eq!(unit.parse(text), amount, "{text}");
+        }
+    }
+
+    #[test]
+    fn every_amount_is_read_as_it_is_shown() {
+        let mut rng = Rng::derive(1, "amounts", 0);
+        for unit in [Unit::Milliseconds, Unit::Thousandths, Unit::Bytes, Unit::KilobitsPerSecond] {
+            for _case in 0..1_000 {
+                let amount = (rng.below(10_000) * rng.pick(&[1, 10, 1_000])).cast_signed();
+                assert_eq!(unit.parse(&unit.show(amount)), Some(amount), "{unit:?}");
+            }
+        }
     }
 }

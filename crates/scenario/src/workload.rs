@@ -118,7 +118,7 @@ impl Workload {
         let local_pause_ms =
             table.read("local_pause", |field| field.times(1..=SOLE_PAUSE_MS_MAX))?;
         let watcher_pause_ms = table.read("watcher_pause", |field| field.times(1..=10_000))?;
-        let value_bytes = table.read("value_size", |field| field.size(0..=16 * 1024))?;
+        let value_bytes = table.read("value_size", |field| field.size(0..=64 * 1024))?;
         let lock_ttl_ms = table.read("lock_ttl", |field| field.time(2_000..=60_000))?;
         Ok(Self {
             api: table.read("api", |field| field.choice("API", &APIS))?.unwrap_or(default.api),

@@ -38,7 +38,7 @@ use std::{sync::Arc, time::Duration};
 
 pub use self::{
     bug::Bug,
-    event::{EntryMark, MemberSets, NodeEvent},
+    event::{Attachment, EntryMark, MemberSets, NodeEvent},
     point::CrashPoint,
 };
 

@@ -38,7 +38,7 @@ mod task_supervisor;
 use std::sync::Arc;
 
 pub use buggify::{
-    Bug, BugInjector, Buggify, CrashPoint, EntryMark, MemberSets, NodeEvent, StoreFault,
+    Attachment, Bug, BugInjector, Buggify, CrashPoint, EntryMark, MemberSets, NodeEvent, StoreFault,
 };
 pub use clock::{
     ALIGNMENT, Elapsed, Instant, aligned, sleep, sleep_aligned, sleep_until, timeout,

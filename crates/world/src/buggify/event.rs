@@ -1,6 +1,12 @@
 //! What a node tells the checkers of a simulation.
 
-use std::collections::BTreeSet;
+use std::{
+    any::Any,
+    collections::BTreeSet,
+    fmt,
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
 
 /// Identifies a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -22,6 +28,42 @@ pub struct MemberSets {
     pub learners: BTreeSet<u64>,
     /// The members with a reservation.
     pub reserved: BTreeSet<u64>,
+}
+
+/// A value of a type that this crate does not know. It is not part of a run's trace, so all
+/// attachments compare as equal.
+#[derive(Clone)]
+pub struct Attachment(Arc<dyn Any + Send + Sync>);
+
+impl Attachment {
+    /// Wraps `value`.
+    pub fn new(value: impl Any + Send + Sync) -> Self {
+        Self(Arc::new(value))
+    }
+
+    /// The value, if it has this type.
+    #[must_use]
+    pub fn get<T: Any>(&self) -> Option<&T> {
+        self.0.downcast_ref()
+    }
+}
+
+impl fmt::Debug for Attachment {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("..")
+    }
+}
+
+impl PartialEq for Attachment {
+    fn eq(&self, _other: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Attachment {}
+
+impl Hash for Attachment {
+    fn hash<H: Hasher>(&self, _state: &mut H) {}
 }
 
 /// Something that a node has just done.
@@ -61,8 +103,9 @@ pub enum NodeEvent {
     CheckOutdated { user: String, format: u64 },
     /// Leadership returns `to` this node of the preferred zone.
     LeadershipReturns { to: u64 },
-    /// The node has judged its own health.
-    HealthJudged { says_healthy: bool, names_lost_member: bool },
+    /// The node has judged its own health. `view` is the `NodeView` that `mainstay status` would get
+    /// from it, and `alerts` are the names of the alerts that fire.
+    HealthJudged { view: Attachment, alerts: Vec<String> },
     /// The node may leave for a repair.
     RepairGranted { is_voter: bool },
     /// It no longer needs that grant.

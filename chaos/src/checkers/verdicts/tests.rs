@@ -1,0 +1,109 @@
+use super::*;
+use crate::{
+    checkers::test_histories::{created, history, put},
+    timeline::{EventKind, FaultStart, Role},
+};
+
+const S: u64 = 1_000_000;
+
+/// Three nodes that say for 30 s that all is well. Each has the log, which grows until `stalls_s`.
+fn verdicts(stalls_s: u64) -> Vec<Verdict> {
+    let of_second = |second: u64| {
+        let index = second.min(stalls_s);
+        (0..3).map(move |node| Verdict {
+            at_us: second * S,
+            node,
+            member: node.into(),
+            voters: vec![0, 1, 2],
+            last_index: index,
+            committed_index: index,
+            applied_index: index,
+            is_ready: true,
+            says_healthy: true,
+            is_headline_healthy: true,
+            tolerated_by_node: Some(1),
+            tolerated_by_status: Some(1),
+            ..Verdict::default()
+        })
+    };
+    (0..30).flat_map(of_second).collect()
+}
+
+/// The rules that are broken if node 0 gets a write every second, and those in `failing_s` fail.
+fn broken(
+    verdicts: &[Verdict],
+    failing_s: std::ops::Range<u64>,
+    fault: Option<Fault>,
+) -> Vec<Rule> {
+    let write = |second: u64| {
+        let outcome = if failing_s.contains(&second) { Outcome::Unknown } else { created(2) };
+        (second * S, second * S + S / 2, put("a", "1"), outcome)
+    };
+    let mut history = history((0..30).map(write).collect());
+    history.operations.iter_mut().for_each(|operation| operation.node = 0);
+    let mut timeline = Timeline::default();
+    timeline.record(0, Some(0), EventKind::Role { role: Role::Leader, term: 1 });
+    if let Some(fault) = fault {
+        let start = FaultStart::new(0, FaultKind::Step(fault), &[0]);
+        timeline.record(10 * S, None, EventKind::FaultBegan(start));
+    }
+    let violations = check(verdicts, &history, &timeline, &CheckerTolerances::default());
+    let mut rules: Vec<Rule> = violations.into_iter().map(|violation| violation.rule).collect();
+    rules.dedup();
+    rules
+}
+
+#[test]
+fn each_verdict_that_hides_failing_writes_for_five_seconds_is_found() {
+    let claims: [fn(&mut Verdict) -> &mut bool; 3] =
+        [|it| &mut it.is_ready, |it| &mut it.says_healthy, |it| &mut it.is_headline_healthy];
+    let mut truthful = verdicts(10);
+    for verdict in truthful.iter_mut().filter(|verdict| verdict.at_us >= 15 * S) {
+        claims.iter().for_each(|claim| *claim(verdict) = false);
+    }
+    assert_eq!(broken(&truthful, 10..30, None), []);
+    for claim in claims {
+        let mut hiding = truthful.clone();
+        hiding.iter_mut().for_each(|verdict| *claim(verdict) = true);
+        assert_eq!(broken(&hiding, 10..30, None), [Rule::FailureIsReported]);
+    }
+}
+
+#[test]
+fn a_short_outage_impatient_clients_and_faults_of_clients_need_no_report() {
+    assert_eq!(broken(&verdicts(10), 10..16, None), []);
+    assert_eq!(broken(&verdicts(30), 10..30, None), [], "the writes are committed");
+    assert_eq!(broken(&verdicts(10), 10..30, Some(Fault::ClientPartition)), []);
+}
+
+#[test]
+fn a_voter_that_is_down_or_gets_no_entries_must_not_be_counted() {
+    let is_late = |verdict: &Verdict| verdict.node == 2 && verdict.at_us > 10 * S;
+    let (mut down, mut behind) = (verdicts(30), verdicts(30));
+    down.retain(|verdict| !is_late(verdict));
+    behind.iter_mut().filter(|verdict| is_late(verdict)).for_each(|it| it.last_index = 10);
+    for mut verdicts in [down, behind] {
+        assert_eq!(broken(&verdicts, 0..0, Some(Fault::DropLarge)), [Rule::ToleranceIsTrue]);
+        for verdict in verdicts.iter_mut().filter(|verdict| verdict.at_us > 15 * S) {
+            (verdict.tolerated_by_node, verdict.tolerated_by_status) = (Some(0), Some(0));
+        }
+        assert_eq!(broken(&verdicts, 0..0, Some(Fault::DropLarge)), []);
+    }
+}
+
+#[test]
+fn each_alarm_in_a_calm_cluster_is_found_unless_a_fault_or_a_failed_call_explains_it() {
+    let alarms: [fn(&mut Verdict); 4] = [
+        |verdict| verdict.is_ready = false,
+        |verdict| verdict.tolerated_by_status = Some(0),
+        |verdict| verdict.alerts.push("leader_lost".to_owned()),
+        |verdict| verdict.repairs.push(("member_down", "n2 is down".to_owned())),
+    ];
+    for alarm in alarms {
+        let mut verdicts = verdicts(30);
+        alarm(&mut verdicts[3 * 25]);
+        assert_eq!(broken(&verdicts, 0..0, None), [Rule::NoFalseAlarm]);
+        assert_eq!(broken(&verdicts, 20..21, None), []);
+        assert_eq!(broken(&verdicts, 0..0, Some(Fault::Delay)), []);
+    }
+}
