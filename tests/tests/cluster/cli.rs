@@ -4,6 +4,7 @@ mod canary;
 pub(crate) mod commands;
 mod config_check;
 pub(crate) mod dev;
+mod distant_nodes;
 pub(crate) mod doctor;
 pub(crate) mod etcd_flags;
 pub(crate) mod lock_and_elect;

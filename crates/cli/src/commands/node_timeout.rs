@@ -17,9 +17,10 @@ pub(crate) const NODE_TIMEOUT_MIN: Duration = Duration::from_secs(2);
 /// `expected`. No timeout exceeds that of the command.
 pub(crate) fn options(of: &ClientOptions, floor: Duration, expected: Duration) -> ClientOptions {
     let enough = expected.saturating_mul(2);
+    let timeout = floor.max(enough).min(of.timeout);
     ClientOptions {
-        timeout: floor.max(enough).min(of.timeout),
-        attempt_timeout: of.attempt_timeout.max(enough),
+        timeout,
+        attempt_timeout: of.attempt_timeout.max(timeout),
         connect_timeout: of.connect_timeout.max(enough),
         ..of.clone()
     }
