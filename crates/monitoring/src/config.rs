@@ -15,6 +15,8 @@ pub struct ReliabilityConfig {
     pub availability_objective: Percent,
     /// The time that a write may take.
     pub latency_budget: Duration,
+    /// Whether the measured commit time is added to it.
+    pub latency_budget_adds_commit_time: bool,
     /// The share of writes that should take no longer.
     pub latency_objective: Percent,
     /// The circuit breakers of the dependencies.
@@ -51,6 +53,7 @@ impl Default for ReliabilityConfig {
             check_interval: Duration::from_secs(30),
             availability_objective: Percent::of_millionths(999_000),
             latency_budget: Duration::from_millis(100),
+            latency_budget_adds_commit_time: true,
             latency_objective: Percent::of_millionths(990_000),
             breaker: BreakerSettings::default(),
             webhook_urls: Vec::new(),

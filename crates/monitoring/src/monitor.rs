@@ -119,7 +119,8 @@ async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> Infallible {
     let mut sample_at = Instant::now();
     loop {
         sleep_aligned(COLLECT_INTERVAL).await;
-        node.reliability.state().latency.record(&node.service.take_timings());
+        let (writes, commit_time) = (node.service.take_timings(), node.consensus.commit_time());
+        node.reliability.state().latency.record(&writes, commit_time);
         if let Some(exporter) = &node.reliability.exporter {
             exporter.queue(node.service.take_spans());
         }

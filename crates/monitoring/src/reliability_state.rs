@@ -114,7 +114,7 @@ impl Reliability {
         let state = Mutex::new(MonitorState {
             ledger: SloLedger::load(Arc::clone(&world.history)),
             alerts: Alerts::load(Arc::clone(&world.history)),
-            latency: WriteLatency::new(config.latency_budget),
+            latency: WriteLatency::new(&config),
             intervals: AvailabilityCounter::default(),
             forecaster: Forecaster::new(),
         });

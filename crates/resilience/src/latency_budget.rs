@@ -39,6 +39,11 @@ impl<const STAGES: usize> LatencyBudget<STAGES> {
         Self { budget, total: histogram(), stages }
     }
 
+    /// Changes the budget for the requests that are recorded from now on.
+    pub const fn set_budget(&mut self, budget: Duration) {
+        self.budget = budget;
+    }
+
     /// Records the time that a request spent in each stage. If it exceeded its budget, returns the
     /// name of the stage that took the longest.
     #[inline]

@@ -10,7 +10,7 @@ use mainstay_resilience::{Counts, LatencyBudget, latency_budget::Stage};
 use mainstay_service::WRITE_STAGES;
 use mainstay_world::Instant;
 
-use crate::milliseconds;
+use crate::{config::ReliabilityConfig, milliseconds};
 
 const STAGES: usize = WRITE_STAGES.len();
 
@@ -19,6 +19,9 @@ const STEP: Duration = Duration::from_mins(5);
 
 /// The latencies of recent writes, by stage.
 pub(crate) struct WriteLatency {
+    configured: Duration,
+    adds_commit_time: bool,
+    /// The budget in force.
     budget: Duration,
     older: LatencyWindow,
     newer: LatencyWindow,
@@ -38,26 +41,39 @@ impl LatencyWindow {
     }
 
     /// Returns whether the write exceeded the budget.
-    fn record(&mut self, write: [Duration; STAGES]) -> bool {
+    fn record(&mut self, write: [Duration; STAGES], budget: Duration) -> bool {
         self.samples += 1;
+        self.times.set_budget(budget);
         self.times.record(write).is_some()
     }
 }
 
 impl WriteLatency {
-    pub(crate) fn new(budget: Duration) -> Self {
-        let (older, newer) = (LatencyWindow::new(budget), LatencyWindow::new(budget));
-        Self { budget, older, newer, counts: Counts::default() }
+    pub(crate) fn new(config: &ReliabilityConfig) -> Self {
+        let budget = config.latency_budget;
+        Self {
+            configured: budget,
+            adds_commit_time: config.latency_budget_adds_commit_time,
+            budget,
+            older: LatencyWindow::new(budget),
+            newer: LatencyWindow::new(budget),
+            counts: Counts::default(),
+        }
     }
 
     /// Adds the times that writes spent in each stage. To be called regularly, also without writes.
-    pub(crate) fn record(&mut self, writes: &[[Duration; STAGES]]) {
+    ///
+    /// `commit_time` is what links and disks add to a write at present.
+    pub(crate) fn record(&mut self, writes: &[[Duration; STAGES]], commit_time: Duration) {
+        if self.adds_commit_time {
+            self.budget = self.configured + commit_time;
+        }
         if self.newer.began.elapsed() >= STEP {
             self.older = mem::replace(&mut self.newer, LatencyWindow::new(self.budget));
         }
         for write in writes {
-            self.newer.record(*write);
-            if self.older.record(*write) {
+            self.newer.record(*write, self.budget);
+            if self.older.record(*write, self.budget) {
                 self.counts.bad += 1;
             } else {
                 self.counts.good += 1;
@@ -100,13 +116,29 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
+    async fn the_default_budget_follows_the_commit_time_and_a_given_one_stays() {
+        for (latency_budget_adds_commit_time, expected) in
+            [(true, [(400, 0), (102, 1)]), (false, [(100, 1), (100, 1)])]
+        {
+            let config =
+                ReliabilityConfig { latency_budget_adds_commit_time, ..Default::default() };
+            let mut latency = WriteLatency::new(&config);
+            let found = [300, 2].map(|commit_ms| {
+                latency.record(&[slow_in("replication")], Duration::from_millis(commit_ms));
+                (latency.report().budget_ms, latency.take_counts().bad)
+            });
+            assert_eq!(found, expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn the_slowest_stage_is_reported_until_its_period_ends() {
-        let mut latency = WriteLatency::new(Duration::from_millis(100));
-        latency.record(&["sync", "none", "queue", "sync"].map(slow_in));
+        let mut latency = WriteLatency::new(&ReliabilityConfig::default());
+        latency.record(&["sync", "none", "queue", "sync"].map(slow_in), Duration::ZERO);
         assert_eq!(latency.take_counts(), Counts { good: 1, bad: 3 });
         for expected in [(4, Some("sync")), (0, None)] {
             tokio::time::advance(STEP).await;
-            latency.record(&[]);
+            latency.record(&[], Duration::ZERO);
             let report = latency.report();
             assert_eq!((report.samples, report.slowest_stage.as_deref()), expected);
         }

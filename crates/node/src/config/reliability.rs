@@ -23,7 +23,8 @@ option_group! {
         /// The share of requests that should not fail, at least 95 and below 100 [default: 99.9]
         #[arg(long, value_name = "PERCENT")]
         pub availability_objective: Option<Percent>,
-        /// The time that a write may take, 1 to 60000 [default: 100, or 500 with the profile wan]
+        /// The time that a write may take, 1 to 60000 [default: the measured commit time plus 100,
+        /// or plus 500 with the profile wan]
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub latency_budget_ms: Option<u64>,
         /// The share of writes that should keep that budget, at least 95 and below 100
@@ -117,6 +118,7 @@ pub(super) fn resolve(
         latency_budget: options
             .latency_budget_ms
             .map_or(default.latency_budget, Duration::from_millis),
+        latency_budget_adds_commit_time: options.latency_budget_ms.is_none(),
         latency_objective: latency.unwrap_or(default.latency_objective),
         breaker: BreakerSettings {
             failures: options.breaker_failures.unwrap_or(default.breaker.failures),
@@ -216,6 +218,12 @@ mod tests {
         ] {
             assert_eq!(resolve(file).expect(file), ReliabilityConfig::default());
         }
+    }
+
+    #[test]
+    fn only_the_default_latency_budget_allows_for_the_commit_time() {
+        let adds = |file| resolve(file).expect(file).latency_budget_adds_commit_time;
+        assert_eq!(["", "latency_budget_ms = 100"].map(adds), [true, false]);
     }
 
     #[test]
