@@ -74,6 +74,11 @@ impl RequestContext {
         self.origin != Origin::Unnumbered && !self.dry_run
     }
 
+    /// Whether this request takes effect, and a retry of it would count as a new request.
+    pub(crate) fn has_unrepeatable_effect(&self) -> bool {
+        self.origin == Origin::Unnumbered && !self.dry_run
+    }
+
     /// The id of this request, which asks for `content`; `None` unless it [`Self::is_repeatable`].
     pub(crate) fn request_id(&self, content: &impl Serialize) -> Option<RequestId> {
         self.is_repeatable().then(|| RequestId::of(&self.origin, content))

@@ -235,7 +235,7 @@ impl Acquisition {
 
     /// Whether the call has a lease that its caller has no way to find.
     fn has_unknown_lease(&self) -> bool {
-        self.new_lease.is_some() && !self.context.is_repeatable() && !self.context.dry_run
+        self.new_lease.is_some() && self.context.has_unrepeatable_effect()
     }
 
     /// Takes the caller out of the queue; returns false if another call has its place.

@@ -39,8 +39,7 @@ impl NewLease {
         context: &RequestContext,
         wanted_ms: u64,
     ) -> Result<Self, ServiceError> {
-        let mut begins_short = !context.is_repeatable()
-            && !context.dry_run
+        let mut begins_short = context.has_unrepeatable_effect()
             && (UNKNOWN_TTL_MS + 1..=LEASE_TTL_MS_MAX).contains(&wanted_ms)
             && service.settings().format >= LOCK_RETRY_FORMAT;
         planted!(service.buggify(), LongUnknownLease, begins_short = false);
