@@ -232,7 +232,7 @@ impl Config {
         let given = reservation::peer_address(&advertise_peer_urls, options.advertise_peer_addr)?;
         // As in etcd, the URLs may differ from the list, which counts only for a new cluster.
         let founders = if advertise_peer_urls.is_empty() { mode.founders() } else { &[] };
-        let advertise_peer_addr = advertised_peer(&name, founders, given, &peer)?;
+        let advertise_peer_addr = advertised_peer(&name, founders, given, &peer, &mut warnings)?;
         let own = if advertise_peer_addr.is_empty() { &peer.address } else { &advertise_peer_addr };
         let mode = reservation::bootstrap_mode(mode, options.join_peers.unwrap_or_default(), own)?;
         let advertise_client_urls = options.advertise_client_urls.unwrap_or_default();
@@ -480,6 +480,7 @@ fn advertised_peer(
     founders: &[BootstrapPeer],
     given: Option<String>,
     socket: &ListenUrl,
+    warnings: &mut Vec<String>,
 ) -> Result<String, ConfigError> {
     let given = given.filter(|address| !address.is_empty());
     if let Some(address) = &given {
@@ -500,7 +501,11 @@ fn advertised_peer(
             &given,
             "the bootstrap list has another address for this node",
         )),
-        (Some(address), _) | (None, Some(address)) => Ok(address),
+        (Some(given), _) => Ok(given),
+        (None, Some(listed)) => {
+            warnings.extend(listed_elsewhere(&listed, socket));
+            Ok(listed)
+        }
         (None, None) if socket.is_on_every_address() => Err(ConfigError::invalid(
             socket.option,
             &socket.address,
@@ -508,6 +513,23 @@ fn advertised_peer(
         )),
         (None, None) => Ok(String::new()),
     }
+}
+
+/// The warning for a node that takes its advertised address from the bootstrap list, and listens at
+/// another one. That is right behind a proxy, and wrong after the node has moved.
+fn listed_elsewhere(listed: &str, socket: &ListenUrl) -> Option<String> {
+    let (listed_host, listed_port) = listed.rsplit_once(':')?;
+    let (host, port) = socket.address.rsplit_once(':')?;
+    let ip = |host: &str| host.trim_matches(['[', ']']).parse::<std::net::IpAddr>().ok();
+    let is_other_host = !socket.is_on_every_address()
+        && ip(host).zip(ip(listed_host)).is_some_and(|(own, listed)| own != listed);
+    (is_other_host || port != listed_port).then(|| {
+        format!(
+            "this node listens for peers at {}, but advertises {listed}, because bootstrap lists it \
+             there; if the node has moved, correct its entry in bootstrap, or remove that option",
+            socket.address
+        )
+    })
 }
 
 /// Checks the name of a node, zone or site that `option` gives.

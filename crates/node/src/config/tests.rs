@@ -43,6 +43,22 @@ fn a_node_without_options_has_the_defaults() {
 }
 
 #[test]
+fn a_node_that_listens_elsewhere_than_the_bootstrap_list_says_gets_a_warning() {
+    let founder = [("name", "n1"), ("bootstrap", "n1=127.0.0.1:2380,n2=127.0.0.2:2380")];
+    for (more, is_warned) in [
+        (&[("peer_addr", "127.0.0.1:2380")][..], false),
+        (&[("peer_addr", "0.0.0.0:2380")], false),
+        (&[("peer_addr", "127.0.0.1:2390")], true),
+        (&[("peer_addr", "127.0.0.9:2380")], true),
+        (&[("peer_addr", "127.0.0.1:2390"), ("advertise_peer_addr", "127.0.0.1:2380")], false),
+    ] {
+        let warnings = resolve(&[&founder[..], more].concat()).expect("resolves").warnings;
+        let names_bootstrap = warnings.iter().any(|warning| warning.contains("bootstrap lists"));
+        assert_eq!(names_bootstrap, is_warned, "{more:?}");
+    }
+}
+
+#[test]
 fn flags_override_the_environment_which_overrides_the_file() {
     let file = file("name = 'of-file'\nzone = 'of-file'\nsite = 'of-file'").expect("parses");
     let environment = options(&[("NAME", "of-environment"), ("ZONE", "of-environment")]);
