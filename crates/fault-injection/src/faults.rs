@@ -57,6 +57,14 @@ pub enum LinkEffect {
     Cut,
     /// Everything arrives later by a time from this range, in milliseconds.
     Delay(RangeInclusive<u64>),
+    /// Each connection carries this many kbit/s.
+    Bandwidth(u64),
+    /// The sender takes this many milliseconds longer to open a connection.
+    SlowConnect(u64),
+    /// A write of more bytes, and everything behind it, arrives when the fault ends.
+    DropLarge(u64),
+    /// The connections that the sender dials are cut in both directions.
+    Undialable,
 }
 
 impl InjectedFaults {

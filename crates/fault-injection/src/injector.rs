@@ -71,6 +71,11 @@ impl FaultInjector {
     }
 
     fn link_to(&self, to: Party) -> Link {
-        Link { faults: self.faults.clone(), from: Party::Node(self.name.clone()), to }
+        Link {
+            faults: self.faults.clone(),
+            from: Party::Node(self.name.clone()),
+            to,
+            is_reversed: false,
+        }
     }
 }

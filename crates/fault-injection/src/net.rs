@@ -18,6 +18,9 @@ impl Net for FaultyNet {
             let name = self.to_clients.faults.borrow().addresses.get(address).cloned();
             let Some(name) = name else { return self.net.connect(address).await };
             let outgoing = Link { to: Party::Node(name), ..self.to_clients.clone() };
+            if !outgoing.connect_delay().is_zero() {
+                sleep(outgoing.connect_delay()).await;
+            }
             // The handshake of TCP.
             for link in [&outgoing, &outgoing.reversed()] {
                 link.open().await;

@@ -21,6 +21,9 @@ const CHUNK_BYTES: usize = 64 * 1024;
 /// The chunks in transit in one direction; a sender of more waits.
 const CHUNKS_MAX: usize = 128;
 
+/// The most bytes that arrive together over a link with a limited bandwidth.
+const PIECE_BYTES: usize = 4 * 1024;
+
 pub(crate) struct FaultyStream {
     stream: Stream,
     /// `None` once `stream` leads to the relay.
@@ -79,8 +82,8 @@ async fn relay(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin
             if due > Instant::now() {
                 sleep_until(due).await;
             }
-            link.open().await;
-            if bytes.is_empty() || to.write_all(&bytes).await.is_err() {
+            link.open_for(bytes.len()).await;
+            if bytes.is_empty() || write_at_bandwidth(&mut to, &bytes, &link).await.is_err() {
                 break;
             }
         }
@@ -90,6 +93,23 @@ async fn relay(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin
         () = read => {}
         () = write => {}
     }
+}
+
+async fn write_at_bandwidth(
+    to: &mut (impl AsyncWrite + Unpin),
+    mut bytes: &[u8],
+    link: &Link,
+) -> io::Result<()> {
+    let mut due = Instant::now();
+    while !bytes.is_empty() {
+        let (piece, rest) = bytes.split_at(bytes.len().min(PIECE_BYTES));
+        let Some(time) = link.transfer_time(piece.len()) else { return to.write_all(bytes).await };
+        due += time;
+        sleep_until(due).await;
+        to.write_all(piece).await?;
+        bytes = rest;
+    }
+    Ok(())
 }
 
 impl AsyncRead for FaultyStream {
@@ -152,7 +172,8 @@ mod tests {
                 faults.send_modify(|faults| faults.distances = vec![link]);
             };
             let (socket, mut client) = duplex(64);
-            let link = Link { faults: receiver, from: from.clone(), to: to.clone() };
+            let link =
+                Link { faults: receiver, from: from.clone(), to: to.clone(), is_reversed: false };
             let mut node = FaultyStream::around(Box::new(socket), link);
             node.write_all(b"a").await.expect("is written");
             assert_eq!(client.read_u8().await.expect("arrives"), b'a');
@@ -174,6 +195,35 @@ mod tests {
             let mut rest = Vec::new();
             client.read_to_end(&mut rest).await.expect("ends");
             assert_eq!(rest, b"cd");
+        };
+        Scope::production().run(Box::pin(test)).await;
+    }
+
+    /// How long a message of `bytes` takes from n1, which has dialled, to n2; `None` if it is held.
+    async fn time_to_n2(from: &str, to: &str, effect: LinkEffect, bytes: usize) -> Option<u128> {
+        let node = |name: &str| Party::Node(name.to_owned());
+        let distances = vec![LinkFault { from: node(from), to: node(to), effect }];
+        let (_faults, faults) = watch::channel(InjectedFaults { distances, ..Default::default() });
+        let (socket, mut n2) = duplex(CHUNK_BYTES);
+        let link = Link { faults, from: node("n1"), to: node("n2"), is_reversed: false };
+        let (mut n1, sent) = (FaultyStream::around(Box::new(socket), link), Instant::now());
+        n1.write_all(&vec![0; bytes]).await.expect("is written");
+        timeout(Duration::from_secs(60), n2.read_exact(&mut vec![0; bytes])).await.ok()?.ok()?;
+        Some(sent.elapsed().as_millis())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_is_held_or_slowed_by_its_size_and_by_who_has_dialled() {
+        let test = async {
+            for (from, to, effect, bytes, ms) in [
+                ("n1", "n2", LinkEffect::Bandwidth(128), 32_000, Some(2_000)),
+                ("n1", "n2", LinkEffect::DropLarge(1_400), 1_400, Some(0)),
+                ("n1", "n2", LinkEffect::DropLarge(1_400), 1_401, None),
+                ("n1", "n2", LinkEffect::Undialable, 1, None),
+                ("n2", "n1", LinkEffect::Undialable, 1, Some(0)),
+            ] {
+                assert_eq!(time_to_n2(from, to, effect.clone(), bytes).await, ms, "{effect:?}");
+            }
         };
         Scope::production().run(Box::pin(test)).await;
     }

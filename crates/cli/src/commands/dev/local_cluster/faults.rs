@@ -17,7 +17,7 @@ use super::layout::{DevClusterLayout, write_whole};
 use crate::output::format::show_ms;
 
 /// The faults that real processes can have.
-pub(super) const PLAYABLE: [Fault; 11] = [
+pub(super) const PLAYABLE: [Fault; 15] = [
     Fault::Kill,
     Fault::Pause,
     Fault::Partition,
@@ -26,6 +26,10 @@ pub(super) const PLAYABLE: [Fault; 11] = [
     Fault::Bridge,
     Fault::Hold,
     Fault::Delay,
+    Fault::Bandwidth,
+    Fault::SlowConnect,
+    Fault::DropLarge,
+    Fault::Undialable,
     Fault::ClientPartition,
     Fault::ClientDelay,
     Fault::StoreOutage,
@@ -95,27 +99,36 @@ pub(super) fn forget_pause(directory: &Path, name: &str) -> anyhow::Result<()> {
 }
 
 /// The entry for `fault` on the nodes `group`, which are among `all`. If they are all nodes, each is
-/// cut off from the others.
+/// cut off from the others. `by` is the fault's amount, in its unit.
 pub(super) fn injected(
     fault: Fault,
     group: &[String],
     all: &[String],
-    by_ms: RangeInclusive<u64>,
+    by: RangeInclusive<u64>,
 ) -> Result<InjectedFault, NoEffect> {
     let is_delay = matches!(fault, Fault::Delay | Fault::ClientDelay);
     if group.is_empty() {
         return Err(NoEffect::NotRunning);
     }
-    if is_delay && !(1..=DELAY_MS_MAX).contains(by_ms.end()) {
+    if is_delay && !(1..=DELAY_MS_MAX).contains(by.end()) {
         return Err(NoEffect::Delay);
     }
     let mut description = format!("{fault} of {}", group.join(", "));
-    let mut effect = LinkEffect::Cut;
+    let amount = *by.end();
     if is_delay {
-        let up_to = if by_ms.start() == by_ms.end() { "" } else { "up to " };
-        description.push_str(&format!(" by {up_to}{}", show_ms(*by_ms.end())));
-        effect = LinkEffect::Delay(by_ms);
+        let up_to = if by.start() == by.end() { "" } else { "up to " };
+        description.push_str(&format!(" by {up_to}{}", show_ms(amount)));
+    } else if let Some(shown) = fault.show_amount(&(amount.cast_signed()..=amount.cast_signed())) {
+        description.push_str(&format!(" ({shown})"));
     }
+    let effect = match fault {
+        Fault::Delay | Fault::ClientDelay => LinkEffect::Delay(by),
+        Fault::Bandwidth => LinkEffect::Bandwidth(amount),
+        Fault::SlowConnect => LinkEffect::SlowConnect(amount),
+        Fault::DropLarge => LinkEffect::DropLarge(amount),
+        Fault::Undialable => LinkEffect::Undialable,
+        _ => LinkEffect::Cut,
+    };
     if matches!(fault, Fault::Kill | Fault::Pause) {
         let paused = if fault == Fault::Pause { group.to_vec() } else { Vec::new() };
         return Ok(InjectedFault { description, paused, ..Default::default() });
@@ -164,6 +177,8 @@ mod tests {
         assert_eq!(links(Fault::Delay, &["1", "2", "3"]), "12 13 21 23 31 32");
         assert_eq!(links(Fault::DropIncoming, &["1"]), "21 31");
         assert_eq!(links(Fault::DropOutgoing, &["1"]), "12 13");
+        assert_eq!(links(Fault::Undialable, &["1"]), "21 31");
+        assert_eq!(links(Fault::Bandwidth, &["1"]), "12 13 21 31");
         assert_eq!(links(Fault::Bridge, &["2"]), "13 31");
         assert_eq!(links(Fault::ClientPartition, &["2"]), "2c c2");
         assert_eq!(links(Fault::StoreOutage, &["2"]), "2s");
