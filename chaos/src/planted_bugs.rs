@@ -482,6 +482,24 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::HealthIsTrue],
     },
     PlantedBug {
+        name: "health-ignores-log",
+        summary: "a node judges its health by heartbeats alone",
+        scenario: "wrong-mtu",
+        rules: &[Rule::FailureIsReported],
+    },
+    PlantedBug {
+        name: "tolerance-ignores-log",
+        summary: "a voter that responds counts towards the failures tolerated, even without the log",
+        scenario: "wrong-mtu",
+        rules: &[Rule::ToleranceIsTrue],
+    },
+    PlantedBug {
+        name: "stall-never-ends",
+        summary: "a leader goes on reporting a replication failure that has ended",
+        scenario: "wrong-mtu",
+        rules: &[Rule::NoFalseAlarm],
+    },
+    PlantedBug {
         name: "two-repairs-at-once",
         summary: "a grant is given although another member is being repaired",
         scenario: "repairs-in-turn",

@@ -13,7 +13,7 @@ use mainstay_scenario::Fault;
 use super::{CheckerTolerances, Rule, Violation};
 use crate::{
     history::{Call, Consistency, History, Operation, Outcome},
-    timeline::{FaultKind, FaultWindow, SecondsDisplay, Timeline},
+    timeline::{Event, EventKind, FaultKind, FaultWindow, SecondsDisplay, Timeline},
 };
 
 /// A node whose newest verdict is older than this does not run, or is paused.
@@ -53,7 +53,8 @@ pub(crate) struct Verdict {
     /// The node's id, and the ids of its cluster's voters.
     pub(crate) member: u64,
     pub(crate) voters: Vec<u64>,
-    pub(crate) last_index: u64,
+    /// The members that really have a process, each with the last index of its log.
+    pub(crate) running: BTreeMap<u64, u64>,
     pub(crate) committed_index: u64,
     pub(crate) applied_index: u64,
     /// Whether `/readyz` passes.
@@ -79,11 +80,16 @@ pub(crate) fn check(
     bounds: &CheckerTolerances,
 ) -> Vec<Violation> {
     let cleared_us = bounds.longest_us(CLEARED_WITHIN_MS + bounds.slower_ms);
+    let start = |event: &Event| match event.kind {
+        EventKind::Named { id } => Some((event.at_us, id)),
+        _ => None,
+    };
     let run = Run {
         verdicts,
         calls: &history.operations,
         faults: timeline.faults(),
         disturbed_us: timeline.disturbed_us(cleared_us),
+        starts: timeline.events().iter().filter_map(start).collect(),
         outages: outages(&history.operations),
         reported_us: bounds.longest_us(REPORTED_WITHIN_MS + bounds.slower_ms),
         cleared_us,
@@ -124,6 +130,7 @@ fn outages(operations: &[Operation]) -> Vec<Outage> {
     for operation in operations {
         let calls = match &operation.call {
             Call::Get { consistency: Consistency::Linearizable, .. } => "reads",
+            Call::LeaseGrant { .. } | Call::LeaseKeepAlive { .. } => "writes",
             call if call.write().is_some() => "writes",
             _ => continue,
         };
@@ -163,6 +170,8 @@ struct Run<'a> {
     calls: &'a [Operation],
     faults: Vec<FaultWindow>,
     disturbed_us: Vec<(u64, u64)>,
+    /// When a process was started, and for which member.
+    starts: Vec<(u64, u64)>,
     outages: Vec<Outage>,
     reported_us: u64,
     cleared_us: u64,
@@ -209,10 +218,18 @@ impl Run<'_> {
             return None;
         }
         let committed = self.committed_at(since_us, &verdict.voters);
-        let may_work = |voter: &&u64| {
-            let mut recent = self.between(since_us, verdict.at_us + VERDICT_AGE_US_MAX);
-            recent.any(|other| other.member == **voter && other.last_index >= committed)
+        let has_log = |voter: u64| {
+            let mut logs =
+                self.between(since_us, verdict.at_us).filter_map(|it| it.running.get(&voter));
+            logs.any(|last_index| *last_index >= committed)
         };
+        // A process may come and go between two verdicts.
+        let has_started = |voter: u64| {
+            self.starts
+                .iter()
+                .any(|(at_us, id)| *id == voter && (since_us..=verdict.at_us).contains(at_us))
+        };
+        let may_work = |voter: &&u64| has_log(**voter) || has_started(**voter);
         let working = verdict.voters.iter().filter(may_work).count();
         let true_max = tolerated(working, verdict.voters.len());
         let stated = verdict.tolerated_by_node.max(verdict.tolerated_by_status)?;

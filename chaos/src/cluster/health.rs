@@ -52,12 +52,16 @@ impl Cluster {
         let diagnosis = diagnose(&deployment);
         let repairs = diagnosis.conditions().filter(|found| found.severity >= Severity::Warning);
         let voters = cluster.members.iter().filter(|member| member.voter);
+        let log_end = |host: u32| {
+            let state = self.state(host).filter(|_state| self.up[at(host)])?;
+            Some((self.identity(host)?, state.last.max(state.applied).unwrap_or(0)))
+        };
         Verdict {
             at_us: self.now_us(),
             node,
             member: cluster.node.id,
             voters: voters.map(|member| member.id).collect(),
-            last_index: cluster.node.last_log_index,
+            running: self.all_hosts().filter_map(log_end).collect(),
             committed_index: cluster.node.committed_index,
             applied_index: cluster.node.applied_index,
             is_ready: health.is_ready(),

@@ -28,6 +28,7 @@ const TEXTS: &[(&str, &str)] = files![
     "wrong-mtu-everywhere",
     "slow-connections",
     "narrow-links",
+    "round-trip-leap",
     "stuck-connections",
     "undialable-node",
     "paused-leader",

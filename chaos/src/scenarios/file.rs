@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// What every summary of a scenario file says.
-pub(crate) const NOT_MODELLED: &str = "processor time, bandwidth, TLS, and times below 1 ms; a \
+pub(crate) const NOT_MODELLED: &str = "processor time, TLS, and times below 1 ms; a \
     sync takes 1 to 2 ms, and clients are next to the node that they call";
 
 /// The name of the episode in which the steps are played at two sites.

@@ -2,7 +2,8 @@
 //!
 //! [`heartbeats`] reports this node's health to the others, as often as [`heartbeat_schedule`]
 //! says. [`failure_detection`] judges what they report, [`local_health`] and [`partial_partition`]
-//! judge this node, and [`campaign`] acts on both.
+//! judge this node, [`log_health`] judges the path of the log with the help of [`log_progress`], and
+//! [`campaign`] acts on all of that.
 //! [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
 //! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
 //! [`placement`] exchanges [`placement_reports`], and moves the leader as [`slowness`] and
@@ -19,6 +20,8 @@ pub(crate) mod failure_detection;
 mod heartbeat_schedule;
 pub(crate) mod heartbeats;
 pub(crate) mod local_health;
+pub(crate) mod log_health;
+mod log_progress;
 pub(crate) mod option_exchange;
 mod partial_partition;
 pub(crate) mod placement;

@@ -113,6 +113,9 @@ pub use propose::{
     priority_lanes::ProposeOptions,
 };
 pub use repair_queue::RepairInput;
-pub use status::{Counters, MemberStatus, RaftPosition, ReadOnlyReason, Role, Status};
+pub use status::{
+    Counters, LogFault, MemberStatus, RaftPosition, ReadOnlyReason, ReplicationFailure, Role,
+    Status,
+};
 
 pub use write_trace::{StageTimes, TraceSpan, WRITE_STAGES, WriteRecorder, WriteStopwatch};

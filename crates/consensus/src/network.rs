@@ -19,7 +19,6 @@ use std::{
 use futures_util::{Stream, StreamExt};
 use mainstay_peer::{
     channel::RpcFailure,
-    handshake::ConnectionKind,
     link::{PeerLink, PeerLinks},
     member_record::MemberRecord,
     message::{self, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
@@ -27,7 +26,7 @@ use mainstay_peer::{
 };
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
-use mainstay_world::{Buggify, planted};
+use mainstay_world::{Buggify, planted, with_causes};
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
     base::{BoxFuture, BoxStream},
@@ -54,8 +53,17 @@ use crate::{
     write_trace::{LogTraceEvent, WriteRecorder},
 };
 
-/// The cause of the current hand-over, for the message to the next leader.
-pub(crate) type TransferCause = Arc<Mutex<ElectionCause>>;
+/// What the message to the next leader says about the current hand-over.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct TransferNotice {
+    pub(crate) cause: ElectionCause,
+    /// Whether the target has the whole log. If not, it campaigns with what it has: the voters still
+    /// elect it only if that includes every committed entry.
+    pub(crate) has_caught_up: bool,
+}
+
+/// The notice of the current hand-over.
+pub(crate) type TransferCause = Arc<Mutex<TransferNotice>>;
 
 /// Makes openraft's connections to the other members.
 pub(crate) struct PeerNetworkFactory {
@@ -156,9 +164,8 @@ impl Follower {
 }
 
 impl PeerNetwork {
-    /// The current link: openraft keeps its clients when a member moves to another address.
     fn link(&self) -> PeerLink {
-        self.links.find(self.link.node_id).unwrap_or_else(|| self.link.clone())
+        current_link(&self.links, &self.link)
     }
 
     /// openraft's time limits are ignored: it counts a late response, too.
@@ -223,15 +230,15 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            let link = self.link();
+            let (links, first_link) = (&self.links, &self.link);
+            let link = || current_link(links, first_link);
             let follower = &self.follower;
             let term = self.storage.vote().map_or(0, |vote| vote.term);
             let before = follower.acknowledged.of(follower.id);
             let purged = self.storage.purged().map_or(0, |purged| purged.index);
-            let responses =
-                log_stream::run(&mut self.connection, &link, &self.links, purged, input)
-                    .await
-                    .map_err(stream_error)?;
+            let responses = log_stream::run(&mut self.connection, links, link, purged, input)
+                .await
+                .map_err(stream_error)?;
             let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));
             let responses = responses.inspect(move |response| match response {
                 Ok(Ok(Some(last))) => {
@@ -275,7 +282,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let SnapshotData::Stored(file) = snapshot.snapshot else {
             return Err(unreachable_peer("the snapshot cannot be opened").into());
         };
-        let route = self.link().route(ConnectionKind::Snapshot);
+        let link = self.link();
         let last = snapshot.meta.last_log_id.as_ref().map_or(0, |last| last.index);
         let _in_flight = self.links.snapshot_begins(self.link.node_id, last);
         let confirmation = async {
@@ -285,13 +292,19 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let sending = async {
             // A wrong state would otherwise spread, and could become the majority's.
             confirmation.await?;
-            let theirs = snapshot_stream::send(&route, vote.into_message(), file).await?;
+            let connection = link.dial_snapshot().await.map_err(SnapshotSendError::Unreachable)?;
+            let on_progress = || link.record_progress();
+            let theirs =
+                snapshot_stream::send(connection, vote.into_message(), file, on_progress).await?;
+            link.replication_failures.responded();
             Ok(SnapshotResponse::new(Convert::from_message(theirs)))
         };
+        let record_failure =
+            |error: &SnapshotSendError| link.replication_failures.failed(with_causes(error).into());
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = sending => sent.map_err(|error| match error {
+            sent = sending => sent.inspect_err(record_failure).map_err(|error| match error {
                 SnapshotSendError::Frame(_) => network_error(&error).into(),
                 SnapshotSendError::Unreachable(_)
                 | SnapshotSendError::Timeout
@@ -308,13 +321,22 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        let cause = *self.cause.lock().unwrap_or_else(PoisonError::into_inner);
-        let cause = cause.for_peer(self.links.peer_versions().protocol(self.link.node_id));
-        match self.call(PeerRequest::TransferLeader(request.into_message(), cause)).await? {
+        let notice = *self.cause.lock().unwrap_or_else(PoisonError::into_inner);
+        let cause = notice.cause.for_peer(self.links.peer_versions().protocol(self.link.node_id));
+        let mut request: message::TransferRequest = request.into_message();
+        if !notice.has_caught_up {
+            request.last_log_id = None;
+        }
+        match self.call(PeerRequest::TransferLeader(request, cause)).await? {
             PeerResponse::TransferLeader(response) => Ok(response.map_err(Convert::from_message)),
             _ => Err(unexpected_response()),
         }
     }
+}
+
+/// openraft keeps its clients when a member moves to another address, and so gets another link.
+fn current_link(links: &PeerLinks, first: &PeerLink) -> PeerLink {
+    links.find(first.node_id).unwrap_or_else(|| first.clone())
 }
 
 fn rpc_error(error: RpcFailure) -> RpcError {
@@ -328,7 +350,7 @@ fn rpc_error(error: RpcFailure) -> RpcError {
 
 fn stream_error(error: LogStreamError) -> RpcError {
     match error {
-        LogStreamError::Unreachable(_) | LogStreamError::Timeout => {
+        LogStreamError::Unreachable(_) | LogStreamError::Timeout { .. } => {
             RPCError::Unreachable(unreachable_peer(&error))
         }
         LogStreamError::Broken(_) | LogStreamError::Behind => {

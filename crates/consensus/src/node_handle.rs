@@ -6,6 +6,7 @@ use mainstay_peer::{membership::StoredMembership, peers::Peers, timeouts::Timeou
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::Buggify;
+use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 
 use crate::{apply::RaftHandle, leader::KnownLeader};
@@ -26,6 +27,12 @@ impl NodeHandle {
     /// The age of an unfinished sync from which on a disk with these `timeouts` counts as stalled.
     pub(crate) fn stall_budget(&self, timeouts: Timeouts) -> Duration {
         timeouts.stall_budget(self.storage.sync_stats().recent_p99)
+    }
+
+    /// The time since a quorum last acknowledged this leader, if that is too long for it to lead.
+    pub(crate) fn overdue_quorum(&self) -> Option<Duration> {
+        let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked?;
+        Some(acked.0.elapsed()).filter(|age| *age >= self.peers.timeouts().leader_progress())
     }
 }
 

@@ -6,6 +6,8 @@ use std::time::Duration;
 use mainstay_peer::member_record::MemberRecord;
 use mainstay_world as world;
 
+use crate::status::ReplicationFailure;
+
 /// An id that a node gets again after its directory was lost.
 pub(crate) fn id_of_name(name: &str) -> u64 {
     u64::from(mainstay_codec::checksum(0, name.as_bytes())).max(1)
@@ -25,4 +27,10 @@ pub(crate) fn forget_claims<'a>(records: impl Iterator<Item = &'a mut MemberReco
     for reservation in records.filter_map(|record| record.reservation.as_mut()) {
         reservation.claimed_by = None;
     }
+}
+
+/// Keeps reporting the members to which replication has ever failed.
+pub(crate) fn keep_failures(before: &[ReplicationFailure], now: &mut Vec<ReplicationFailure>) {
+    now.retain(|new| before.iter().all(|old| old.member != new.member));
+    now.extend_from_slice(before);
 }

@@ -1,6 +1,6 @@
 //! The status of a node and its cluster, as one cheap value.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use mainstay_failure_detector::IgnoredCounts;
 use mainstay_peer::{member_record::MemberRecord, traffic::PeerByteCounts};
@@ -138,6 +138,61 @@ impl ReadOnlyReason {
     }
 }
 
+/// Why requests to a node wait for long, although it knows a leader with a quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFault {
+    /// The leader responds to this node, but sends it nothing.
+    NoAppends,
+    /// This node has no working connection for passing requests on to the leader.
+    CannotForward,
+    /// The leader has had entries for seconds, and has not committed them.
+    NotCommitting,
+    /// This node has applied nothing for seconds, although entries are committed.
+    Stuck,
+    /// This node applies entries, but is seconds behind.
+    Behind,
+    /// The log has not reached this node yet since its start, or since it was without a leader.
+    CatchingUp,
+}
+
+/// It names no member, because probes show it to every client.
+impl fmt::Display for LogFault {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::NoAppends => {
+                "this node reaches the leader, but gets no entries from it; the leader may be \
+                 unable to connect to this node's peer address"
+            }
+            Self::CannotForward => "this node cannot pass requests on to the leader",
+            Self::NotCommitting => "the leader has not committed its entries for several seconds",
+            Self::Stuck => "this node has not applied the committed entries for several seconds",
+            Self::Behind => "this node is several seconds behind the leader's log",
+            Self::CatchingUp => "this node has not caught up with the leader's log yet",
+        })
+    }
+}
+
+/// A running member to which the leader cannot send its log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplicationFailure {
+    /// Its id.
+    pub member: u64,
+    /// The peer address that is dialled.
+    pub address: String,
+    /// For how long nothing has moved.
+    pub stalled_for: Duration,
+    /// The last error within that time.
+    pub error: Option<Arc<str>>,
+}
+
+impl fmt::Display for ReplicationFailure {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (address, seconds) = (&self.address, self.stalled_for.as_secs());
+        write!(formatter, "nothing of the log has reached {address} for {seconds} s")?;
+        self.error.iter().try_for_each(|error| write!(formatter, "; the last error is: {error}"))
+    }
+}
+
 /// A snapshot of what a node knows; cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Status {
@@ -163,13 +218,16 @@ pub struct Status {
     pub applied_index: u64,
     /// Index of the last entry in the newest snapshot.
     pub snapshot_index: u64,
-    /// Healthy voters minus quorum; negative when writes cannot succeed.
+    /// The voters that respond and keep up with the log, minus the quorum; negative when writes cannot
+    /// succeed.
     pub failures_tolerated: i64,
     /// Whether a quorum follows a leader right now, as far as this node can know: it leads and a
     /// quorum responded to it within a leader lease, or it hears a leader that says so. False
     /// during an election, on a node that is cut off, and under a leader that lost its quorum and
     /// does not know it yet.
     pub has_quorum: bool,
+    /// Why requests wait for long although there is a quorum; `None` if its storage or store explains it.
+    pub log_fault: Option<LogFault>,
     /// Whether this node's own disk is nearly full. That alone does not refuse writes: see
     /// `read_only`.
     pub disk_nearly_full: bool,

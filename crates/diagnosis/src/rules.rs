@@ -3,9 +3,9 @@
 //!
 //! This file has the rules about the whole deployment, `cluster` those about one cluster and its
 //! members, `integrity` those about damage, `warnings` those about what has not failed yet,
-//! `ceilings` those about links and disks that are too slow,
-//! `facts` those that are rows of the table, `options` those about options that differ, and `sites` those about two sites, the witness and the
-//! archive.
+//! `ceilings` those about links and disks that are too slow, `replication` those about a log that does
+//! not flow, `facts` those that are rows of the table, `options` those about options that differ, and
+//! `sites` those about two sites, the witness and the archive.
 
 mod ceilings;
 mod cluster;
@@ -13,6 +13,7 @@ mod facts;
 mod integrity;
 mod options;
 mod repairs;
+mod replication;
 mod sites;
 #[cfg(test)]
 mod tests;

@@ -16,6 +16,9 @@ use crate::{
 /// Longer than a change of roles.
 pub(crate) const SITE_HOLD: Duration = Duration::from_secs(15);
 
+/// Longer than a member usually takes to catch up after a restart.
+const CATCH_UP_HOLD: Duration = Duration::from_secs(120);
+
 /// The rule of every alarm of a site. One cause raises several, at both sites.
 const SITE_ALARM: Rule = Rule::through(&[
     State::PrimaryLost,
@@ -72,6 +75,22 @@ table! {
     /// The node knows no leader with a quorum.
     NoLeader "no_leader" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
         .fails(Check::Leader, Blocks::Readiness);
+    /// The leader hears a quorum, but has not committed its entries for several seconds.
+    NotCommitting "not_committing" => Rule::through(&[State::NoQuorum])
+        .fails(Check::Leader, Blocks::Readiness);
+    /// The leader responds to the node, but sends it no entries or does not get its requests.
+    CutOff "cut_off" => Rule::through(&[State::MemberCutOff])
+        .fails(Check::Leader, Blocks::Readiness)
+        .alerts("cut_off", HOLD);
+    /// The node has not caught up with the leader's log, or is several seconds behind it.
+    LogBehind "log_behind" => Rule::through(&[State::MemberCutOff, State::Joining])
+        .fails(Check::Leader, Blocks::Readiness)
+        .alerts("log_behind", CATCH_UP_HOLD);
+    /// The node leads, and cannot send its log to a running member; the subject is that member's name.
+    ReplicationFailing "replication_failing" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
+        .alerts("replication_failing", HOLD);
+    /// A member responds only at its former peer address; the subject is its name.
+    FormerAddressInUse "former_address_in_use" => Rule::remark();
     /// The node runs at another peer address than the one that its cluster has stored.
     PeerAddressChanged "peer_address_changed" => Rule::remark();
     /// The node is shutting down.

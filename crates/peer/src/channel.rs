@@ -7,7 +7,7 @@
 //! A late response counts, so a call needs no deadline that fits the network: it fails when the
 //! connection does. If calls are open and nothing arrives, the peer is pinged; after the same time
 //! again the connection is dropped. The connection to a host that was cut off stays open, and TCP
-//! takes minutes to notice.
+//! takes minutes to notice. A large call has no deadline either: the peer reports that it is arriving.
 
 use std::{
     collections::BTreeMap,
@@ -19,33 +19,28 @@ use std::{
 };
 
 use bytes::Buf;
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use mainstay_replica::versions::PeerVersionTable;
-use mainstay_world::{self as world, BoxFuture, Instant, Net, with_causes};
-use tokio::sync::{mpsc, oneshot, watch};
-use tracing::{debug, warn};
+use mainstay_replica::versions::PROGRESS_SINCE;
+use mainstay_world::{self as world, Instant, with_causes};
+use tokio::sync::{mpsc, oneshot};
+use tracing::debug;
 
 use crate::{
-    authentication,
-    frame::{Frame, FrameError, FrameReader, FrameWriter, split},
-    handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
-    link_times::{LinkTimes, OwnTimes},
-    message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
-    timeouts::RESPONSE_MAX,
-    traffic::PeerTrafficCounters,
+    dialer::{Connector, Dialer, Opened},
+    failure_record::FailureRecord,
+    frame::{Frame, FrameError, FrameReader, FrameWriter},
+    handshake::ConnectionKind,
+    message::{PROGRESS, PeerRequest, PeerResponse, REQUEST, RESPONSE},
+    timeouts::{RESPONSE_MAX, ROUND_TRIP_MAX, unreported_transfer},
 };
 
 /// The number of calls that may wait to be written.
 const CALLS_WAITING_MAX: usize = 4096;
 
-/// The number of bytes after which waiting calls are written, even if there are more.
+/// While this many bytes are not written yet, further calls stay in the queue.
 const WRITE_BYTES_MAX: usize = 1024 * 1024;
 
 /// The time limit for connecting to a node that is asked only once, so that nothing is measured.
 const FIRST_CONTACT_MAX: Duration = Duration::from_secs(5);
-
-/// Of the attempts to connect that miss their deadline, one in this time goes on.
-const LATE_DIAL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The largest response in bytes.
 const RESPONSE_BYTES_MAX: usize = super::frame::FRAME_BYTES_MAX;
@@ -70,100 +65,12 @@ pub enum RpcFailure {
     Removed,
 }
 
-/// How to connect to one peer for one purpose.
-#[derive(Clone)]
-pub struct Dialer {
-    /// The network.
-    pub net: Arc<dyn Net>,
-    /// The peer address, `host:port`.
-    pub address: String,
-    /// How this node introduces itself.
-    pub local_identity: Arc<LocalIdentity>,
-    /// The node that must respond; `None` while ids are not known yet.
-    pub expected: Option<u64>,
-    /// The purpose of the connection.
-    pub kind: ConnectionKind,
-    /// Set when the peer says that this node was removed from the cluster.
-    pub removal: watch::Sender<bool>,
-    /// The announced versions of the peers, and why some cannot be connected to.
-    pub peer_versions: PeerVersionTable,
-    /// The bytes exchanged with each node.
-    pub traffic: PeerTrafficCounters,
-    /// What was measured of the peer.
-    pub times: LinkTimes,
-}
-
-/// An open connection.
-pub type Connection = (FrameReader, FrameWriter);
-
-impl Dialer {
-    /// For a control connection to a node that may be in no cluster, so without a cluster id.
-    pub fn for_bootstrap(net: &Arc<dyn Net>, address: &str, own: &LocalIdentity) -> Self {
-        Self {
-            net: Arc::clone(net),
-            address: address.to_owned(),
-            local_identity: Arc::new(LocalIdentity { cluster_id: 0, epoch: 0, ..own.clone() }),
-            expected: None,
-            kind: ConnectionKind::Control,
-            removal: watch::Sender::new(false),
-            peer_versions: PeerVersionTable::default(),
-            traffic: PeerTrafficCounters::default(),
-            times: OwnTimes::new(own.floors()).new_link(),
-        }
-    }
-
-    /// Connects and performs the handshake within `deadline`.
-    pub async fn dial(&self, deadline: Duration) -> Result<Connection, Arc<str>> {
-        let dialled = world::timeout(deadline, async {
-            let stream = self.net.connect(&self.address).await.map_err(FrameError::from)?;
-            let (mut reader, mut writer) = split(stream);
-            let hello = self.local_identity.hello(self.kind);
-            let theirs = connect(&mut reader, &mut writer, &hello).await?;
-            if authentication::is_due(theirs.1.protocol, hello.cluster_id, theirs.0.cluster_id) {
-                let ours = &self.local_identity;
-                authentication::prove(&mut reader, &mut writer, ours, self.kind, &theirs.0).await?;
-            }
-            Ok::<_, HandshakeError>((reader, writer, theirs))
-        });
-        match dialled.await {
-            Ok(Ok((_, _, (theirs, _)))) if self.expected.is_some_and(|id| id != theirs.node_id) => {
-                Err(format!("{} is now node {}", self.address, theirs.node_id).into())
-            }
-            Ok(Ok((mut reader, mut writer, theirs))) => {
-                let traffic = self.traffic.of(theirs.0.node_id);
-                reader.count_in(&traffic);
-                writer.count_in(&traffic);
-                self.peer_versions.clear(&self.address);
-                self.peer_versions.note(theirs.0.node_id, theirs.1);
-                Ok((reader, writer))
-            }
-            Ok(Err(error)) if error.is_version_mismatch() => {
-                let why: Arc<str> = with_causes(&error).into();
-                if self.peer_versions.record_incompatibility(&self.address, &why) {
-                    warn!(peer = %self.address, %why, "no connection to a peer can be established");
-                }
-                Err(why)
-            }
-            Ok(Err(error)) => {
-                if let HandshakeError::Refused { refusal: HandshakeRefusal::Removed, .. } = &error {
-                    self.removal.send_replace(true);
-                }
-                Err(with_causes(&error).into())
-            }
-            Err(_elapsed) => Err(self.too_late()),
-        }
-    }
-
-    fn too_late(&self) -> Arc<str> {
-        format!("{} did not answer in time", self.address).into()
-    }
-}
-
 /// A handle to the task that owns the connection.
 #[derive(Clone)]
 pub struct RpcChannel {
     calls: mpsc::Sender<QueuedRpc>,
     failures: Arc<AtomicU64>,
+    connection_failures: FailureRecord,
 }
 
 type ResponseSender = oneshot::Sender<Result<PeerResponse, RpcFailure>>;
@@ -187,11 +94,11 @@ impl RpcChannel {
 
     fn start_with(route: Dialer, dial_min: Duration) -> Self {
         let (calls, waiting) = mpsc::channel(CALLS_WAITING_MAX);
+        let connection_failures = FailureRecord::default();
         let task = RpcChannelTask {
+            connector: Connector::patient(route.clone(), dial_min),
             route,
-            dial_min,
-            late_dials: FuturesUnordered::new(),
-            next_late_dial: Instant::now(),
+            failures: connection_failures.clone(),
             waiting,
             pending: BTreeMap::new(),
             next_number: 0,
@@ -199,7 +106,7 @@ impl RpcChannel {
             dial_took: Duration::ZERO,
         };
         world::spawn_critical_job("peer-channel", task.run());
-        Self { calls, failures: Arc::default() }
+        Self { calls, failures: Arc::default(), connection_failures }
     }
 
     /// Sends a call and awaits the response while the peer lives, up to [`RESPONSE_MAX`].
@@ -225,6 +132,11 @@ impl RpcChannel {
         self.failures.load(Ordering::Relaxed)
     }
 
+    /// Whether calls fail because there is no working connection.
+    pub const fn connection_failures(&self) -> &FailureRecord {
+        &self.connection_failures
+    }
+
     async fn try_call(
         &self,
         call: &PeerRequest,
@@ -246,25 +158,24 @@ impl RpcChannel {
     }
 }
 
-/// An attempt to connect, and how long it took.
-type Dial = BoxFuture<'static, Result<(Connection, Duration), Arc<str>>>;
-
 /// Owns the connection.
 struct RpcChannelTask {
     route: Dialer,
-    dial_min: Duration,
-    /// Attempts that have missed their deadline. They go on beside later ones, which find a peer
-    /// that has come back, to find a peer that is far away. One would not do: it may have begun while
-    /// the link was cut.
-    late_dials: FuturesUnordered<Dial>,
-    next_late_dial: Instant,
+    connector: Connector,
+    failures: FailureRecord,
     waiting: mpsc::Receiver<QueuedRpc>,
-    /// The open calls by number, and when each was written.
-    pending: BTreeMap<u64, (ResponseSender, Instant)>,
+    /// The open calls by number.
+    pending: BTreeMap<u64, PendingRpc>,
     next_number: u64,
     silence: RpcIdleTimer,
     /// How long connecting took; it stands for the round trip until the connection has measured one.
     dial_took: Duration,
+}
+
+struct PendingRpc {
+    response: ResponseSender,
+    written_at: Instant,
+    bytes: usize,
 }
 
 /// Since when nothing arrived although calls are open.
@@ -272,57 +183,55 @@ struct RpcIdleTimer {
     since: Instant,
     /// Bytes that had arrived by then.
     received: u64,
-    /// Whether the peer was pinged since.
-    pinged: bool,
+    stage: SilenceStage,
+}
+
+#[derive(Clone, Copy)]
+enum SilenceStage {
+    Waiting,
+    /// The peer was pinged when so many bytes had arrived from it on all connections.
+    Pinged {
+        from_peer: u64,
+    },
+    /// The response is late for a reason that may be harmless, so it gets more time, once.
+    Extended {
+        by: Duration,
+    },
 }
 
 impl RpcIdleTimer {
     fn begin(received: u64) -> Self {
-        Self { since: Instant::now(), received, pinged: false }
+        Self { since: Instant::now(), received, stage: SilenceStage::Waiting }
     }
 
-    fn is_over(&self, received: u64) -> bool {
-        received != self.received
+    fn enter(&mut self, stage: SilenceStage) {
+        (self.since, self.stage) = (Instant::now(), stage);
+    }
+
+    fn end(&self, silence_max: Duration) -> Instant {
+        match self.stage {
+            SilenceStage::Waiting | SilenceStage::Pinged { .. } => self.since + silence_max,
+            SilenceStage::Extended { by } => self.since + by,
+        }
     }
 }
 
 impl RpcChannelTask {
     async fn run(mut self) {
         while let Some(first) = self.waiting.recv().await {
-            match self.connect().await {
-                Ok(((reader, writer), took)) => {
-                    self.late_dials.clear();
-                    (self.next_late_dial, self.dial_took) = (Instant::now(), took);
-                    let ended = self.serve(first, reader, writer).await;
-                    debug!(peer = %self.route.address, reason = %with_causes(&ended), "a peer connection for {:?} ended", self.route.kind);
+            match self.connector.connect().await {
+                Ok(Opened { connection: (reader, writer), took }) => {
+                    self.dial_took = took;
+                    let ended = with_causes(&self.serve(first, reader, writer).await);
+                    debug!(peer = %self.route.address, reason = %ended, "a peer connection for {:?} ended", self.route.kind);
+                    if !self.pending.is_empty() {
+                        self.failures.failed(ended.into());
+                    }
                     self.fail_pending();
                 }
-                Err(why) => self.fail_waiting(first, &why),
-            }
-        }
-    }
-
-    async fn connect(&mut self) -> Result<(Connection, Duration), Arc<str>> {
-        let route = self.route.clone();
-        let began = Instant::now();
-        let deadline = began + route.times.timeouts().dial().max(self.dial_min);
-        let mut dial: Dial =
-            Box::pin(async move { Ok((route.dial(RESPONSE_MAX).await?, began.elapsed())) });
-        loop {
-            tokio::select! {
-                biased;
-                dialled = &mut dial => return dialled,
-                Some(dialled) = self.late_dials.next() => {
-                    if dialled.is_ok() {
-                        return dialled;
-                    }
-                }
-                () = world::sleep_until(deadline) => {
-                    if began >= self.next_late_dial {
-                        self.next_late_dial = began + LATE_DIAL_INTERVAL;
-                        self.late_dials.push(dial);
-                    }
-                    return Err(self.route.too_late());
+                Err(why) => {
+                    self.fail_waiting(first, &why);
+                    self.failures.failed(why);
                 }
             }
         }
@@ -343,110 +252,138 @@ impl RpcChannelTask {
         mut writer: FrameWriter,
     ) -> FrameError {
         self.silence = RpcIdleTimer::begin(reader.received());
-        if let Err(error) = self.write(first, &mut writer).await {
-            return error;
-        }
+        self.push_waiting(first, &mut writer);
         let mut silence_max = self.silence_max();
         loop {
-            let silence_end = self.silence.since + silence_max;
-            tokio::select! {
+            let (silence_end, unwritten) = (self.silence.end(silence_max), writer.waiting());
+            let step = tokio::select! {
                 biased;
-                frame = reader.next() => {
-                    let resolved = frame.and_then(|frame| self.resolve(frame));
-                    if let Err(error) = resolved {
-                        return error;
-                    }
-                }
-                waiting = self.waiting.recv() => {
+                flushed = writer.flush(), if unwritten > 0 => flushed,
+                frame = reader.next() => frame.and_then(|frame| self.resolve(frame)),
+                waiting = self.waiting.recv(), if unwritten < WRITE_BYTES_MAX => {
                     let Some(waiting) = waiting else { return FrameError::Closed };
                     if self.pending.is_empty() {
                         silence_max = self.silence_max();
                         self.silence = RpcIdleTimer::begin(reader.received());
                     }
-                    if let Err(error) = self.write(waiting, &mut writer).await {
-                        return error;
-                    }
+                    self.push_waiting(waiting, &mut writer);
+                    Ok(())
                 }
                 () = world::sleep_until(silence_end), if !self.pending.is_empty() => {
                     silence_max = self.silence_max();
-                    if self.silence.is_over(reader.received()) {
-                        self.silence = RpcIdleTimer::begin(reader.received());
-                        self.pending.retain(|_number, (response, _at)| !response.is_closed());
-                    } else if self.silence.pinged {
-                        return FrameError::Connection(std::io::ErrorKind::TimedOut.into());
-                    } else if let Err(error) = self.ping(&mut writer).await {
-                        return error;
-                    }
+                    self.check_silence(&reader, &mut writer, silence_max)
                 }
+            };
+            if let Err(error) = step {
+                return error;
             }
         }
     }
 
-    /// Sends a ping; any response counts.
-    async fn ping(&mut self, writer: &mut FrameWriter) -> Result<(), FrameError> {
-        self.silence = RpcIdleTimer { since: Instant::now(), pinged: true, ..self.silence };
+    /// Pings a peer from which nothing has arrived, and fails if that has not helped.
+    fn check_silence(
+        &mut self,
+        reader: &FrameReader,
+        writer: &mut FrameWriter,
+        silence_max: Duration,
+    ) -> Result<(), FrameError> {
+        if reader.received() != self.silence.received {
+            self.silence = RpcIdleTimer::begin(reader.received());
+            self.pending.retain(|_number, call| !call.response.is_closed());
+            return Ok(());
+        }
+        let extension = match self.silence.stage {
+            SilenceStage::Waiting => {
+                self.silence.enter(SilenceStage::Pinged { from_peer: reader.received_from_peer() });
+                return self.push_ping(writer);
+            }
+            // A peer that is still heard on another connection may just have moved further away.
+            SilenceStage::Pinged { from_peer } if from_peer != reader.received_from_peer() => {
+                ROUND_TRIP_MAX.saturating_sub(silence_max).max(self.unreported_transfer())
+            }
+            SilenceStage::Pinged { .. } | SilenceStage::Extended { .. } => Duration::ZERO,
+        };
+        if extension.is_zero() {
+            return Err(FrameError::Connection(std::io::ErrorKind::TimedOut.into()));
+        }
+        self.silence.enter(SilenceStage::Extended { by: extension });
+        Ok(())
+    }
+
+    /// The time that the open calls may take to reach a peer that does not report their progress.
+    fn unreported_transfer(&self) -> Duration {
+        let reports = |peer| self.route.peer_versions.speaks(peer, PROGRESS_SINCE);
+        if self.route.expected.is_some_and(reports) {
+            return Duration::ZERO;
+        }
+        unreported_transfer(self.pending.values().map(|call| call.bytes).sum())
+    }
+
+    /// Adds a ping; any response counts.
+    fn push_ping(&mut self, writer: &mut FrameWriter) -> Result<(), FrameError> {
         let body = mainstay_codec::encode(&PeerRequest::Ping).map_err(std::io::Error::other)?;
         let number = self.next_number;
         self.next_number += 1;
-        writer.push_numbered(REQUEST, number, &body)?;
-        self.flush(writer).await
+        writer.push_numbered(REQUEST, number, &body)
     }
 
-    /// Writes a call and all others that wait.
-    async fn write(
-        &mut self,
-        first: QueuedRpc,
-        writer: &mut FrameWriter,
-    ) -> Result<(), FrameError> {
+    /// Adds a call and all others that wait, so that they leave in one write.
+    fn push_waiting(&mut self, first: QueuedRpc, writer: &mut FrameWriter) {
         self.push(first, writer);
         while writer.waiting() < WRITE_BYTES_MAX {
             let Ok(next) = self.waiting.try_recv() else { break };
             self.push(next, writer);
         }
-        self.flush(writer).await
     }
 
-    fn push(&mut self, waiting: QueuedRpc, writer: &mut FrameWriter) {
-        if waiting.response.is_closed() {
+    fn push(&mut self, QueuedRpc { body, response }: QueuedRpc, writer: &mut FrameWriter) {
+        if response.is_closed() {
             return;
         }
         let number = self.next_number;
         self.next_number += 1;
-        match writer.push_numbered(REQUEST, number, &waiting.body) {
+        match writer.push_numbered(REQUEST, number, &body) {
             Ok(()) => {
-                self.pending.insert(number, (waiting.response, Instant::now()));
+                let call = PendingRpc { response, written_at: Instant::now(), bytes: body.len() };
+                self.pending.insert(number, call);
             }
             Err(error) => {
-                let _ = waiting.response.send(Err(RpcFailure::NotSent(error.to_string().into())));
+                let _ = response.send(Err(RpcFailure::NotSent(error.to_string().into())));
             }
         }
     }
 
     fn resolve(&mut self, frame: Frame) -> Result<(), FrameError> {
         let mut body = frame.body;
+        if frame.kind == PROGRESS {
+            return Ok(());
+        }
         if frame.kind != RESPONSE || body.len() < 8 {
             return Err(FrameError::malformed());
         }
+        self.failures.responded();
         let number = body.get_u64_le();
         // The caller may have given up before the response came.
-        let Some((response, written_at)) = self.pending.remove(&number) else { return Ok(()) };
+        let Some(call) = self.pending.remove(&number) else { return Ok(()) };
         let decoded: PeerResponse = mainstay_codec::decode(&body, RESPONSE_BYTES_MAX)
             .map_err(|_malformed| FrameError::malformed())?;
         match decoded {
             PeerResponse::Removed => drop(self.route.removal.send_replace(true)),
-            PeerResponse::Heartbeat(_) => self.route.times.record_round_trip(written_at.elapsed()),
+            PeerResponse::Heartbeat(_) => {
+                self.route.times.record_round_trip(call.written_at.elapsed());
+            }
             _ => {}
         }
         if self.route.times.round_trip().is_some() {
             self.dial_took = Duration::ZERO;
         }
-        let _ = response.send(Ok(decoded));
+        let _ = call.response.send(Ok(decoded));
         Ok(())
     }
 
     fn fail_pending(&mut self) {
-        for (_number, (response, _at)) in std::mem::take(&mut self.pending) {
-            let _ = response.send(Err(RpcFailure::Lost));
+        for call in std::mem::take(&mut self.pending).into_values() {
+            let _ = call.response.send(Err(RpcFailure::Lost));
         }
     }
 
@@ -456,21 +393,19 @@ impl RpcChannelTask {
             let _ = next.response.send(Err(RpcFailure::NotSent(Arc::clone(why))));
         }
     }
-
-    /// Writes what was added, unless that takes too long.
-    async fn flush(&mut self, writer: &mut FrameWriter) -> Result<(), FrameError> {
-        let timed_out = |_elapsed| Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into());
-        let deadline = self.route.times.timeouts().write();
-        world::timeout(deadline, writer.flush()).await.unwrap_or_else(timed_out)
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use mainstay_world::{Listener, NetFuture, Stream};
+    use mainstay_world::{Listener, Net, NetFuture, Stream};
 
     use super::*;
-    use crate::{handshake, message::tests::local_identity};
+    use crate::{
+        authentication,
+        frame::split,
+        handshake::{self, HandshakeError},
+        message::tests::local_identity,
+    };
 
     /// Peers that are connected after `dial`, greet, and then respond to pings or nothing at all.
     #[derive(Default)]
@@ -568,6 +503,6 @@ mod tests {
         let (cut, dial) = (Duration::from_millis(2_100), Duration::from_millis(1_900));
         let peers = Greeters { dial, serves_pings: true, cut_until: Some(Instant::now() + cut) };
         let (_failed, took) = call_until_connected(peers).await;
-        assert!(took <= cut + LATE_DIAL_INTERVAL + dial, "{took:?}");
+        assert!(took <= cut + Duration::from_secs(1) + dial, "{took:?}");
     }
 }

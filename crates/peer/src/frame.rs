@@ -7,10 +7,10 @@
 //! 9  body
 //! ```
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use mainstay_world::Stream;
+use mainstay_world::{Instant, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
 use crate::traffic::PeerTraffic;
@@ -27,6 +27,9 @@ const READ_BYTES: usize = 64 * 1024;
 
 /// A buffer that grew larger than this is freed after it was written.
 const WRITE_BUFFER_KEPT: usize = 1024 * 1024;
+
+/// How often a frame that is still arriving is reported.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Why a frame is invalid; the connection is then closed.
 #[derive(Debug, thiserror::Error)]
@@ -62,11 +65,22 @@ pub struct Frame {
     pub body: Bytes,
 }
 
+/// What a reader has got.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Arrival {
+    /// A whole frame.
+    Frame(Frame),
+    /// More bytes of a frame that takes long. Its sender cannot tell that from a dead connection.
+    Part,
+}
+
 /// The reading half of a connection.
 pub struct FrameReader {
     stream: ReadHalf<Stream>,
     buffer: BytesMut,
     received: u64,
+    /// When the unfinished frame in the buffer began to arrive, or was last reported.
+    part_at: Option<Instant>,
     traffic: Arc<PeerTraffic>,
 }
 
@@ -77,20 +91,48 @@ impl FrameReader {
             if let Some(frame) = self.take()? {
                 return Ok(frame);
             }
-            if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 4 {
-                self.buffer.reserve(READ_BYTES);
-            }
-            let read = self.stream.read_buf(&mut self.buffer).await?;
-            self.received += read as u64;
-            self.traffic.received(read);
-            if read == 0 {
-                return Err(if self.buffer.is_empty() {
-                    FrameError::Closed
-                } else {
-                    FrameError::Connection(io::ErrorKind::UnexpectedEof.into())
-                });
-            }
+            self.read().await?;
         }
+    }
+
+    /// As [`Self::next`], but also returns at intervals while a frame keeps arriving.
+    pub async fn next_arrival(&mut self) -> Result<Arrival, FrameError> {
+        let mut has_read = false;
+        loop {
+            if let Some(frame) = self.take()? {
+                self.part_at = None;
+                return Ok(Arrival::Frame(frame));
+            }
+            if !self.buffer.is_empty() {
+                let now = Instant::now();
+                if now.since(*self.part_at.get_or_insert(now)) >= PROGRESS_INTERVAL && has_read {
+                    self.part_at = Some(now);
+                    return Ok(Arrival::Part);
+                }
+            }
+            self.read().await?;
+            has_read = true;
+        }
+    }
+
+    /// Adds at least one byte to the buffer.
+    async fn read(&mut self) -> Result<(), FrameError> {
+        if self.buffer.capacity() - self.buffer.len() < READ_BYTES / 4 {
+            self.buffer.reserve(READ_BYTES);
+        }
+        let read = self.stream.read_buf(&mut self.buffer).await?;
+        self.received += read as u64;
+        self.traffic.received(read);
+        match read {
+            0 if self.buffer.is_empty() => Err(FrameError::Closed),
+            0 => Err(FrameError::Connection(io::ErrorKind::UnexpectedEof.into())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Bytes received so far on all connections with this peer.
+    pub(crate) fn received_from_peer(&self) -> u64 {
+        self.traffic.received_so_far()
     }
 
     /// Counts in `traffic` from now on.
@@ -212,6 +254,7 @@ pub fn split(stream: Stream) -> (FrameReader, FrameWriter) {
             stream: read,
             buffer: BytesMut::with_capacity(READ_BYTES),
             received: 0,
+            part_at: None,
             traffic: Arc::default(),
         },
         FrameWriter { stream: write, buffer: Vec::new(), written: 0, traffic: Arc::default() },
@@ -255,6 +298,24 @@ mod tests {
         let (flushed, frames) = tokio::join!(writer.flush(), reading);
         flushed.expect("writes");
         assert_eq!(frames.map(|frame| frame.expect("is whole").body.len()), [100_000, 1]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_frame_is_reported_as_arriving_only_while_its_bytes_arrive() {
+        let (near, far) = pair();
+        let ((mut reader, _writer), (_, mut raw)) = (split(far), tokio::io::split(near));
+        let mut bytes = vec![4, 0, 0, 0];
+        bytes.extend(mainstay_codec::checksum(0, b"\x01abc").to_le_bytes());
+        raw.write_all(&bytes).await.expect("writes");
+        for byte in *b"\x01ab" {
+            let silent = mainstay_world::timeout(10 * PROGRESS_INTERVAL, reader.next_arrival());
+            assert!(silent.await.is_err());
+            raw.write_all(&[byte]).await.expect("writes");
+            assert_eq!(reader.next_arrival().await.expect("arrives"), Arrival::Part);
+        }
+        raw.write_all(b"c").await.expect("writes");
+        let whole = Frame { kind: 1, body: Bytes::from_static(b"abc") };
+        assert_eq!(reader.next_arrival().await.expect("arrives"), Arrival::Frame(whole));
     }
 
     #[tokio::test]

@@ -119,6 +119,11 @@ pub struct LocalIdentity {
 }
 
 impl Hello {
+    /// Whether the protocol that its sender has in common with `ours` is `since` or a later one.
+    pub fn speaks(&self, since: u16, ours: Versions) -> bool {
+        ours.common_protocol(self.protocols).is_some_and(|protocol| protocol >= since)
+    }
+
     /// The announced versions, with the common `protocol`.
     pub const fn versions(&self, protocol: u16) -> PeerVersions {
         PeerVersions { protocol, formats: self.formats }

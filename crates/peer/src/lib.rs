@@ -13,7 +13,8 @@
 //!
 //! so that a snapshot never delays a log append and neither delays a heartbeat. A call waits for as
 //! long as its connection lives, and a connection is dropped when it is silent for longer than
-//! [`link_times`] lets expect.
+//! [`link_times`] lets expect. A receiver reports that a large frame is still arriving, so a slow link
+//! is not silent. [`dialer`] opens every connection.
 //!
 //! Members prove to each other that they know the secret of the cluster: see `authentication`.
 //!
@@ -25,9 +26,12 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
+mod address_change;
 mod authentication;
 pub mod channel;
+pub mod dialer;
 pub mod entry;
+pub mod failure_record;
 pub mod frame;
 pub mod handshake;
 pub mod in_flight;

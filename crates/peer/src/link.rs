@@ -2,13 +2,13 @@
 //!
 //! There is one link per peer: a control and a forward channel, which connect on demand, and the
 //! newest response to a heartbeat. Links follow the membership; a peer whose address changes gets a
-//! new link.
+//! new link once it responds there.
 
 use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -18,17 +18,20 @@ use mainstay_replica::{
     versions::PeerVersionTable,
 };
 use mainstay_world::{self as world, Instant, Net};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Mutex as AsyncMutex, watch};
 
 use crate::{
-    channel::{Connection, Dialer, RpcChannel},
+    address_change::AddressSearch,
+    channel::RpcChannel,
+    dialer::{Connection, Connector, Dialer},
+    failure_record::FailureRecord,
     handshake::{ConnectionKind, LocalIdentity},
     link_times::{LinkTimes, OwnTimes},
     member_record::MemberRecord,
     message::HeartbeatResponse,
     read_acks::ReadAcks,
     sample_buffer::SampleBuffer,
-    timeouts::{RESPONSE_MAX, SharedTimeouts},
+    timeouts::SharedTimeouts,
     traffic::PeerTrafficCounters,
 };
 
@@ -49,17 +52,16 @@ pub struct Link {
     pub forward: RpcChannel,
     /// The newest round trips of heartbeats.
     pub round_trip_samples: SampleBuffer,
-    log_route: Dialer,
+    /// Whether this node, as the leader, can send its log and its snapshots to the peer.
+    pub replication_failures: FailureRecord,
+    address: String,
+    times: LinkTimes,
+    log: AsyncMutex<Connector>,
+    snapshot: AsyncMutex<Connector>,
+    progress_reports: AtomicU64,
     last_heartbeat: Mutex<LastHeartbeat>,
     round_trips: DurationHistogram,
     has_failed_proof: AtomicBool,
-    early_log_dial: Mutex<Option<EarlyDial>>,
-}
-
-/// A connection that is dialled before it is needed.
-struct EarlyDial {
-    began: Instant,
-    connection: oneshot::Receiver<Connection>,
 }
 
 /// The newest response to a heartbeat.
@@ -74,41 +76,61 @@ pub struct LastHeartbeat {
 }
 
 impl Link {
-    /// The parameters for a connection of `kind`.
-    pub fn route(&self, kind: ConnectionKind) -> Dialer {
-        Dialer { kind, ..self.log_route.clone() }
+    /// A link whose connections are opened as `dialer` says, whatever their kind.
+    fn new(node_id: u64, dialer: &Dialer) -> Self {
+        let of_kind = |kind| Dialer { kind, ..dialer.clone() };
+        Self {
+            node_id,
+            control: RpcChannel::start(of_kind(ConnectionKind::Control)),
+            forward: RpcChannel::start(of_kind(ConnectionKind::Forward)),
+            round_trip_samples: SampleBuffer::default(),
+            replication_failures: FailureRecord::default(),
+            address: dialer.address.clone(),
+            times: dialer.times.clone(),
+            log: AsyncMutex::new(Connector::new(of_kind(ConnectionKind::Log))),
+            snapshot: AsyncMutex::new(Connector::new(of_kind(ConnectionKind::Snapshot))),
+            progress_reports: AtomicU64::default(),
+            last_heartbeat: Mutex::default(),
+            round_trips: DurationHistogram::default(),
+            has_failed_proof: AtomicBool::default(),
+        }
+    }
+
+    /// The peer address that is dialled.
+    pub fn address(&self) -> &str {
+        &self.address
     }
 
     /// What was measured of the peer.
     pub const fn times(&self) -> &LinkTimes {
-        &self.log_route.times
+        &self.times
     }
 
     /// Dials the log connection during a campaign, so that a winner need not wait for it.
     pub fn dial_log_early(&self) {
-        let mut early = self.early_log_dial.lock().unwrap_or_else(PoisonError::into_inner);
-        if early.as_ref().is_some_and(|early| early.began.elapsed() < RESPONSE_MAX) {
-            return;
+        if let Ok(mut connector) = self.log.try_lock() {
+            connector.start_early();
         }
-        let ((dialled, connection), route) = (oneshot::channel(), self.log_route.clone());
-        *early = Some(EarlyDial { began: Instant::now(), connection });
-        #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
-        world::spawn(async move {
-            if let Ok(connection) = route.dial(route.times.timeouts().dial()).await {
-                let _unwanted = dialled.send(connection);
-            }
-        });
     }
 
     /// A new log connection.
     pub async fn dial_log(&self) -> Result<Connection, Arc<str>> {
-        let early = self.early_log_dial.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(early) = early.filter(|early| early.began.elapsed() < RESPONSE_MAX)
-            && let Ok(connection) = early.connection.await
-        {
-            return Ok(connection);
-        }
-        self.log_route.dial(self.times().timeouts().dial()).await
+        Ok(self.log.lock().await.connect().await?.connection)
+    }
+
+    /// A new connection for a snapshot.
+    pub async fn dial_snapshot(&self) -> Result<Connection, Arc<str>> {
+        Ok(self.snapshot.lock().await.connect().await?.connection)
+    }
+
+    /// Records that the peer is receiving an append or a snapshot that takes long.
+    pub fn record_progress(&self) {
+        self.progress_reports.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// How often [`Self::record_progress`] was called.
+    pub fn progress_reports(&self) -> u64 {
+        self.progress_reports.load(Ordering::Relaxed)
     }
 
     /// Records the response to a heartbeat.
@@ -188,8 +210,14 @@ pub struct PeerLinks {
     snapshots: Arc<Mutex<BTreeMap<u64, u64>>>,
     /// Entries up to this index are purged even if a peer needs them.
     force_purge: watch::Sender<u64>,
-    links: Mutex<BTreeMap<u64, (String, PeerLink)>>,
+    links: Mutex<BTreeMap<u64, MemberLink>>,
     peer_changes: watch::Sender<()>,
+}
+
+struct MemberLink {
+    /// Where the member should be. Until it responds there, `link` may have an earlier address.
+    wanted: String,
+    link: PeerLink,
 }
 
 impl PeerLinks {
@@ -279,46 +307,69 @@ impl PeerLinks {
         self.net.set_peer_urls(members.flat_map(|record| record.peer_urls.clone()).collect());
     }
 
-    /// The link to a member; created if there is none or its address changed.
-    pub fn to(&self, node_id: u64, record: &MemberRecord) -> PeerLink {
+    /// The link to a member; created if there is none. If its address has changed, the link stays until
+    /// the member responds at the new one.
+    pub fn to(self: &Arc<Self>, node_id: u64, record: &MemberRecord) -> PeerLink {
         let moved = self.local_identity.moved.new_address(node_id, &record.peer_address);
-        let address = moved.as_ref().unwrap_or(&record.peer_address);
+        let wanted = moved.as_ref().unwrap_or(&record.peer_address);
         let mut links = self.lock();
-        if let Some((dialled, link)) = links.get(&node_id)
-            && dialled == address
-        {
-            return link.clone();
+        let link = match links.get(&node_id) {
+            Some(known) if known.wanted == *wanted => return known.link.clone(),
+            Some(known) => known.link.clone(),
+            None => Arc::new(Link::new(node_id, &self.dialer(node_id, wanted))),
+        };
+        links.insert(node_id, MemberLink { wanted: wanted.clone(), link: link.clone() });
+        // After a move of the whole cluster, only a copy of the member could be at a former address.
+        let former = (moved.is_none() && !record.former_address.is_empty())
+            .then(|| self.dialer(node_id, &record.former_address));
+        if link.address != *wanted || former.is_some() {
+            let search = AddressSearch { node_id, wanted: self.dialer(node_id, wanted), former };
+            let (links, wanted) = (Arc::downgrade(self), wanted.clone());
+            let relink = move |found: Option<&Dialer>| {
+                links.upgrade().is_some_and(|links| links.relink(node_id, &wanted, found))
+            };
+            world::spawn_critical_job("peer-address", search.run(relink));
         }
-        let times = self.own_times.new_link();
-        let route = |kind| Dialer {
-            times: times.clone(),
+        link
+    }
+
+    fn dialer(&self, node_id: u64, address: &str) -> Dialer {
+        Dialer {
+            times: self.own_times.new_link(),
             net: Arc::clone(&self.net),
-            address: address.clone(),
+            address: address.to_owned(),
             local_identity: Arc::clone(&self.local_identity),
             expected: Some(node_id),
-            kind,
+            kind: ConnectionKind::Control,
             removal: self.removal.clone(),
             peer_versions: self.peer_versions.clone(),
             traffic: self.traffic.clone(),
+        }
+    }
+
+    /// Gives the member a link with `dialer`, if that has another address than its present one.
+    /// Returns false, and changes nothing, if the member is no longer meant to be at `wanted`.
+    fn relink(&self, node_id: u64, wanted: &str, dialer: Option<&Dialer>) -> bool {
+        let mut links = self.lock();
+        let Some(known) = links.get_mut(&node_id).filter(|known| known.wanted == wanted) else {
+            return false;
         };
-        let link = Arc::new(Link {
-            node_id,
-            control: RpcChannel::start(route(ConnectionKind::Control)),
-            forward: RpcChannel::start(route(ConnectionKind::Forward)),
-            log_route: route(ConnectionKind::Log),
-            last_heartbeat: Mutex::default(),
-            round_trips: DurationHistogram::default(),
-            has_failed_proof: AtomicBool::default(),
-            early_log_dial: Mutex::default(),
-            round_trip_samples: SampleBuffer::default(),
-        });
-        links.insert(node_id, (address.clone(), link.clone()));
-        link
+        if let Some(dialer) = dialer.filter(|dialer| dialer.address != known.link.address) {
+            known.link = Arc::new(Link::new(node_id, dialer));
+        }
+        true
+    }
+
+    /// The links that do not have the address of their member yet.
+    pub fn at_former_addresses(&self) -> Vec<PeerLink> {
+        let links = self.lock();
+        let former = links.values().filter(|known| known.link.address != known.wanted);
+        former.map(|known| known.link.clone()).collect()
     }
 
     /// An existing link.
     pub fn find(&self, node_id: u64) -> Option<PeerLink> {
-        self.lock().get(&node_id).map(|(_address, link)| link.clone())
+        self.lock().get(&node_id).map(|known| known.link.clone())
     }
 
     /// Whether there is a link to the node and it responded recently.
@@ -328,7 +379,7 @@ impl PeerLinks {
 
     /// All links.
     pub fn all(&self) -> Vec<PeerLink> {
-        self.lock().values().map(|(_address, link)| link.clone()).collect()
+        self.lock().values().map(|known| known.link.clone()).collect()
     }
 
     /// Drops the links of nodes that are no longer members.
@@ -337,7 +388,7 @@ impl PeerLinks {
         self.lock().retain(|node_id, _link| is_member(*node_id));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (String, PeerLink)>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, MemberLink>> {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

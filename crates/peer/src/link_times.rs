@@ -12,7 +12,10 @@ use std::{
 use mainstay_resilience::LatencyEstimate;
 use mainstay_world::Instant;
 
-use crate::timeouts::{RESPONSE_MAX, Timeouts};
+use crate::timeouts::Timeouts;
+
+/// How often the time limit for an append is doubled at most.
+const APPEND_DOUBLINGS_MAX: u32 = 2;
 
 /// After this time without a sync, nothing is said of how fast a disk is now.
 const SYNC_SHOWN_FOR: Duration = Duration::from_secs(60);
@@ -35,8 +38,8 @@ pub struct LinkTimes {
 struct LinkMeasurements {
     round_trip: LatencyEstimate,
     disk: SyncTimes,
-    /// Their size and the bandwidth count, too, so appends back off by themselves.
-    append: LatencyEstimate,
+    /// The appends in a row that were given up. On a lossy link, TCP itself may pause for long.
+    missed_appends: u32,
 }
 
 /// The times of a disk's syncs, from its state at each heartbeat.
@@ -106,13 +109,10 @@ impl LinkTimes {
         lock(&self.measured).disk.observe(oldest_sync, last_index);
     }
 
-    /// Records how long the response to an append was waited for; `None` if it was given up.
-    pub fn record_append(&self, took: Option<Duration>) {
-        let append = &mut lock(&self.measured).append;
-        match took {
-            Some(took) => append.record(took),
-            None => append.record_miss(),
-        }
+    /// Records whether an append got its response or was given up.
+    pub fn record_append(&self, has_response: bool) {
+        let missed = &mut lock(&self.measured).missed_appends;
+        *missed = if has_response { 0 } else { APPEND_DOUBLINGS_MAX.min(*missed + 1) };
     }
 
     /// The usual round trip; `None` before the first.
@@ -133,10 +133,10 @@ impl LinkTimes {
         self.own.floors.measured(measured.round_trip.upper_bound(), sync)
     }
 
-    /// The time limit for the response to the next append.
+    /// How long the log connection may be silent while a response is due.
     pub fn append_timeout(&self) -> Duration {
         let floor = self.timeouts().append();
-        lock(&self.measured).append.timeout(floor, floor.max(RESPONSE_MAX))
+        floor * (1 << lock(&self.measured).missed_appends)
     }
 }
 

@@ -79,6 +79,11 @@ pub const SNAPSHOT_RESPONSE: u8 = 10;
 pub(crate) const SNAPSHOT_COMPRESSED_CHUNK: u8 = 13;
 /// Frame kind of an append without entries that gets no response, from protocol 6 on.
 pub const COMMIT_NOTICE: u8 = 14;
+/// Frame kind without a body by which a receiver reports that a large frame is still arriving, and
+/// responds to a [`LOG_PING`]; from protocol 7 on.
+pub const PROGRESS: u8 = 15;
+/// Frame kind without a body that tests an idle log connection, from protocol 7 on.
+pub const LOG_PING: u8 = 16;
 
 /// A request to a peer.
 #[derive(Debug, Serialize, Deserialize)]

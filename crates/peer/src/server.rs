@@ -9,19 +9,20 @@ use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Buf;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use mainstay_replica::versions::PROGRESS_SINCE;
 use mainstay_world::{self as world, BoxFuture, Listener, Stream, with_causes};
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
 use crate::{
     authentication,
-    channel::Connection,
-    frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
+    dialer::Connection,
+    frame::{Arrival, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
     handshake::{self, ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
     in_flight::{InFlightGuard, InFlightRequests},
     link::PeerLinks,
     log_throttle::LogThrottle,
-    message::{PeerRequest, PeerResponse, REQUEST, RESPONSE},
+    message::{PROGRESS, PeerRequest, PeerResponse, REQUEST, RESPONSE},
     rejections,
     timeouts::RESPONSE_MAX,
 };
@@ -207,13 +208,15 @@ impl<H: PeerHandler> PeerServer<H> {
     ) -> Result<(), FrameError> {
         // A node without a cluster cannot prove anything, and may only ask to found or join one.
         let peer = (theirs.cluster_id != 0).then_some(theirs.node_id);
-        let newest_protocol = self.handler.local_identity().versions.protocols.1;
+        let versions = self.handler.local_identity().versions;
+        let takes_progress = theirs.speaks(PROGRESS_SINCE, versions);
         // A call is over when its response is written.
         let mut unwritten = Vec::new();
         loop {
             let has_room = calls.len() < CALLS_MAX && writer.waiting() < UNWRITTEN_BYTES_MAX;
             // Raft's heartbeat comes with the detector's, and its response takes one more task.
             let awaits_more = theirs.kind == ConnectionKind::Control && !calls.is_empty();
+            let has_unwritten = writer.waiting() > 0;
             let flush = async {
                 if awaits_more {
                     tokio::task::yield_now().await;
@@ -226,14 +229,20 @@ impl<H: PeerHandler> PeerServer<H> {
                     push_response(&mut writer, number, &response)?;
                     unwritten.push(call);
                 }
-                frame = next_frame(&mut reader), if has_room => {
-                    let (number, call) = take_call(frame?, newest_protocol)?;
+                arrival = next_arrival(&mut reader), if has_room => {
+                    let Arrival::Frame(frame) = arrival? else {
+                        if takes_progress {
+                            writer.push(PROGRESS, |_empty| ())?;
+                        }
+                        continue;
+                    };
+                    let (number, call) = take_call(frame, versions.protocols.1)?;
                     let in_flight = self.in_flight.enter();
                     calls.push(Box::pin(async move {
                         (number, self.handler.respond(peer, call).await, in_flight)
                     }));
                 }
-                flushed = flush, if !unwritten.is_empty() => {
+                flushed = flush, if has_unwritten => {
                     flushed?;
                     unwritten.clear();
                 }
@@ -266,9 +275,9 @@ pub async fn close_connections(listener: &mut dyn Listener) -> Infallible {
     }
 }
 
-/// The next frame of a connection that a peer has opened; one that stays idle counts as closed.
-pub async fn next_frame(reader: &mut FrameReader) -> Result<Frame, FrameError> {
-    world::timeout(IDLE_DEADLINE, reader.next()).await.unwrap_or(Err(FrameError::Closed))
+/// What arrives next on a connection that a peer has opened; one that stays idle counts as closed.
+pub async fn next_arrival(reader: &mut FrameReader) -> Result<Arrival, FrameError> {
+    world::timeout(IDLE_DEADLINE, reader.next_arrival()).await.unwrap_or(Err(FrameError::Closed))
 }
 
 fn push_response(

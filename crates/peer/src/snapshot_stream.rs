@@ -3,8 +3,9 @@
 //! The chunks are sent in their portable form. The receiver writes them to files of its own and
 //! rebuilds the store from them at the same time, so that a snapshot is installed only after its
 //! hash was checked. Every chunk is served, with a few in flight; the deadline is for progress, not
-//! for the whole. During long work the receiver reports every second that it is alive, so silence
-//! means that it or the connection is gone, however large the snapshot is.
+//! for the whole. During long work, and while a chunk is still arriving, the receiver reports that it
+//! is alive. So silence means that it or the connection is gone, however large the snapshot is and
+//! however slow the link.
 
 use std::{future::Future, io, pin::pin, time::Duration};
 
@@ -21,8 +22,8 @@ use mainstay_world::{self as world, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    channel::Dialer,
-    frame::{Frame, FrameError, FrameReader, FrameWriter},
+    dialer::Connection,
+    frame::{Arrival, Frame, FrameError, FrameReader, FrameWriter},
     message::{
         SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_COMPRESSED_CHUNK, SNAPSHOT_END, SNAPSHOT_RESPONSE,
         Vote,
@@ -95,46 +96,34 @@ pub enum SnapshotSendError {
     Untrusted(#[from] UntrustedState),
 }
 
-/// Sends a snapshot; returns the peer's vote after it has installed it.
+/// Sends a snapshot; returns the peer's vote after it has installed it. `on_progress` is called
+/// whenever the peer shows that it gets the chunks.
 pub async fn send(
-    route: &Dialer,
+    (mut reader, mut writer): Connection,
     vote: Vote,
     file: SnapshotReader,
-) -> Result<Vote, SnapshotSendError> {
-    let (reader, writer) =
-        route.dial(route.times.timeouts().dial()).await.map_err(SnapshotSendError::Unreachable)?;
-    send_on(reader, writer, vote, file).await
-}
-
-/// As [`send`], on a connection that is open.
-pub async fn send_on(
-    mut reader: FrameReader,
-    mut writer: FrameWriter,
-    vote: Vote,
-    file: SnapshotReader,
+    on_progress: impl Fn(),
 ) -> Result<Vote, SnapshotSendError> {
     // Only a format that every member follows allows such a file.
     let compresses = file.is_compressed();
     let mut file = PortableSnapshot::from(file);
     let header = SnapshotHeader::from_bytes(&file.info().meta)?;
     push(&mut writer, SNAPSHOT_BEGIN, &SnapshotBegin { vote, header })?;
-    flush(&mut writer).await?;
-    if let Some(done) = read_reply(&mut reader).await? {
+    // The frames that have no response yet.
+    let mut in_flight = 1;
+    if let Some(done) = exchange(&mut reader, &mut writer, &mut in_flight, 0, &|| ()).await? {
         return Ok(done);
     }
-    let mut in_flight = 0;
     let mut begun = Instant::now();
     while let Some(chunk) = file.next().await.map_err(SnapshotSendError::Read)? {
         let (kind, body) =
             if compresses { compressed(chunk).await } else { (SNAPSHOT_CHUNK, chunk) };
         writer.push(kind, |buffer| buffer.put_slice(&body))?;
-        flush(&mut writer).await?;
         in_flight += 1;
-        if in_flight == CHUNKS_IN_FLIGHT_MAX {
-            if let Some(done) = read_reply(&mut reader).await? {
-                return Ok(done);
-            }
-            in_flight -= 1;
+        let left_max = CHUNKS_IN_FLIGHT_MAX - 1;
+        let done = exchange(&mut reader, &mut writer, &mut in_flight, left_max, &on_progress);
+        if let Some(done) = done.await? {
+            return Ok(done);
         }
         if begun.elapsed() >= WORK {
             world::sleep(REST).await;
@@ -142,10 +131,32 @@ pub async fn send_on(
         }
     }
     writer.push(SNAPSHOT_END, |_empty| ())?;
-    flush(&mut writer).await?;
+    in_flight += 1;
+    let done = exchange(&mut reader, &mut writer, &mut in_flight, 0, &on_progress).await?;
+    done.ok_or_else(|| SnapshotSendError::Refused("it has accepted the end as a chunk".to_owned()))
+}
+
+/// Writes the queued frames, and reads responses until at most `left_max` frames lack one. Returns
+/// the receiver's vote if it is done.
+async fn exchange(
+    reader: &mut FrameReader,
+    writer: &mut FrameWriter,
+    in_flight: &mut usize,
+    left_max: usize,
+    on_progress: &impl Fn(),
+) -> Result<Option<Vote>, SnapshotSendError> {
     loop {
-        if let Some(done) = read_reply(&mut reader).await? {
-            return Ok(done);
+        let has_unwritten = writer.waiting() > 0;
+        if !has_unwritten && *in_flight <= left_max {
+            return Ok(None);
+        }
+        tokio::select! {
+            biased;
+            flushed = writer.flush(), if has_unwritten => flushed?,
+            reply = read_reply(reader, on_progress) => match reply? {
+                Some(done) => return Ok(Some(done)),
+                None => *in_flight = in_flight.saturating_sub(1),
+            },
         }
     }
 }
@@ -159,14 +170,11 @@ async fn compressed(chunk: Bytes) -> (u8, Bytes) {
     .await
 }
 
-/// Writes the queued frames; a receiver reads while it works, or reports that it is working.
-async fn flush(writer: &mut FrameWriter) -> Result<(), SnapshotSendError> {
-    world::timeout(SILENCE_MAX, writer.flush()).await.map_err(|_| SnapshotSendError::Timeout)??;
-    Ok(())
-}
-
 /// The receiver's next final response: `None` to continue, its vote at the end.
-async fn read_reply(reader: &mut FrameReader) -> Result<Option<Vote>, SnapshotSendError> {
+async fn read_reply(
+    reader: &mut FrameReader,
+    on_progress: &impl Fn(),
+) -> Result<Option<Vote>, SnapshotSendError> {
     loop {
         let frame = world::timeout(RECEIVER_SILENCE_MAX, reader.next())
             .await
@@ -174,6 +182,7 @@ async fn read_reply(reader: &mut FrameReader) -> Result<Option<Vote>, SnapshotSe
         if frame.kind != SNAPSHOT_RESPONSE {
             return Err(SnapshotSendError::Refused("an answer of another kind".to_owned()));
         }
+        on_progress();
         match mainstay_codec::decode(&frame.body, MESSAGE_BYTES_MAX) {
             Ok(SnapshotReply::Working) => {}
             Ok(SnapshotReply::Accepted) => return Ok(None),
@@ -210,7 +219,7 @@ pub async fn receive(
     let mut incoming = IncomingSnapshot::begin(target, last, header.to_bytes()?).await?;
     reply(writer, &SnapshotReply::Accepted).await?;
     loop {
-        let frame = next_frame(reader).await?;
+        let frame = next_frame(reader, writer).await?;
         let chunk = match frame.kind {
             SNAPSHOT_CHUNK => frame.body,
             SNAPSHOT_COMPRESSED_CHUNK => {
@@ -227,12 +236,15 @@ pub async fn receive(
     Ok(Box::new(store))
 }
 
-/// The sender's next frame.
-async fn next_frame(reader: &mut FrameReader) -> io::Result<Frame> {
-    world::timeout(SILENCE_MAX, reader.next())
-        .await
-        .map_err(io::Error::other)?
-        .map_err(io::Error::other)
+/// The sender's next frame, which is reported as arriving while that takes long.
+async fn next_frame(reader: &mut FrameReader, writer: &mut FrameWriter) -> io::Result<Frame> {
+    loop {
+        let arrival = world::timeout(SILENCE_MAX, reader.next_arrival()).await;
+        match arrival.map_err(io::Error::other)?.map_err(io::Error::other)? {
+            Arrival::Frame(frame) => return Ok(frame),
+            Arrival::Part => reply(writer, &SnapshotReply::Working).await?,
+        }
+    }
 }
 
 /// Runs `work` and reports to the sender every second that it continues.
@@ -303,16 +315,43 @@ mod tests {
             with_keep_alive(&mut far_writer, world::sleep(Duration::from_secs(300))).await?;
             reply(&mut far_writer, &done()).await
         };
-        let (responded, sent) = tokio::join!(read_reply(&mut reader), receiving);
+        let (responded, sent) = tokio::join!(read_reply(&mut reader, &|| ()), receiving);
         sent.expect("the sender listens");
         assert!(responded.expect("an answer").is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_chunk_may_take_a_minute_while_its_bytes_move() {
+        use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+        let ((near, link_near), (link_far, far)) = (tokio::io::duplex(64), tokio::io::duplex(64));
+        let (mut reader, mut writer) = split(Box::new(near));
+        let (mut far_reader, mut far_writer) = split(Box::new(far));
+        let (mut from_near, mut to_near) = tokio::io::split(link_near);
+        let (mut from_far, mut to_far) = tokio::io::split(link_far);
+        world::spawn(async move { tokio::io::copy(&mut from_far, &mut to_near).await });
+        world::spawn(async move {
+            while let Ok(byte) = from_near.read_u8().await {
+                world::sleep(Duration::from_millis(60)).await;
+                to_far.write_u8(byte).await.expect("is written");
+            }
+        });
+        writer.push(SNAPSHOT_CHUNK, |body| body.extend([7; 1_000])).expect("fits");
+        let receiving = async {
+            next_frame(&mut far_reader, &mut far_writer).await?;
+            reply(&mut far_writer, &SnapshotReply::Accepted).await
+        };
+        let mut in_flight = 1;
+        let sending = exchange(&mut reader, &mut writer, &mut in_flight, 0, &|| ());
+        let (sent, received) = tokio::join!(sending, receiving);
+        assert!(matches!((&sent, &received), (Ok(None), Ok(()))), "{sent:?}, {received:?}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_sender_without_responses_gives_up_within_seconds() {
         let ((mut reader, _writer), _silent) = pair(1024);
         let begun = Instant::now();
-        let responded = read_reply(&mut reader).await;
+        let responded = read_reply(&mut reader, &|| ()).await;
         assert!(matches!(responded, Err(SnapshotSendError::Timeout)), "{responded:?}");
         assert!(begun.elapsed() <= RECEIVER_SILENCE_MAX + Duration::from_millis(10));
     }

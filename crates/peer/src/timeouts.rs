@@ -30,6 +30,14 @@ const STALL_FACTOR: u32 = 10;
 /// Syncs faster than this are never stalled.
 pub const STALL_BUDGET_MIN: Duration = ms(300);
 
+/// The lowest bandwidth that is allowed for if a peer does not report progress, in bytes a second.
+const UNREPORTED_BANDWIDTH_MIN: u64 = 128 * 1024;
+
+/// The time that `bytes` may take to reach a peer that is too old to report their progress.
+pub fn unreported_transfer(bytes: usize) -> Duration {
+    ms(1_000 * bytes as u64 / UNREPORTED_BANDWIDTH_MIN)
+}
+
 /// What a node has measured, and the lease that follows from it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MeasuredTimes {
@@ -186,14 +194,21 @@ impl Timeouts {
         self.after(ms(250).max(self.heartbeat), 2, 0)
     }
 
-    /// Writing a large batch to a connection, which a new one takes in several round trips.
-    pub fn write(&self) -> Duration {
-        self.after(ms(2_000), 8, 0)
+    /// How long a log connection may be silent while a response is due. The round trip may jump to
+    /// the longest one, and an append may wait for a vote and for the append before it.
+    pub fn append(&self) -> Duration {
+        self.after((2 * self.lease_min).max(ROUND_TRIP_MAX), 2, 4)
     }
 
-    /// The response to an append, which may wait for a vote and for the append before it.
-    pub fn append(&self) -> Duration {
-        self.after((2 * self.lease_min).max(ms(500)), 2, 4)
+    /// After this time without progress, replication to a follower counts as failing. That leaves
+    /// time to replace one dead connection.
+    pub fn replication_stall(&self) -> Duration {
+        self.append() + self.after(ms(1_000), 4, 0)
+    }
+
+    /// A node that has not applied an entry so long after the leader has appended it is not ready.
+    pub fn log_lag(&self) -> Duration {
+        self.replication_stall() + self.after(ms(1_000), 0, 2)
     }
 
     /// How much later than others a node may notice that a voter has come or gone.

@@ -69,6 +69,10 @@ impl PeerTraffic {
         self.received.fetch_add(bytes as u64, Relaxed);
     }
 
+    pub(crate) fn received_so_far(&self) -> u64 {
+        self.received.load(Relaxed)
+    }
+
     pub(crate) fn sent(&self, bytes: usize) {
         self.sent.fetch_add(bytes as u64, Relaxed);
     }

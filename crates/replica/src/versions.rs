@@ -23,7 +23,7 @@ use mainstay_kv::{Command, Envelope, SETTINGS_FORMAT, SiteCommand, Store};
 use serde::{Deserialize, Serialize};
 
 /// The peer protocols that this version supports.
-const PROTOCOLS: (u16, u16) = (2, 6);
+const PROTOCOLS: (u16, u16) = (2, 7);
 
 /// The first protocol in which nodes report that their disks are nearly full and how many voters
 /// they do not hear, and leaders hand over for that.
@@ -62,6 +62,10 @@ pub const LOSS_RECORDS_SINCE: u16 = 5;
 
 /// The first protocol in which an append that only carries the commit index gets no response.
 pub const COMMIT_NOTICES_SINCE: u16 = 6;
+
+/// The first protocol in which a receiver reports that a large frame is still arriving, an idle log
+/// connection is pinged, and leaders hand over because their links cannot carry the log.
+pub const PROGRESS_SINCE: u16 = 7;
 
 /// The first replicated format under which every member reads reservations and peer URLs in member
 /// records, and knows the requests that write them.

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{Consensus, ReadOnlyReason, Role};
+use mainstay_consensus::{Consensus, LogFault, ReadOnlyReason, Role};
 use mainstay_kv::SiteRole;
 use mainstay_world::sleep_aligned;
 use tokio::sync::watch;
@@ -83,6 +83,7 @@ impl ContactMonitor {
         is_site_current
             && consensus.raft_position().role != Role::Outsider
             && consensus.read_only_reason() != Some(ReadOnlyReason::NoQuorum)
+            && !matches!(consensus.log_fault(), Some(LogFault::NoAppends | LogFault::Stuck))
             && consensus.storage_failure().borrow().is_none()
             && consensus.check_store().is_ok()
     }

@@ -17,10 +17,11 @@ use crate::PROGRAM;
 const ARCHIVED: &str = "archive = \"/var/lib/mainstay/archive\"\n";
 
 /// The pages that are tested below, or with the sites.
-const TESTED: [&str; 22] = [
+const TESTED: [&str; 23] = [
     "archive-unreachable.md",
     "damaged-data.md",
     "deleted-keys.md",
+    "failing-link.md",
     "fenced-site.md",
     "forked-cluster.md",
     "full-disk.md",
@@ -151,6 +152,7 @@ async fn a_lost_majority_is_recovered() {
 async fn a_cluster_is_measured_and_a_directory_is_moved_to_another_disk() {
     let (mut runner, history) = written("").await;
     runner.follow(&page("tuning.md")).await;
+    runner.follow(&page("failing-link.md")).await;
     runner.follow(&page("slow-disk.md")).await;
     history.assert_kept_by(&runner.client("n1")).await;
     assert!(!runner.data_dir("n1").exists());

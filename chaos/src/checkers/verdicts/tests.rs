@@ -1,7 +1,9 @@
+//! Wrong verdicts that the checker must find, and right ones that it must leave alone.
+
 use super::*;
 use crate::{
     checkers::test_histories::{created, history, put},
-    timeline::{EventKind, FaultStart, Role},
+    timeline::{FaultStart, Role},
 };
 
 const S: u64 = 1_000_000;
@@ -15,7 +17,7 @@ fn verdicts(stalls_s: u64) -> Vec<Verdict> {
             node,
             member: node.into(),
             voters: vec![0, 1, 2],
-            last_index: index,
+            running: (0..3).map(|member| (member, index)).collect(),
             committed_index: index,
             applied_index: index,
             is_ready: true,
@@ -78,10 +80,11 @@ fn a_short_outage_impatient_clients_and_faults_of_clients_need_no_report() {
 
 #[test]
 fn a_voter_that_is_down_or_gets_no_entries_must_not_be_counted() {
-    let is_late = |verdict: &Verdict| verdict.node == 2 && verdict.at_us > 10 * S;
     let (mut down, mut behind) = (verdicts(30), verdicts(30));
-    down.retain(|verdict| !is_late(verdict));
-    behind.iter_mut().filter(|verdict| is_late(verdict)).for_each(|it| it.last_index = 10);
+    for (down, behind) in down.iter_mut().zip(&mut behind).filter(|(it, _)| it.at_us > 10 * S) {
+        down.running.remove(&2);
+        behind.running.insert(2, 10);
+    }
     for mut verdicts in [down, behind] {
         assert_eq!(broken(&verdicts, 0..0, Some(Fault::DropLarge)), [Rule::ToleranceIsTrue]);
         for verdict in verdicts.iter_mut().filter(|verdict| verdict.at_us > 15 * S) {

@@ -9,7 +9,8 @@
 //! A leader that cannot write hands over: its disk is stalled or failed, its store is damaged, its
 //! event loop lags, or no quorum responds to it in time. So does one whose disk is nearly full, to a
 //! voter with space; one that does not hear a voter, to one that does; and one that has purged the
-//! entries which a voter needs to settle a dispute about hashes.
+//! entries which a voter needs to settle a dispute about hashes. One whose links pass heartbeats, but
+//! not the log or its followers' calls, gives way to voters that can do without it.
 //!
 //! This decides only *when to ask*: openraft refuses a campaign within the lease, and the voters
 //! decide. When the task ends, for whatever reason, openraft's timer is switched on.
@@ -34,7 +35,8 @@ use crate::{
     leader::KnownLeader,
     leadership::{
         election_history::ElectionHistory, election_timing::CampaignPhaseTimes,
-        failure_detection::PeerMonitor, local_health::LocalHealth, transfer::LeaderTransfer,
+        failure_detection::PeerMonitor, local_health::LocalHealth, log_health::LogHealth,
+        transfer::LeaderTransfer,
     },
     node_handle::NodeHandle,
     status::Role,
@@ -72,6 +74,7 @@ const SETTLED_AFTER: Duration = Duration::from_secs(3);
 pub(crate) struct CampaignTask {
     pub(crate) node: NodeHandle,
     pub(crate) local_health: LocalHealth,
+    pub(crate) log_health: LogHealth,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
     pub(crate) transfer: LeaderTransfer,
@@ -514,18 +517,26 @@ impl CampaignLoop {
         }
         let fault = damaged.or_else(|| self.task.local_health.fault(failed, self.seen.alone));
         let fault = fault.or_else(|| self.prolongs_dispute().then_some(ElectionCause::Damaged));
-        let Some(cause) = fault else { return };
-        planted!(self.task.node.buggify, KeepTitle, return);
-        if !self.task.transfer.has_candidate(cause) {
-            self.hand_over_after = now + CANDIDATE_RETRY;
+        let resignation = self.task.log_health.resignation(self.seen.term);
+        if fault.is_none() && resignation.is_none() {
             return;
         }
+        planted!(self.task.node.buggify, KeepTitle, return);
+        let fault = fault.filter(|cause| self.task.transfer.has_candidate(*cause));
+        let Some(cause) = resignation.as_ref().map(|resignation| resignation.cause).or(fault)
+        else {
+            self.hand_over_after = now + CANDIDATE_RETRY;
+            return;
+        };
         self.hand_over_after = now + HAND_OVER_RETRY;
         let transfer = self.task.transfer.clone();
         world::spawn_critical_job("hand-over", async move {
-            let outcome = transfer.run(None, cause).await;
+            let outcome = match resignation {
+                Some(resignation) => transfer.resign(resignation).await,
+                None => transfer.run(None, cause).await,
+            };
             if let Err(error) = outcome
-                && error != HandOverError::NoLeader
+                && !matches!(error, HandOverError::NoLeader | HandOverError::AlreadyLeads { .. })
             {
                 warn!(%error, %cause, "this leader is in trouble and could not hand over");
             }

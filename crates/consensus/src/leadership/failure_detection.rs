@@ -72,7 +72,7 @@ impl PeerHealth {
 #[derive(Clone)]
 pub(crate) struct PeerMonitor(Arc<PeerMonitorShared>);
 
-/// The newest leader that claimed leadership in its own heartbeat.
+/// A leader that has claimed leadership itself.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct LeaderClaim {
     pub(crate) term: u64,
@@ -176,14 +176,7 @@ impl PeerMonitor {
             };
             state.peer_health.insert(peer, peer_health);
             if beat.leads {
-                let claim = LeaderClaim { term: beat.term, leader: peer };
-                self.0.claims.send_if_modified(|newest| {
-                    let newer = claim.term > newest.term;
-                    if newer {
-                        *newest = claim;
-                    }
-                    newer
-                });
+                self.note_claim(LeaderClaim { term: beat.term, leader: peer });
             }
             if heard.was > Level::Alive {
                 let silence_ms = heard.silence.as_millis();
@@ -193,7 +186,18 @@ impl PeerMonitor {
         heard.is_ok_and(|heard| heard.new_incarnation || heard.was != Level::Alive)
     }
 
-    /// The newest leader that claimed leadership in its own heartbeat, of any term.
+    /// Records that a peer says that it leads, in a heartbeat or in the response to one.
+    pub(crate) fn note_claim(&self, claim: LeaderClaim) {
+        self.0.claims.send_if_modified(|newest| {
+            let is_newer = claim.term > newest.term;
+            if is_newer {
+                *newest = claim;
+            }
+            is_newer
+        });
+    }
+
+    /// The newest leader that has claimed leadership itself, of any term.
     pub(crate) fn claims(&self) -> watch::Receiver<LeaderClaim> {
         self.0.claims.subscribe()
     }

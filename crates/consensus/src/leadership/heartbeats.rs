@@ -25,8 +25,10 @@ use crate::{
     apply_lag::ApplyLag,
     leader::KnownLeader,
     leadership::{
-        election_history::ElectionHistory, failure_detection::PeerMonitor,
+        election_history::ElectionHistory,
+        failure_detection::{LeaderClaim, PeerMonitor},
         heartbeat_schedule::HeartbeatSchedule,
+        log_health::LogHealth,
     },
     log::disk_space::DiskSpace,
     node_handle::NodeHandle,
@@ -41,6 +43,7 @@ pub(crate) struct HeartbeatTask {
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
     pub(crate) apply_lag: ApplyLag,
+    pub(crate) log_health: LogHealth,
     pub(crate) period: Duration,
 }
 
@@ -79,6 +82,7 @@ impl HeartbeatTask {
                 .observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
             peers.update_timeouts(leadership.leader);
             self.sample_commit();
+            self.log_health.sample();
             // Before the tasks of `beat` start, so that its calls are queued together with theirs.
             if server.borrow_watched().state == ServerState::Leader {
                 // Skipped if openraft's queue is full: the other heartbeats must not wait for it.
@@ -186,12 +190,17 @@ impl HeartbeatTask {
             } else {
                 PeerRequest::HeartbeatWithFaults(beat, faults)
             };
+            let detector = self.detector.clone();
             #[expect(clippy::disallowed_methods, reason = "a task for one call")]
             world::spawn(async move {
                 let sent_at = Instant::now();
                 let response = link.control.call(&call).await;
                 if let Ok(PeerResponse::Heartbeat(pong)) = response {
                     link.record(sent_at, pong);
+                    // A node that nobody can dial learns of a new leader in no other way.
+                    if pong.leads && pong.term > leadership.term {
+                        detector.note_claim(LeaderClaim { term: pong.term, leader: link.node_id });
+                    }
                 }
             });
         }

@@ -9,7 +9,6 @@ use mainstay_failure_detector::OwnHealth;
 use mainstay_peer::{message::ElectionCause, timeouts::STALL_BUDGET_MIN};
 use mainstay_replica::versions::FAULT_REPORTS_SINCE;
 use mainstay_world::{Instant, whole_ms};
-use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
     leadership::{failure_detection::PeerMonitor, partial_partition::PartialPartitionDetector},
@@ -92,11 +91,7 @@ impl LocalHealth {
         }
         // Followers may still hear it and not replace it, while their responses arrive too late for
         // it to commit anything.
-        let metrics = self.node.raft.data_metrics();
-        let acked = metrics.borrow_watched().last_quorum_acked.map(|acked| acked.0);
-        let timeouts = self.node.peers.timeouts();
-        let quorum_age = acked.map_or(Duration::ZERO, |acked| acked.elapsed());
-        if !alone && quorum_age >= timeouts.leader_progress() {
+        if let Some(quorum_age) = self.node.overdue_quorum().filter(|_age| !alone) {
             return Some(ElectionCause::NoQuorum { quorum_age_ms: whole_ms(quorum_age) });
         }
         if self.disk_space.is_nearly_full() {
@@ -114,6 +109,7 @@ impl LocalHealth {
             .iter()
             .filter(|(id, peer_health)| peer_health.is_recent() && reports(*id))
             .map(|(_id, peer_health)| peer_health.faults.unheard);
+        let timeouts = self.node.peers.timeouts();
         let is_outdone =
             self.partition.check(self.origin.elapsed(), timeouts.noticing(), voters, by_others);
         is_outdone.then_some(ElectionCause::Unheard { voters })

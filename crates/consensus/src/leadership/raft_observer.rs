@@ -96,7 +96,7 @@ pub(crate) async fn follow(
 fn follow_members(
     members: &StoredMembership,
     node_id: u64,
-    links: &PeerLinks,
+    links: &Arc<PeerLinks>,
     detector: &PeerMonitor,
 ) {
     links.set_peer_urls(members.records().map(|(_id, record)| record));

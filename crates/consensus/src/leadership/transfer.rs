@@ -6,6 +6,9 @@
 //! few writes take. When a check fails they are released and the leader continues as if nothing had
 //! happened. After the trigger a new leader follows soon: the target, or, if it died, the winner of
 //! an ordinary election. None of this needs the leader's own disk.
+//!
+//! A leader that resigns because its links cannot carry the log does not need a target with the whole
+//! log. The entries that only it has are not committed, and are lost as they would be in a crash.
 
 use std::{
     sync::{
@@ -28,10 +31,11 @@ use tracing::{info, warn};
 use crate::{
     leadership::{
         failure_detection::{PeerHealth, PeerMonitor},
+        log_health::Resignation,
         option_exchange::KnownOptions,
     },
     log::disk_space::DiskSpace,
-    network::TransferCause,
+    network::{TransferCause, TransferNotice},
     node_handle::NodeHandle,
     propose::batcher::ProposalQueue,
 };
@@ -48,6 +52,15 @@ enum Unfit {
     NoReport,
     #[error("its disk is slow, its oldest sync is {ms} ms old")]
     SlowDisk { ms: u128 },
+}
+
+/// Who is to take over.
+enum Target {
+    Named(u64),
+    /// The most suitable voter.
+    Best,
+    /// The first of these that responds, even if it lacks entries.
+    FirstOf(Vec<u64>),
 }
 
 /// Transfers leadership; shared by all tasks that may need to.
@@ -92,7 +105,25 @@ impl LeaderTransfer {
         cause: ElectionCause,
         deadline: Instant,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        let outcome = self.try_run(to, cause, deadline).await;
+        self.run_and_log(to.map_or(Target::Best, Target::Named), cause, deadline).await
+    }
+
+    /// Hands over from a leader that may be unable to bring any voter up to date.
+    pub(crate) async fn resign(
+        &self,
+        Resignation { cause, successors }: Resignation,
+    ) -> Result<CompletedLeaderTransfer, HandOverError> {
+        let deadline = Instant::now() + self.time_limit(None, Timeouts::hand_over);
+        self.run_and_log(Target::FirstOf(successors), cause, deadline).await
+    }
+
+    async fn run_and_log(
+        &self,
+        target: Target,
+        cause: ElectionCause,
+        deadline: Instant,
+    ) -> Result<CompletedLeaderTransfer, HandOverError> {
+        let outcome = self.try_run(target, cause, deadline).await;
         match &outcome {
             Ok(done) => {
                 info!(%cause, leader = done.leader, term = done.term,
@@ -135,7 +166,7 @@ impl LeaderTransfer {
         };
         match (to, leader == peers.node_id) {
             (Some(id), true) => check(self.check(id)?).await,
-            (None, true) => self.best_responsive_candidate(ElectionCause::Operator).await,
+            (None, true) => self.first_responsive(self.candidates(ElectionCause::Operator)).await,
             (Some(id), false) if voters.contains(&id) => check(id).await,
             (Some(id), false) => Err(HandOverError::NotAVoter { id }),
             (None, false) => {
@@ -151,7 +182,7 @@ impl LeaderTransfer {
 
     async fn try_run(
         &self,
-        to: Option<u64>,
+        target: Target,
         cause: ElectionCause,
         deadline: Instant,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
@@ -162,23 +193,37 @@ impl LeaderTransfer {
         if !before.leads {
             return Err(HandOverError::NoLeader);
         }
-        let wanted = match to {
-            Some(id) => {
+        let may_lag = matches!(target, Target::FirstOf(_));
+        let wanted = match target {
+            Target::Named(id) => {
                 let id = self.check(id)?;
                 self.ping(id).await?;
                 id
             }
-            None => self.best_responsive_candidate(cause).await?,
+            Target::Best => self.first_responsive(self.candidates(cause)).await?,
+            Target::FirstOf(voters) => self.first_responsive(voters).await?,
         };
+        // If the round trips have only become longer, the quorum has responded along with the target.
+        let has_no_cause = !may_lag
+            && matches!(cause, ElectionCause::NoQuorum { .. })
+            && context.node.overdue_quorum().is_none();
+        if has_no_cause {
+            return Err(HandOverError::AlreadyLeads { id: context.node.peers.node_id });
+        }
         // From here on no proposal is in flight; dropping `held` releases them.
         let held_max = self.time_limit(Some(wanted), Timeouts::catch_up);
         let held_until = Instant::now() + held_max;
         let held = world::timeout(held_max, context.proposals.hold()).await;
-        if held.is_err() && !self.has_no_quorum_but_target_hears_more(wanted) {
+        if held.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
             return Err(HandOverError::Lagging { id: wanted, behind: self.behind(wanted) });
         }
-        self.caught_up(wanted, held_until).await?;
-        *context.cause.lock().unwrap_or_else(PoisonError::into_inner) = cause;
+        let has_caught_up = match self.caught_up(wanted, held_until).await {
+            Ok(()) => true,
+            Err(HandOverError::Lagging { .. }) if may_lag => false,
+            Err(error) => return Err(error),
+        };
+        *context.cause.lock().unwrap_or_else(PoisonError::into_inner) =
+            TransferNotice { cause, has_caught_up };
         if context.node.raft.trigger().transfer_leader(wanted).await.is_err() {
             return Err(HandOverError::ShuttingDown);
         }
@@ -258,9 +303,9 @@ impl LeaderTransfer {
         self.0.context.options.obstacle(id).is_none()
     }
 
-    /// The most suitable voter that responds now; one that is stopping does not.
-    async fn best_responsive_candidate(&self, cause: ElectionCause) -> Result<u64, HandOverError> {
-        for id in self.candidates(cause) {
+    /// The first of the voters that responds now; one that is stopping does not.
+    async fn first_responsive(&self, voters: Vec<u64>) -> Result<u64, HandOverError> {
+        for id in voters {
             if self.ping(id).await.is_ok() {
                 return Ok(id);
             }

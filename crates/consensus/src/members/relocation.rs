@@ -8,7 +8,8 @@ use std::{io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    channel::{Dialer, RpcChannel},
+    channel::RpcChannel,
+    dialer::Dialer,
     handshake::LocalIdentity,
     message::{PeerRequest, PeerResponse},
     moved_members::MovedMembers,

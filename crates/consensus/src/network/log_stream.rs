@@ -5,6 +5,9 @@
 //! follower delays only its own stream. When the stream ends cleanly, the connection is kept for
 //! the next one; otherwise it is dropped.
 //!
+//! An append is given up only when the connection is silent: the follower reports that a large one is
+//! still arriving. An idle connection is pinged, so that its failure shows before a write needs it.
+//!
 //! A request that only says how much of the sent entries is committed needs no response: it
 //! acknowledges nothing new, and the next heartbeat says the same if it is lost.
 //!
@@ -12,17 +15,17 @@
 //! never ends by itself. One that falls ever further behind would keep the whole log, so the stream
 //! ends when retention gives up the entries that it needs.
 
-use std::{io, sync::Arc};
+use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream};
 use mainstay_peer::{
     frame::{FrameReader, FrameWriter},
     link::{PeerLink, PeerLinks},
-    link_times::LinkTimes,
-    message::{APPEND, APPEND_RESPONSE, COMMIT_NOTICE},
+    message::{APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, PROGRESS},
+    timeouts::unreported_transfer,
 };
-use mainstay_replica::versions::COMMIT_NOTICES_SINCE;
-use mainstay_world::{self as world, Instant};
+use mainstay_replica::versions::{COMMIT_NOTICES_SINCE, PROGRESS_SINCE};
+use mainstay_world::{self as world, with_causes};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
@@ -37,6 +40,12 @@ const WINDOW_KIB: u32 = 8 * 1024;
 /// Unacknowledged requests of one stream.
 const REQUESTS_MAX: usize = 256;
 
+/// The time without a request after which the connection is pinged.
+const PING_AFTER: Duration = Duration::from_secs(2);
+
+/// The same after a failure. It is longer than openraft's backoff.
+const PING_AFTER_FAILURE: Duration = Duration::from_millis(600);
+
 /// A connection that is not in use by a stream.
 pub(crate) struct IdleReplicationConnection {
     reader: FrameReader,
@@ -50,22 +59,37 @@ pub(crate) enum LogStreamError {
     Unreachable(Arc<str>),
     #[error("the log stream broke: {0}")]
     Broken(String),
-    #[error("the peer did not answer an append in time")]
-    Timeout,
+    #[error("the connection was silent for {} ms after {bytes} bytes were sent", silence.as_millis())]
+    Timeout { silence: Duration, bytes: usize },
     #[error("the peer is too far behind the log and needs a snapshot")]
     Behind,
+}
+
+/// What is written next.
+enum Outgoing {
+    Append(AppendEntriesRequest<TypeConfig>),
+    Ping,
+}
+
+/// A frame that has no response yet.
+struct Awaited {
+    /// The entry that an append follows; `None` for a ping.
+    previous: Option<u64>,
+    bytes: usize,
+    _window: OwnedSemaphorePermit,
 }
 
 /// A running stream. Its writing task returns the frame writer when the requests end.
 struct LogStreamState<'a> {
     idle: &'a mut Option<IdleReplicationConnection>,
     reader: FrameReader,
-    sent: mpsc::Receiver<OwnedSemaphorePermit>,
+    sent: mpsc::Receiver<Awaited>,
     writing: AbortOnDrop<io::Result<FrameWriter>>,
-    times: LinkTimes,
+    link: PeerLink,
+    reports_progress: bool,
     /// Entries up to this index are purged even if a peer needs them.
     force_purge: watch::Receiver<u64>,
-    /// The last entry that the peer is known to have, or is asked about.
+    /// The last entry that the peer is known to have, or that it cannot be sent any more.
     matched: u64,
     over: bool,
 }
@@ -74,43 +98,77 @@ struct LogStreamState<'a> {
 /// responses. The log has been purged up to the index `purged`.
 pub(crate) async fn run<'a, S>(
     idle: &'a mut Option<IdleReplicationConnection>,
-    link: &PeerLink,
-    links: &PeerLinks,
+    links: &Arc<PeerLinks>,
+    current_link: impl Fn() -> PeerLink,
     purged: u64,
-    mut requests: S,
+    requests: S,
 ) -> Result<impl Stream<Item = Result<AppendOutcome, LogStreamError>> + Send + 'a, LogStreamError>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
+    let mut outgoing = Box::pin(with_pings(requests, current_link(), Arc::clone(links)));
     // openraft waits out its backoff inside this stream. Connecting before the first request would
     // repeat a refused connection again and again without a pause. A stream that has ended must not
     // be polled again.
-    let Some(first) = requests.next().await else { return Ok(stream::empty().left_stream()) };
-    // A request that only carries the commit may begin before the log, and holds back no purge.
-    let matched = first.prev_log_id.as_ref().map_or(0, |last| last.index).max(purged);
-    let requests = stream::iter([first]).chain(requests);
+    let Some(first) = outgoing.next().await else { return Ok(stream::empty().left_stream()) };
+    let (outgoing, link) = (stream::iter([first]).chain(outgoing), current_link());
     let IdleReplicationConnection { reader, writer } = match idle.take() {
         Some(connection) => connection,
         None => {
-            let (reader, writer) = link.dial_log().await.map_err(LogStreamError::Unreachable)?;
+            let dialled = link.dial_log().await.map_err(LogStreamError::Unreachable);
+            let (reader, writer) = dialled.inspect_err(|error| record_failure(&link, error))?;
             IdleReplicationConnection { reader, writer }
         }
     };
-    let takes_notices = links.peer_versions().speaks(link.node_id, COMMIT_NOTICES_SINCE);
+    let speaks = |since| links.peer_versions().speaks(link.node_id, since);
+    let (takes_notices, reports_progress) = (speaks(COMMIT_NOTICES_SINCE), speaks(PROGRESS_SINCE));
+    // The peer may have gone back to an older release since the first ping was due.
+    let outgoing = outgoing.filter(move |next| {
+        std::future::ready(reports_progress || matches!(next, Outgoing::Append(_)))
+    });
     let (sent_tx, sent) = mpsc::channel(REQUESTS_MAX);
     #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
-    let writing = AbortOnDrop(world::spawn(write(requests, writer, sent_tx, takes_notices)));
+    let writing = AbortOnDrop(world::spawn(write(outgoing, writer, sent_tx, takes_notices)));
     let session = LogStreamState {
         idle,
         reader,
         sent,
         writing,
-        times: link.times().clone(),
+        link,
+        reports_progress,
         force_purge: links.forced_purges(),
-        matched,
+        // A request that only carries the commit may begin before the log, and holds back no purge.
+        matched: purged,
         over: false,
     };
     Ok(stream::unfold(session, LogStreamState::next).right_stream())
+}
+
+/// The requests, with a ping in each long pause between them if the peer knows pings.
+fn with_pings<S>(requests: S, link: PeerLink, links: Arc<PeerLinks>) -> impl Stream<Item = Outgoing>
+where
+    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
+{
+    let has_failed = link.replication_failures.failing_since().is_some();
+    let first_pause = if has_failed { PING_AFTER_FAILURE } else { PING_AFTER };
+    let state = (requests, links, link.node_id, first_pause);
+    stream::unfold(state, async |(mut requests, links, peer, pause)| {
+        let next = loop {
+            tokio::select! {
+                biased;
+                request = requests.next() => break Outgoing::Append(request?),
+                () = world::sleep_aligned(pause) => {}
+            }
+            if links.peer_versions().speaks(peer, PROGRESS_SINCE) {
+                break Outgoing::Ping;
+            }
+        };
+        Some((next, (requests, links, peer, PING_AFTER)))
+    })
+}
+
+fn record_failure(link: &PeerLink, error: &LogStreamError) {
+    link.replication_failures.failed(error.to_string().into());
 }
 
 impl LogStreamState<'_> {
@@ -118,35 +176,57 @@ impl LogStreamState<'_> {
         if self.over {
             return None;
         }
-        let Some(permit) = self.sent.recv().await else {
-            return self.finish().await;
-        };
-        let (matched, began) = (self.matched, Instant::now());
-        let response = tokio::select! {
-            biased;
-            // The sender lives as long as the node.
-            _purged = self.force_purge.wait_for(|upto| *upto > matched) => None,
-            response = world::timeout(self.times.append_timeout(), self.reader.next()) => Some(response),
-        };
-        drop(permit);
-        let Some(response) = response else {
-            self.over = true;
-            return Some((Err(LogStreamError::Behind), self));
-        };
-        self.times.record_append(response.is_ok().then(|| began.elapsed()));
-        let outcome = match response {
-            Ok(Ok(frame)) if frame.kind == APPEND_RESPONSE => take_append_outcome(frame.body)
-                .map_err(|error| LogStreamError::Broken(error.to_string())),
-            Ok(Ok(_other)) => Err(LogStreamError::Broken("an answer of another kind".to_owned())),
-            Ok(Err(error)) => Err(LogStreamError::Broken(error.to_string())),
-            Err(_elapsed) => Err(LogStreamError::Timeout),
+        let outcome = loop {
+            let Some(awaited) = self.sent.recv().await else { return self.finish().await };
+            let response = self.response(&awaited).await;
+            match &response {
+                Ok(_response) => self.link.replication_failures.responded(),
+                Err(error) => record_failure(&self.link, error),
+            }
+            if let Some(outcome) = response.transpose() {
+                break outcome;
+            }
         };
         // After a conflict or a higher vote the other end closes the connection too.
         self.over = !matches!(outcome, Ok(Ok(_)));
-        if let Ok(Ok(Some(last))) = &outcome {
-            self.matched = self.matched.max(last.index);
-        }
         Some((outcome, self))
+    }
+
+    /// The response to an append, or `None` for that to a ping.
+    async fn response(
+        &mut self,
+        awaited: &Awaited,
+    ) -> Result<Option<AppendOutcome>, LogStreamError> {
+        let (is_ping, bytes) = (awaited.previous.is_none(), awaited.bytes);
+        self.matched = self.matched.max(awaited.previous.unwrap_or(0));
+        let (matched, times) = (self.matched, self.link.times());
+        let transfer =
+            if self.reports_progress { Duration::ZERO } else { unreported_transfer(bytes) };
+        let silence = times.append_timeout() + transfer;
+        loop {
+            let frame = tokio::select! {
+                biased;
+                // The sender lives as long as the node.
+                _purged = self.force_purge.wait_for(|upto| *upto > matched), if !is_ping => {
+                    return Err(LogStreamError::Behind);
+                }
+                frame = world::timeout(silence, self.reader.next()) => frame,
+            };
+            times.record_append(frame.is_ok());
+            let frame = frame.map_err(|_elapsed| LogStreamError::Timeout { silence, bytes })?;
+            let frame = frame.map_err(|error| LogStreamError::Broken(with_causes(&error)))?;
+            match frame.kind {
+                PROGRESS if is_ping => return Ok(None),
+                PROGRESS => self.link.record_progress(),
+                APPEND_RESPONSE if !is_ping => {
+                    let outcome = take_append_outcome(frame.body);
+                    return outcome
+                        .map(Some)
+                        .map_err(|error| LogStreamError::Broken(error.to_string()));
+                }
+                _ => return Err(LogStreamError::Broken("an answer of another kind".to_owned())),
+            }
+        }
     }
 
     /// The requests ended and all are served.
@@ -157,48 +237,64 @@ impl LogStreamState<'_> {
                 None
             }
             Ok(Err(error)) => {
+                let error = LogStreamError::Broken(with_causes(&error));
+                record_failure(&self.link, &error);
                 self.over = true;
-                Some((Err(LogStreamError::Broken(error.to_string())), self))
+                Some((Err(error), self))
             }
             Err(_aborted) => None,
         }
     }
 }
 
-async fn write<S>(
-    mut requests: S,
+async fn write(
+    mut outgoing: impl Stream<Item = Outgoing> + Unpin,
     mut writer: FrameWriter,
-    sent: mpsc::Sender<OwnedSemaphorePermit>,
+    sent: mpsc::Sender<Awaited>,
     takes_notices: bool,
-) -> io::Result<FrameWriter>
-where
-    S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
-{
+) -> io::Result<FrameWriter> {
     let window = Arc::new(Semaphore::new(WINDOW_KIB as usize));
     // The response to the first request tells openraft where the follower's log ends.
     let mut is_first = true;
-    while let Some(request) = requests.next().await {
-        let is_notice = !std::mem::take(&mut is_first) && takes_notices && only_commits(&request);
-        let (kind, mut failed) = (if is_notice { COMMIT_NOTICE } else { APPEND }, None);
-        writer
-            .push(kind, |buffer| failed = put_append(request, buffer).err())
-            .map_err(io::Error::other)?;
-        if let Some(error) = failed {
-            return Err(error);
-        }
-        if !is_notice {
-            let kib =
-                u32::try_from(writer.waiting() / 1024 + 1).unwrap_or(u32::MAX).min(WINDOW_KIB);
-            let permit =
-                Arc::clone(&window).acquire_many_owned(kib).await.map_err(io::Error::other)?;
-            // Recorded before the write, so that the deadline for the response also covers the write.
-            if sent.send(permit).await.is_err() {
-                break;
+    while let Some(next) = outgoing.next().await {
+        let previous = match next {
+            // The response that is due tests the connection already.
+            Outgoing::Ping if window.available_permits() < WINDOW_KIB as usize => continue,
+            Outgoing::Ping => {
+                writer.push(LOG_PING, |_empty| ()).map_err(io::Error::other)?;
+                None
             }
+            Outgoing::Append(request) => {
+                if !std::mem::take(&mut is_first) && takes_notices && only_commits(&request) {
+                    push_append(&mut writer, COMMIT_NOTICE, request)?;
+                    writer.flush().await.map_err(io::Error::other)?;
+                    continue;
+                }
+                let previous = request.prev_log_id.as_ref().map_or(0, |last| last.index);
+                push_append(&mut writer, APPEND, request)?;
+                Some(previous)
+            }
+        };
+        let bytes = writer.waiting();
+        let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(WINDOW_KIB);
+        let permit = Arc::clone(&window).acquire_many_owned(kib).await.map_err(io::Error::other)?;
+        // Recorded before the write, so that a connection is also given up while it takes no bytes.
+        if sent.send(Awaited { previous, bytes, _window: permit }).await.is_err() {
+            break;
         }
         writer.flush().await.map_err(io::Error::other)?;
     }
     Ok(writer)
+}
+
+fn push_append(
+    writer: &mut FrameWriter,
+    kind: u8,
+    request: AppendEntriesRequest<TypeConfig>,
+) -> io::Result<()> {
+    let mut encoded = Ok(());
+    writer.push(kind, |buffer| encoded = put_append(request, buffer)).map_err(io::Error::other)?;
+    encoded
 }
 
 /// Whether `request` only commits entries that were sent before it. One for a follower that is
@@ -237,7 +333,7 @@ mod tests {
         let (near, far) = tokio::io::duplex(64 * 1024);
         let ((_, writer), (mut reader, _)) = (split(Box::new(near)), split(Box::new(far)));
         let (sent, awaited) = mpsc::channel(REQUESTS_MAX);
-        let input = stream::iter(requests.iter().map(request).collect::<Vec<_>>());
+        let input = stream::iter(requests.iter().map(request).map(Outgoing::Append));
         write(input, writer, sent, takes_notices).await.expect("is written");
         let mut kinds = Vec::new();
         for _request in requests {

@@ -13,7 +13,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    channel::{Dialer, RpcChannel},
+    channel::RpcChannel,
+    dialer::Dialer,
     message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerRequest, PeerResponse},
 };
 use mainstay_replica::versions::VersionRange;

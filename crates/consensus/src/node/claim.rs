@@ -7,7 +7,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mainstay_peer::{
-    channel::{Dialer, RpcChannel, RpcFailure},
+    channel::{RpcChannel, RpcFailure},
+    dialer::Dialer,
     message::{
         ClusterAssignment, MemberChange, MemberOperation, MemberRequest, MembershipError,
         PeerRequest, PeerResponse,

@@ -25,7 +25,7 @@ pub(crate) async fn keep_current(consensus: Consensus) {
     let peer_urls = &consensus.core.options().peer_urls;
     let mut membership = consensus.core.signals.membership.subscribe();
     let mut stopping = consensus.core.signals.stopping.subscribe();
-    let mut pause = PAUSE;
+    let (mut pause, mut was_overridden) = (PAUSE, false);
     loop {
         let members = Arc::clone(&membership.borrow_and_update());
         // Read anew, since the id changes when the node claims a reservation.
@@ -35,6 +35,16 @@ pub(crate) async fn keep_current(consensus: Consensus) {
         }
         let awaits_format = record.peer_urls != *peer_urls;
         let recorded = members.record(record.directory_id);
+        let overriding = recorded.filter(|recorded| recorded.former_address == record.peer_address);
+        if let Some(recorded) = overriding.filter(|_recorded| !was_overridden) {
+            warn!(
+                "the options of this node advertise the peer address {}, but the cluster has \
+                 recorded {} for it; if the node is to move, restart it with that address, and \
+                 otherwise correct the record with etcdctl member update",
+                record.peer_address, recorded.peer_address
+            );
+        }
+        was_overridden = overriding.is_some();
         let is_current = recorded.is_none_or(|recorded| *recorded == recorded.updated_by(&record));
         if is_current {
             pause = PAUSE;

@@ -4,14 +4,17 @@ use std::{collections::VecDeque, convert::Infallible, sync::Arc};
 
 use futures_util::{StreamExt, stream};
 use mainstay_peer::{
-    channel::Connection,
-    frame::{FrameError, FrameReader, FrameWriter},
+    dialer::Connection,
+    frame::{Arrival, FrameError, FrameReader, FrameWriter},
     handshake::{ConnectionKind, HandshakeRefusal, Hello, LocalIdentity},
     link::PeerLinks,
-    message::{APPEND, APPEND_RESPONSE, COMMIT_NOTICE, PeerRequest, PeerResponse},
-    server::{PeerHandler, PeerServer, next_frame},
+    message::{
+        APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, PROGRESS, PeerRequest, PeerResponse,
+    },
+    server::{PeerHandler, PeerServer, next_arrival},
     snapshot_stream::{self, SnapshotBegin, SnapshotReply},
 };
+use mainstay_replica::versions::PROGRESS_SINCE;
 use mainstay_world::{CrashPoint, Listener, with_causes};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::mpsc;
@@ -56,7 +59,7 @@ impl PeerHandler for NodeState {
         (reader, writer): Connection,
     ) -> Result<(), FrameError> {
         match caller.kind {
-            ConnectionKind::Log => serve_log(self, caller.node_id, reader, writer).await,
+            ConnectionKind::Log => serve_log(self, caller, reader, writer).await,
             ConnectionKind::Snapshot => serve_snapshot(self, reader, writer).await,
             ConnectionKind::SnapshotFetch => {
                 if let Some(running) = self.running() {
@@ -132,11 +135,13 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
 
 async fn serve_log(
     core: &Arc<NodeState>,
-    peer: u64,
+    caller: &Hello,
     mut reader: FrameReader,
     mut writer: FrameWriter,
 ) -> Result<(), FrameError> {
     let Some(running) = core.running() else { return Ok(()) };
+    let (peer, takes_progress) =
+        (caller.node_id, caller.speaks(PROGRESS_SINCE, core.options().versions));
     let appends_max = core.store.memory_limit().received_entry_bytes() / REPLICATION_BYTES_MAX;
     let (requests, appends) = mpsc::channel::<AppendEntriesRequest<TypeConfig>>(appends_max);
     let input = stream::unfold(appends, |mut appends| async move {
@@ -159,8 +164,17 @@ async fn serve_log(
                     return Ok(());
                 }
             }
-            frame = next_frame(&mut reader), if requests.capacity() > 0 => {
-                let frame = frame?;
+            arrival = next_arrival(&mut reader), if requests.capacity() > 0 => {
+                let frame = match arrival? {
+                    Arrival::Frame(frame) if frame.kind != LOG_PING => frame,
+                    _ping_or_part => {
+                        if takes_progress {
+                            writer.push(PROGRESS, |_empty| ())?;
+                            writer.flush().await?;
+                        }
+                        continue;
+                    }
+                };
                 let refused = core.is_storage_failed() || core.store.is_removed(peer);
                 if !matches!(frame.kind, APPEND | COMMIT_NOTICE) || refused {
                     return Err(FrameError::malformed());

@@ -33,6 +33,7 @@ use crate::{
         failure_detection::PeerMonitor,
         heartbeats::HeartbeatTask,
         local_health::LocalHealth,
+        log_health::LogHealth,
         option_exchange::{KnownOptions, OptionExchangeTask},
         placement::PlacementTask,
         raft_observer,
@@ -49,7 +50,8 @@ use crate::{
         secret_distribution::SecretDistributor,
     },
     network::{
-        PeerNetworkFactory, TransferCause, acknowledged::Acknowledged, snapshot_slot::SnapshotSlot,
+        PeerNetworkFactory, TransferCause, TransferNotice, acknowledged::Acknowledged,
+        snapshot_slot::SnapshotSlot,
     },
     node::{options::Options, signals::NodeWatchSenders},
     node_handle::{ClusterChanges, NodeHandle},
@@ -86,6 +88,7 @@ pub(crate) struct RaftNode {
     pub(crate) autopilot: AutopilotHistory,
     pub(crate) campaigns: Arc<AtomicU64>,
     pub(crate) apply_lag: ApplyLag,
+    pub(crate) log_health: LogHealth,
     pub(crate) format: FormatUpgradeStatus,
     pub(crate) disk_space: DiskSpace,
     pub(crate) secret: ClusterSecret,
@@ -128,8 +131,9 @@ impl RaftNode {
         let transfer = wiring.transfer(&proposals);
         let member_changes = wiring.member_changes(&transfer);
         let autopilot = wiring.autopilot(&member_changes);
-        let campaigns = wiring.campaign(&transfer);
-        let apply_lag = wiring.heartbeats();
+        let log_health = LogHealth::new(wiring.node.clone(), wiring.detector.clone());
+        let campaigns = wiring.campaign(&transfer, &log_health);
+        let apply_lag = wiring.heartbeats(&log_health);
         wiring.placement(&transfer);
         wiring.option_exchange(&transfer);
         let format = wiring.format(&proposals);
@@ -158,6 +162,7 @@ impl RaftNode {
             autopilot,
             campaigns,
             apply_lag,
+            log_health,
             format,
             disk_space,
             secret,
@@ -182,7 +187,10 @@ impl<'a> TaskSpawner<'a> {
         let net = Arc::clone(&world.net);
         let own = Arc::clone(&local_identity);
         let links = Arc::new(PeerLinks::new(net, own));
-        let cause: TransferCause = Arc::new(Mutex::new(ElectionCause::Operator));
+        let cause: TransferCause = Arc::new(Mutex::new(TransferNotice {
+            cause: ElectionCause::Operator,
+            has_caught_up: true,
+        }));
         let network = PeerNetworkFactory {
             links: Arc::clone(&links),
             store: store.clone(),
@@ -332,7 +340,7 @@ impl<'a> TaskSpawner<'a> {
     }
 
     /// Starts the task that requests elections. Returns the counter of its requests.
-    fn campaign(&self, transfer: &LeaderTransfer) -> Arc<AtomicU64> {
+    fn campaign(&self, transfer: &LeaderTransfer, log_health: &LogHealth) -> Arc<AtomicU64> {
         let campaigns = Arc::new(AtomicU64::new(0));
         let task = CampaignTask {
             node: self.node.clone(),
@@ -344,6 +352,7 @@ impl<'a> TaskSpawner<'a> {
             detector: self.detector.clone(),
             elections: self.elections.clone(),
             transfer: transfer.clone(),
+            log_health: log_health.clone(),
             campaigns: Arc::clone(&campaigns),
             leaving: self.signals.leaving.subscribe(),
         };
@@ -351,7 +360,7 @@ impl<'a> TaskSpawner<'a> {
         campaigns
     }
 
-    fn heartbeats(&self) -> ApplyLag {
+    fn heartbeats(&self, log_health: &LogHealth) -> ApplyLag {
         let apply_lag = ApplyLag::default();
         let task = HeartbeatTask {
             node: self.node.clone(),
@@ -359,6 +368,7 @@ impl<'a> TaskSpawner<'a> {
             detector: self.detector.clone(),
             elections: self.elections.clone(),
             apply_lag: apply_lag.clone(),
+            log_health: log_health.clone(),
             period: Duration::from_millis(self.options.settings.heartbeat_ms),
         };
         world::spawn_critical_job("heartbeats", task.run());

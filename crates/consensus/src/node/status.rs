@@ -21,7 +21,9 @@ use crate::{
     log::disk_space::LowDiskWritePolicy,
     node::{Consensus, raft_node::RaftNode, wait_for_change},
     raft::type_config::LogId,
-    status::{Counters, MemberStatus, RaftPosition, ReadOnlyReason, Status},
+    status::{
+        Counters, LogFault, MemberStatus, RaftPosition, ReadOnlyReason, ReplicationFailure, Status,
+    },
 };
 
 /// After looking for a leader for this long, a node reports which voters it hears.
@@ -41,8 +43,10 @@ impl Consensus {
             let is_own = id == local_identity.node_id && self.damage().of_store().is_some();
             is_own || self.core.store.agreement().is_damaged_at(id)
         };
+        let keeps_up =
+            |id| running.as_ref().is_none_or(|node| node.log_health.keeps_up(id, leadership));
         let failures_tolerated = failures_tolerated(&voters, |id| {
-            members.get(&id).is_some_and(|member| member.healthy) && !is_damaged(id)
+            members.get(&id).is_some_and(|member| member.healthy) && !is_damaged(id) && keeps_up(id)
         });
         let has_quorum = running.as_deref().is_some_and(|it| Self::has_quorum(leadership, it));
         if has_quorum {
@@ -62,6 +66,7 @@ impl Consensus {
             snapshot_index: 0,
             failures_tolerated,
             has_quorum,
+            log_fault: self.log_fault().filter(|_fault| has_quorum),
             disk_nearly_full: running
                 .as_deref()
                 .is_some_and(|running| running.disk_space.is_nearly_full()),
@@ -95,6 +100,33 @@ impl Consensus {
             status.snapshot_index = index(&metrics.snapshot);
         }
         status
+    }
+
+    /// [`Status::log_fault`], whether or not there is a quorum.
+    #[must_use]
+    pub fn log_fault(&self) -> Option<LogFault> {
+        if self.core.is_storage_failed() || self.damage().of_store().is_some() || self.is_disputed()
+        {
+            return None;
+        }
+        let leadership = *self.core.signals.leadership.borrow();
+        self.core.running()?.log_health.fault(leadership)
+    }
+
+    /// The running members to which this node, as the leader, cannot send its log.
+    #[must_use]
+    pub fn replication_failures(&self) -> Vec<ReplicationFailure> {
+        let running = self.core.running().filter(|_node| !self.core.is_storage_failed());
+        running.map(|running| running.log_health.replication_failures()).unwrap_or_default()
+    }
+
+    /// The members that respond at an earlier peer address and not at their recorded one, each with
+    /// that earlier address.
+    #[must_use]
+    pub fn former_addresses_in_use(&self) -> Vec<(u64, String)> {
+        let links = self.core.running().map(|running| running.peers.links.at_former_addresses());
+        let responding = links.into_iter().flatten().filter(|link| link.is_healthy());
+        responding.map(|link| (link.node_id, link.address().to_owned())).collect()
     }
 
     /// The positions of this node: the part of [`Self::status`] that is cheap enough for frequent

@@ -116,6 +116,38 @@ fn a_member_with_a_new_address_is_reached_there() {
     move_a_follower(&mut Cluster::three());
 }
 
+#[test]
+fn a_leader_is_reached_at_its_old_address_until_it_responds_at_its_recorded_one() {
+    let mut cluster = Cluster::three();
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    let (id, old) =
+        (cluster.node(leader).status().node_id, cluster.list[leader].peer_address.clone());
+    cluster.move_to_another_port(leader);
+    let peer_address = cluster.list[leader].peer_address.clone();
+    let peer_urls = vec![format!("http://{peer_address}")];
+    let update = MemberOperation::SetPeerUrls { id, peer_address, peer_urls };
+    // The cluster takes peer URLs once it has raised its format.
+    wait_for("the new address to be recorded", || change(&cluster, follower, &update).ok());
+    let is_served_through = |cluster: &Cluster, former: &[(u64, String)], key| {
+        wait_for("the follower to use the right address", || {
+            (cluster.node(follower).former_addresses_in_use() == former).then_some(())
+        });
+        wait_for("a write through the follower", || cluster.put(follower, key, "v").ok());
+        assert_eq!(cluster.get(follower, key).as_deref(), Some("v"));
+    };
+    let former = [(id, old)];
+    is_served_through(&cluster, &former, "after the update");
+    cluster.kill(follower);
+    cluster.start(follower);
+    is_served_through(&cluster, &former, "after a restart of the follower");
+    cluster.kill(leader);
+    cluster.start(leader);
+    wait_for("the follower to reach the moved node", || {
+        cluster.node(follower).status().members.get(&id)?.healthy.then_some(())
+    });
+    is_served_through(&cluster, &[], "after the move");
+}
+
 /// Restarts a follower at another address, and requires that it is a working voter there.
 fn move_a_follower(cluster: &mut Cluster) {
     let leader = cluster.leader();

@@ -2,6 +2,7 @@
 
 use mainstay_api::ReadOnly;
 
+use super::replication;
 use crate::{
     condition::Condition,
     deployment::{Deployment, Member, MemberRole, MemberState, Site, SiteRole},
@@ -20,8 +21,11 @@ pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition>
         conditions.push(no_quorum(deployment, site, &mut too_slow));
         conditions.extend(site.members.iter().filter_map(storage_failed));
     } else {
-        // A link or a disk that is too slow is the cause of a member's trouble.
-        let is_explained = |it: &Condition| it.state == State::MemberCutOff && !too_slow.is_empty();
+        // A leader that commits nothing, or a link or disk that is too slow, explains a member's trouble.
+        let not_committing = replication::not_committing(site);
+        let has_cause = not_committing.is_some() || !too_slow.is_empty();
+        let is_explained = |it: &Condition| it.state == State::MemberCutOff && has_cause;
+        conditions.extend(not_committing);
         let of_members = site.members.iter().filter_map(|it| of_member(deployment, site, it));
         conditions.extend(of_members.filter(|condition| !is_explained(condition)));
         conditions.extend(read_only(site));
@@ -172,6 +176,11 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
         _ if member.read_only == Some(ReadOnly::StorageFailed) => return storage_failed(member),
         // Its damage explains its trouble.
         _ if site.damage_of(member.id).is_some_and(|it| it.stops_serving) => return None,
+        MemberState::Up | MemberState::CutOff
+            if let Some(cut_off) = replication::cut_off(site, member) =>
+        {
+            cut_off.with(tolerance(site))
+        }
         MemberState::Down => down(deployment, site, member),
         MemberState::Reserved => {
             let severity = if is_voter(member) { Severity::Warning } else { Severity::Notice };
@@ -210,7 +219,7 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
                     .with(format!("It reports: {trouble}."))
                     .advise("Read its log.", "", "runbook/escalation.md")
             }
-            None if is_voter(member) => return None,
+            None if is_voter(member) => replication::behind(member)?,
             None => Condition::new(State::Joining, Severity::Notice, format!("{name} is joining"))
                 .with(format!("It has no vote yet{}.", behind(member)))
                 .advise(

@@ -620,3 +620,50 @@ fn a_member_that_is_away_for_a_repair_is_waited_for() {
     let found = only(&model(&views, &[3]), Severity::Warning, "n3 is down");
     assert!(found.advice.expect("has advice").text.starts_with("Wait"));
 }
+
+/// The views of a cluster in which these nodes state these facts.
+fn with_facts(facts: &[(u64, crate::Fact)]) -> Vec<NodeView> {
+    changed(cluster(1), |view| {
+        let own = facts.iter().filter(|(id, _fact)| *id == view.cluster.node.id);
+        view.facts = Some(own.map(|(_id, fact)| fact.clone()).collect());
+    })
+}
+
+#[test]
+fn a_log_that_does_not_flow_is_one_condition_that_names_the_link_and_its_error() {
+    use crate::FactKind::{CutOff, LogBehind, NotCommitting, ReplicationFailing};
+
+    let failing = |name: &str| (1, ReplicationFailing.fact("the error").about(name));
+    let stalled = |id| (id, NotCommitting.fact("stalled"));
+    for (facts, state, headline, evidence) in [
+        (
+            vec![failing("n2"), failing("n3"), stalled(1), stalled(2), stalled(3)],
+            State::NoQuorum,
+            "Writes do not commit: n1 cannot send its log to n2 and n3",
+            "n1 reports: the error.",
+        ),
+        (
+            vec![failing("n3"), (3, LogBehind.fact("late"))],
+            State::MemberCutOff,
+            "n1 cannot send its log to n3",
+            "n1 reports: the error.",
+        ),
+        (
+            vec![(2, CutOff.fact("no entries"))],
+            State::MemberCutOff,
+            "The link between n1 and n2 does not work",
+            "n2 reports: no entries.",
+        ),
+        (
+            vec![(3, LogBehind.fact("late"))],
+            State::MemberCutOff,
+            "n3 is behind the log",
+            "It reports: late.",
+        ),
+    ] {
+        let Diagnosis { main, others } =
+            diagnose(&Deployment::of(&with_facts(&facts), &[], NOW_MS));
+        assert_eq!((main.state, main.headline.as_str()), (state, headline));
+        assert_eq!((main.consequences[0].as_str(), others), (evidence, Vec::new()));
+    }
+}

@@ -92,7 +92,7 @@ impl NodeMetricsCollector {
         let status = self.consensus.status();
         // As in etcd: a leader without a quorum counts as no leader, which is what alerts are based
         // on.
-        let has_leader = status.leader.is_some() && status.has_quorum;
+        let has_leader = status.leader.is_some() && status.has_quorum && status.log_fault.is_none();
         let leads = status.role == Role::Leader && has_leader;
         let learns = status.role == Role::Learner;
         let read_only = self.service.write_mode().reason();

@@ -57,6 +57,7 @@ pub(super) fn all(
     let reliability = node.reliability;
     let mut facts = of_checks(node.etcd, reliability, node.sites, site_alarms);
     facts.extend(of_members(node.consensus, node.repairs));
+    facts.extend(of_links(node.consensus));
     facts.extend(node.repairs.is_only_copy().then(|| FactKind::OnlyCopy.fact(ONLY_COPY)));
     // All members have the same history, so the leader speaks for them.
     let status = node.consensus.status();
@@ -97,6 +98,23 @@ fn of_members(consensus: &Consensus, repairs: &Repairs) -> impl Iterator<Item = 
     });
     let losses: Vec<Fact> = losses.collect();
     moved.into_iter().chain(founders).chain(away).chain(losses)
+}
+
+/// The facts about this node's links to other members, each with the member's name as its subject.
+fn of_links(consensus: &Consensus) -> Vec<Fact> {
+    let members = consensus.status().members;
+    let failing = consensus.replication_failures().into_iter().filter_map(|failure| {
+        let name = &members.get(&failure.member)?.record.name;
+        Some(FactKind::ReplicationFailing.fact(failure.to_string()).about(name))
+    });
+    let former = consensus.former_addresses_in_use().into_iter().filter_map(|(id, former)| {
+        let record = &members.get(&id)?.record;
+        let (name, recorded) = (&record.name, &record.peer_address);
+        let detail =
+            format!("it still reaches {name} at {former}, because {name} does not respond at its recorded peer address {recorded}");
+        Some(FactKind::FormerAddressInUse.fact(detail).about(name))
+    });
+    failing.chain(former).collect()
 }
 
 /// The fact of a store that consists mostly of history which nothing compacts.

@@ -53,7 +53,9 @@ impl RunningNode {
             return;
         };
         let sent = match self.storage.snapshot_reader().await {
-            Ok(Some(file)) => snapshot_stream::send_on(reader, writer, own.into(), file).await,
+            Ok(Some(file)) => {
+                snapshot_stream::send((reader, writer), own.into(), file, || ()).await
+            }
             Ok(None) => return,
             Err(error) => Err(SnapshotSendError::Read(error)),
         };

@@ -7,7 +7,8 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    channel::{Dialer, RpcChannel, RpcFailure},
+    channel::{RpcChannel, RpcFailure},
+    dialer::{Connector, Dialer},
     handshake::{ConnectionKind, LocalIdentity},
     message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, PeerRequest, PeerResponse},
     snapshot_stream::{self, SnapshotReply},
@@ -178,8 +179,9 @@ impl Contacts {
         self.call(address, prepare, SNAPSHOT_DEADLINE).await.map_err(io::Error::other)?;
         let kind = ConnectionKind::SnapshotFetch;
         let dialer = Dialer { kind, ..self.by_address[address].0.clone() };
-        let dialled = dialer.dial(RESPONSE_MAX).await;
-        let (mut reader, mut writer) = dialled.map_err(|why| io::Error::other(why.to_string()))?;
+        let dialled = Connector::patient(dialer, RESPONSE_MAX).connect().await;
+        let (mut reader, mut writer) =
+            dialled.map_err(|why| io::Error::other(why.to_string()))?.connection;
         let begin = snapshot_stream::receive_begin(&mut reader).await?;
         let begin = begin.ok_or_else(|| io::Error::other("the peer has no sound snapshot"))?;
         let done = SnapshotReply::Done(begin.vote);

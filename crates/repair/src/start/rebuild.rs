@@ -8,7 +8,8 @@ use std::{io, sync::Arc, time::Duration};
 
 use mainstay_consensus::{Consensus, StartError};
 use mainstay_peer::{
-    channel::{Dialer, RpcChannel, RpcFailure},
+    channel::{RpcChannel, RpcFailure},
+    dialer::Dialer,
     handshake::{ConnectionKind, LocalIdentity},
     message::{
         BootstrapState, MemberChange, MemberOperation, MemberRequest, MembershipError, PeerRequest,

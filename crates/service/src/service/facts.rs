@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::{Damage, ReadOnlyReason, Role};
+use mainstay_consensus::{Damage, LogFault, ReadOnlyReason, Role};
 use mainstay_diagnosis::{Fact, FactKind};
 use mainstay_kv::{SiteRole, Store};
 use mainstay_world::{Instant, planted};
@@ -86,6 +86,9 @@ impl Service {
         ];
         let stated = stated.into_iter().filter(|(holds, ..)| *holds);
         let mut facts: Vec<Fact> = stated.map(|(_, kind, detail)| kind.fact(detail)).collect();
+        let mut log_fault = status.log_fault.filter(|_fault| has_leader);
+        planted!(self.buggify(), HealthIgnoresLog, log_fault = None);
+        facts.extend(log_fault.map(of_log_fault));
         let refusals = refusals.into_iter().filter(|(holds, ..)| *holds);
         facts.extend(
             refusals.map(|(_, kind, it)| kind.fact(format!("{}: {}", it.why(), it.remedy()))),
@@ -116,6 +119,15 @@ impl Service {
             && consensus.primary_epoch().is_err()
             && consensus.read(Store::revision) <= 1
     }
+}
+
+fn of_log_fault(fault: LogFault) -> Fact {
+    let kind = match fault {
+        LogFault::NoAppends | LogFault::CannotForward => FactKind::CutOff,
+        LogFault::NotCommitting => FactKind::NotCommitting,
+        LogFault::Stuck | LogFault::Behind | LogFault::CatchingUp => FactKind::LogBehind,
+    };
+    kind.fact(fault.to_string())
 }
 
 fn of_damage(damage: &Damage) -> Fact {

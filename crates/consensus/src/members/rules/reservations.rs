@@ -112,7 +112,8 @@ impl ClusterView {
             record.former_address.clear();
         }
         self.check_address(&record, &[id])?;
-        // The new address is dialled before the change is committed, and nobody may listen there.
+        // Older releases dial the new address before the change is committed, and nobody may listen
+        // there.
         if peer_address != known.peer_address && self.voters.iter().all(|set| set.len() > 1) {
             let voters = self.voters.last().cloned().unwrap_or_default();
             self.tolerated_by(&voters, id, |voter| voter != id && self.responds(voter))?;

@@ -1,0 +1,135 @@
+//! How far the log should have come by now, and for how long a follower has made no progress.
+//!
+//! Pure: the caller supplies the time and the indexes.
+
+use std::{collections::VecDeque, time::Duration};
+
+use mainstay_world::Instant;
+
+/// The end of the leader's log over time.
+#[derive(Debug, Default)]
+pub(crate) struct LogEnds {
+    /// The ends that are not overdue yet, and when each was first seen; in ascending order.
+    recent: VecDeque<(Instant, u64)>,
+    overdue: u64,
+}
+
+impl LogEnds {
+    /// Records that the leader's log ends at `end`. Entries become overdue after `lag_max`.
+    pub(crate) fn observe(&mut self, now: Instant, end: u64, lag_max: Duration) {
+        // A new leader may lack entries that its predecessor has not committed.
+        self.overdue = self.overdue.min(end);
+        self.recent.iter_mut().for_each(|(_at, earlier)| *earlier = end.min(*earlier));
+        if end > self.recent.back().map_or(self.overdue, |(_at, newest)| *newest) {
+            self.recent.push_back((now, end));
+        }
+        while let Some((_at, end)) = self.recent.front().filter(|(at, _)| now.since(*at) >= lag_max)
+        {
+            self.overdue = *end;
+            self.recent.pop_front();
+        }
+    }
+
+    /// The last entry that every healthy node has applied by now.
+    pub(crate) const fn overdue(&self) -> u64 {
+        self.overdue
+    }
+}
+
+/// What the leader knows of one follower at one time.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct FollowerSample {
+    /// The last entry that it has acknowledged.
+    pub(crate) matched: Option<u64>,
+    /// How often it has reported that an append or a snapshot is still arriving.
+    pub(crate) progress_reports: u64,
+    /// Whether it lacks entries, or the connection for them has failed.
+    pub(crate) is_waited_for: bool,
+    /// Whether it responds to heartbeats.
+    pub(crate) responds: bool,
+}
+
+/// The progress of one follower.
+#[derive(Debug, Default)]
+pub(crate) struct FollowerProgress {
+    last: FollowerSample,
+    stalled_since: Option<Instant>,
+    responding_since: Option<Instant>,
+}
+
+impl FollowerProgress {
+    pub(crate) fn observe(&mut self, now: Instant, sample: FollowerSample) {
+        let has_moved = sample.matched > self.last.matched
+            || sample.progress_reports != self.last.progress_reports;
+        // The time in which it was away says nothing about its links.
+        let is_back = sample.responds && !self.last.responds;
+        let since = self.stalled_since.filter(|_since| !has_moved && !is_back).unwrap_or(now);
+        self.stalled_since = sample.is_waited_for.then_some(since);
+        self.responding_since = sample.responds.then(|| self.responding_since.unwrap_or(now));
+        self.last = sample;
+    }
+
+    /// Since when it has been waited for without any progress, if that is `limit` or longer.
+    pub(crate) fn stalled_since(&self, now: Instant, limit: Duration) -> Option<Instant> {
+        self.stalled_since.filter(|since| now.since(*since) >= limit)
+    }
+
+    /// Whether it has responded to heartbeats for all of `time`.
+    pub(crate) fn has_responded_for(&self, now: Instant, time: Duration) -> bool {
+        self.responding_since.is_some_and(|since| now.since(since) >= time)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LIMIT: Duration = Duration::from_secs(3);
+
+    /// The overdue index after each of these ends, which are a second apart.
+    fn overdue<const N: usize>(ends: [u64; N]) -> [u64; N] {
+        let (mut log, mut now) = (LogEnds::default(), Instant::now());
+        ends.map(|end| {
+            now += Duration::from_secs(1);
+            log.observe(now, end, LIMIT);
+            log.overdue()
+        })
+    }
+
+    #[test]
+    fn an_entry_is_overdue_when_the_leader_has_had_it_for_the_limit() {
+        assert_eq!(overdue([5, 5, 8, 9, 9, 9, 9]), [0, 0, 0, 5, 5, 8, 9]);
+    }
+
+    #[test]
+    fn entries_that_a_new_leader_lacks_are_not_overdue_and_the_others_stay_so() {
+        assert_eq!(overdue([9, 12, 12, 12, 7, 8, 8, 8, 8]), [0, 0, 0, 9, 7, 7, 7, 7, 8]);
+    }
+
+    /// Whether the follower is stalled after each second: `.` without progress, `a` with an
+    /// acknowledgement, `p` with a part of an append, `i` while idle, and `x` while it is away.
+    fn stalled(seconds: &str) -> String {
+        let (mut progress, mut now) = (FollowerProgress::default(), Instant::now());
+        let mut sample = FollowerSample::default();
+        let mut observe = |second| {
+            now += Duration::from_secs(1);
+            sample.matched = Some(sample.matched.unwrap_or(0) + u64::from(second == 'a'));
+            sample.progress_reports += u64::from(second == 'p');
+            (sample.is_waited_for, sample.responds) = (second != 'i', second != 'x');
+            progress.observe(now, sample);
+            if progress.stalled_since(now, LIMIT).is_some() { 'S' } else { '.' }
+        };
+        seconds.chars().map(&mut observe).collect()
+    }
+
+    #[test]
+    fn a_follower_is_stalled_only_while_nothing_moves() {
+        assert_eq!(stalled("iiii.....a...."), ".......SS...SS");
+        assert_eq!(stalled("..pppppp..a..i"), "..............");
+    }
+
+    #[test]
+    fn a_follower_that_comes_back_gets_the_whole_time_again() {
+        assert_eq!(stalled("xxxxx...."), "...SS...S");
+    }
+}

@@ -1,0 +1,45 @@
+//! Whether the connections of one kind to a peer work, for the verdicts about health.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mainstay_world::Instant;
+
+/// The failures of one kind of connection; clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct FailureRecord(Arc<Mutex<Failures>>);
+
+#[derive(Debug, Default)]
+struct Failures {
+    since: Option<Instant>,
+    last: Option<(Instant, Arc<str>)>,
+}
+
+impl FailureRecord {
+    /// Records that a connection could not be opened, or was lost.
+    pub fn failed(&self, error: Arc<str>) {
+        let (now, mut failures) = (Instant::now(), self.lock());
+        failures.since.get_or_insert(now);
+        failures.last = Some((now, error));
+    }
+
+    /// Records that the peer has responded.
+    pub fn responded(&self) {
+        self.lock().since = None;
+    }
+
+    /// The time of the first failure after the last response; `None` if there was none.
+    pub fn failing_since(&self) -> Option<Instant> {
+        self.lock().since
+    }
+
+    /// The newest error, if it is current or has occurred at `since` or later.
+    pub fn last_error(&self, since: Instant) -> Option<Arc<str>> {
+        let failures = self.lock();
+        let (at, error) = failures.last.as_ref()?;
+        (failures.since.is_some() || *at >= since).then(|| Arc::clone(error))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Failures> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
