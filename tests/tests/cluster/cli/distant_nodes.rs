@@ -36,7 +36,9 @@ async fn a_node_that_is_far_away_is_not_reported_as_silent() {
     let cluster = Cluster::one(PROGRAM).await;
     let proxy = distant_proxy(cluster[0].plan.url().replace("http://", "")).await;
     let commands = CommandLine::new(PROGRAM);
-    let run = async |name| commands.run(&[name, "--endpoints", &proxy, "--timeout", "60s"]).await;
+    let run = async |name| {
+        commands.run(&[name, "--endpoints", &proxy, "--timeout", "60s", "--output", "table"]).await
+    };
     for output in join_all(["status", "doctor", "repairs"].map(run)).await {
         let printed = output.stdout + &output.stderr;
         assert!(printed.contains(&cluster[0].plan.name), "{printed}");
