@@ -53,6 +53,7 @@ pub(crate) struct Verdict {
     /// The node's id, and the ids of its cluster's voters.
     pub(crate) member: u64,
     pub(crate) voters: Vec<u64>,
+    pub(crate) leads: bool,
     /// The members that really have a process, each with the last index of its log.
     pub(crate) running: BTreeMap<u64, u64>,
     pub(crate) committed_index: u64,
@@ -214,13 +215,18 @@ impl Run<'_> {
     fn overstated_tolerance(&self, verdict: &Verdict) -> Option<String> {
         // The other nodes' verdicts, from which `status` is computed, are older than this one.
         let since_us = verdict.at_us.checked_sub(self.reported_us + VERDICT_AGE_US_MAX)?;
-        if !self.has_same_voters(verdict, since_us) {
+        if verdict.voters.is_empty() || !self.has_same_voters(verdict, since_us) {
             return None;
         }
-        let committed = self.committed_at(since_us, &verdict.voters);
+        // A cluster whose disks were put back has less than it had committed.
+        let recent = self.between(verdict.at_us - VERDICT_AGE_US_MAX, verdict.at_us);
+        let leaders = recent.filter(|other| other.leads && verdict.voters.contains(&other.member));
+        let of_leader = leaders.map(|leader| leader.committed_index).min().unwrap_or(0);
+        let committed = self.committed_at(since_us, &verdict.voters).min(of_leader);
+        // A voter counts a snapshot that it has received and is about to install.
+        let until_us = verdict.at_us + VERDICT_AGE_US_MAX;
         let has_log = |voter: u64| {
-            let mut logs =
-                self.between(since_us, verdict.at_us).filter_map(|it| it.running.get(&voter));
+            let mut logs = self.between(since_us, until_us).filter_map(|it| it.running.get(&voter));
             logs.any(|last_index| *last_index >= committed)
         };
         // A process may come and go between two verdicts.

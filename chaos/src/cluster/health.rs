@@ -61,6 +61,7 @@ impl Cluster {
             node,
             member: cluster.node.id,
             voters: voters.map(|member| member.id).collect(),
+            leads: cluster.leader == Some(cluster.node.id),
             running: self.all_hosts().filter_map(log_end).collect(),
             committed_index: cluster.node.committed_index,
             applied_index: cluster.node.applied_index,

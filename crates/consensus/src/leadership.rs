@@ -2,8 +2,9 @@
 //!
 //! [`heartbeats`] reports this node's health to the others, as often as [`heartbeat_schedule`]
 //! says. [`failure_detection`] judges what they report, [`local_health`] and [`partial_partition`]
-//! judge this node, [`log_health`] judges the path of the log with the help of [`log_progress`], and
-//! [`campaign`] acts on all of that.
+//! judge this node, and [`campaign`] acts on both.
+//! [`log_health`] judges the path of the log: [`replication_watch`] follows each member with
+//! [`log_progress`], and [`resignation`] says when a leader gives way because of its links.
 //! [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
 //! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
 //! [`placement`] exchanges [`placement_reports`], and moves the leader as [`slowness`] and
@@ -28,5 +29,7 @@ pub(crate) mod placement;
 pub(crate) mod placement_reports;
 mod preferred_zone;
 pub(crate) mod raft_observer;
+mod replication_watch;
+mod resignation;
 mod slowness;
 pub(crate) mod transfer;

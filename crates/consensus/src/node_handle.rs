@@ -29,6 +29,18 @@ impl NodeHandle {
         timeouts.stall_budget(self.storage.sync_stats().recent_p99)
     }
 
+    /// The last entry of this node's log, synced or not; 0 if it is empty.
+    pub(crate) fn log_end(&self) -> u64 {
+        self.raft.data_metrics().borrow_watched().last_log.map_or(0, |last| last.index)
+    }
+
+    /// The last entry that a member has acknowledged to this node as its leader.
+    pub(crate) fn matched(&self, id: u64) -> Option<u64> {
+        let metrics = self.raft.data_metrics();
+        let metrics = metrics.borrow_watched();
+        Some(metrics.replication.as_ref()?.get(&id)?.as_ref()?.index)
+    }
+
     /// The time since a quorum last acknowledged this leader, if that is too long for it to lead.
     pub(crate) fn overdue_quorum(&self) -> Option<Duration> {
         let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked?;

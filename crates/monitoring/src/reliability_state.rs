@@ -114,7 +114,10 @@ impl Reliability {
         let state = Mutex::new(MonitorState {
             ledger: SloLedger::load(Arc::clone(&world.history)),
             alerts: Alerts::load(Arc::clone(&world.history)),
-            latency: WriteLatency::new(&config),
+            latency: WriteLatency::new(
+                config.latency_budget,
+                config.latency_budget_adds_commit_time,
+            ),
             intervals: AvailabilityCounter::default(),
             forecaster: Forecaster::new(),
         });

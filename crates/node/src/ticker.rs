@@ -20,7 +20,7 @@ pub(crate) async fn run(node: &AppState, consensus: &Consensus, console: &Consol
             match reason {
                 Some(reason) => warn!(
                     reason = reason.as_str(),
-                    "this node refuses writes: {}; stale reads and watches go on; {}",
+                    "this node refuses writes: {}; stale reads and stale watches go on; {}",
                     reason.why(),
                     reason.remedy()
                 ),

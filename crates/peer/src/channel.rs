@@ -269,7 +269,7 @@ impl RpcChannelTask {
                     self.push_waiting(waiting, &mut writer);
                     Ok(())
                 }
-                () = world::sleep_until(silence_end), if !self.pending.is_empty() => {
+                () = world::sleep_until(silence_end), if unwritten > 0 || !self.pending.is_empty() => {
                     silence_max = self.silence_max();
                     self.check_silence(&reader, &mut writer, silence_max)
                 }

@@ -17,6 +17,7 @@ fn verdicts(stalls_s: u64) -> Vec<Verdict> {
             node,
             member: node.into(),
             voters: vec![0, 1, 2],
+            leads: node == 0,
             running: (0..3).map(|member| (member, index)).collect(),
             committed_index: index,
             applied_index: index,

@@ -31,8 +31,8 @@ use tracing::{info, warn};
 use crate::{
     leadership::{
         failure_detection::{PeerHealth, PeerMonitor},
-        log_health::Resignation,
         option_exchange::KnownOptions,
+        resignation::Resignation,
     },
     log::disk_space::DiskSpace,
     network::{TransferCause, TransferNotice},

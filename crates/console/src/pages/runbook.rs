@@ -22,6 +22,7 @@ const PAGES: &[(&str, &str)] = pages![
     "deleted-keys.md",
     "escalation.md",
     "expired-credentials.md",
+    "failing-link.md",
     "fenced-site.md",
     "forked-cluster.md",
     "full-disk.md",

@@ -10,7 +10,7 @@ use mainstay_resilience::{Counts, LatencyBudget, latency_budget::Stage};
 use mainstay_service::WRITE_STAGES;
 use mainstay_world::Instant;
 
-use crate::{config::ReliabilityConfig, milliseconds};
+use crate::milliseconds;
 
 const STAGES: usize = WRITE_STAGES.len();
 
@@ -49,11 +49,10 @@ impl LatencyWindow {
 }
 
 impl WriteLatency {
-    pub(crate) fn new(config: &ReliabilityConfig) -> Self {
-        let budget = config.latency_budget;
+    pub(crate) fn new(budget: Duration, adds_commit_time: bool) -> Self {
         Self {
             configured: budget,
-            adds_commit_time: config.latency_budget_adds_commit_time,
+            adds_commit_time,
             budget,
             older: LatencyWindow::new(budget),
             newer: LatencyWindow::new(budget),
@@ -117,12 +116,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_default_budget_follows_the_commit_time_and_a_given_one_stays() {
-        for (latency_budget_adds_commit_time, expected) in
+        for (adds_commit_time, expected) in
             [(true, [(400, 0), (102, 1)]), (false, [(100, 1), (100, 1)])]
         {
-            let config =
-                ReliabilityConfig { latency_budget_adds_commit_time, ..Default::default() };
-            let mut latency = WriteLatency::new(&config);
+            let mut latency = WriteLatency::new(Duration::from_millis(100), adds_commit_time);
             let found = [300, 2].map(|commit_ms| {
                 latency.record(&[slow_in("replication")], Duration::from_millis(commit_ms));
                 (latency.report().budget_ms, latency.take_counts().bad)
@@ -133,7 +130,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_slowest_stage_is_reported_until_its_period_ends() {
-        let mut latency = WriteLatency::new(&ReliabilityConfig::default());
+        let mut latency = WriteLatency::new(Duration::from_millis(100), false);
         latency.record(&["sync", "none", "queue", "sync"].map(slow_in), Duration::ZERO);
         assert_eq!(latency.take_counts(), Counts { good: 1, bad: 3 });
         for expected in [(4, Some("sync")), (0, None)] {

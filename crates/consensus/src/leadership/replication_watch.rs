@@ -1,0 +1,110 @@
+//! Follows the replication to each member while this node leads, and logs when it fails.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use mainstay_peer::link::PeerLink;
+use mainstay_world::{Instant, planted};
+use tracing::{info, warn};
+
+use crate::{
+    leadership::{
+        failure_detection::PeerMonitor,
+        log_progress::{FollowerProgress, FollowerSample},
+        resignation::{self, LinkState, Resignation, RespondingMember},
+    },
+    node_handle::NodeHandle,
+    planted_bugs,
+    status::ReplicationFailure,
+};
+
+/// What a leader has found in one term.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicationWatch {
+    followers: BTreeMap<u64, FollowerProgress>,
+    /// The running members to which the log cannot be sent.
+    pub(crate) failures: Vec<ReplicationFailure>,
+    pub(crate) resignation: Option<Resignation>,
+}
+
+impl ReplicationWatch {
+    /// Takes a sample of every link.
+    pub(crate) fn observe(&mut self, node: &NodeHandle, detector: &PeerMonitor, now: Instant) {
+        let (links, end) = (node.peers.links.all(), node.log_end());
+        self.followers.retain(|id, _progress| links.iter().any(|link| link.node_id == *id));
+        let (mut failures, mut responding) = (Vec::new(), Vec::new());
+        for link in &links {
+            let (id, limit) = (link.node_id, link.times().timeouts().replication_stall());
+            let (matched, reported) = (node.matched(id), detector.peer_health(id));
+            let has_failed = link.replication_failures.failing_since().is_some();
+            let sample = FollowerSample {
+                matched,
+                progress_reports: link.progress_reports(),
+                is_waited_for: matched < Some(end) || has_failed,
+                responds: link.is_healthy(),
+            };
+            let progress = self.followers.entry(id).or_default();
+            progress.observe(now, sample);
+            let stalled_since = progress.stalled_since(now, limit);
+            // A member that is down is reported as that.
+            if sample.responds || reported.is_some_and(|health| health.is_recent()) {
+                failures.extend(stalled_since.map(|since| failure(link, since, now)));
+            }
+            if !sample.responds {
+                continue;
+            }
+            let has_called = reported.is_some_and(|health| health.at.elapsed() < limit);
+            let is_nearly_full = reported.is_some_and(|it| it.faults.disk_pressure.is_nearly_full);
+            responding.push(RespondingMember {
+                id,
+                link: match stalled_since {
+                    Some(since) => LinkState::Stalled(now.since(since)),
+                    None if !has_called && progress.has_responded_for(now, limit) => {
+                        LinkState::OneWay
+                    }
+                    None => LinkState::Works,
+                },
+                has_working_disk: !is_nearly_full && !has_stalled_disk(node, link),
+                log_end: reported.map(|health| health.last.1).max(matched).unwrap_or(0),
+            });
+        }
+        planted!(
+            node.buggify,
+            StallNeverEnds,
+            planted_bugs::keep_failures(&self.failures, &mut failures)
+        );
+        log_changes(&self.failures, &failures);
+        self.failures = failures;
+        let membership = node.peers.membership.borrow();
+        self.resignation =
+            resignation::decide(node.peers.node_id, membership.voter_sets(), responding);
+    }
+}
+
+fn failure(link: &PeerLink, since: Instant, now: Instant) -> ReplicationFailure {
+    ReplicationFailure {
+        member: link.node_id,
+        address: link.address().to_owned(),
+        stalled_for: now.since(since),
+        error: link.replication_failures.last_error(since),
+    }
+}
+
+/// Judged by the member's response, because its own heartbeats may not arrive.
+fn has_stalled_disk(node: &NodeHandle, link: &PeerLink) -> bool {
+    let oldest_sync_ms = link.last_heartbeat().pong.and_then(|pong| pong.oldest_sync_ms);
+    oldest_sync_ms.is_some_and(|ms| {
+        2 * Duration::from_millis(ms) >= node.stall_budget(link.times().timeouts())
+    })
+}
+
+fn log_changes(before: &[ReplicationFailure], now: &[ReplicationFailure]) {
+    let lacks = |all: &[ReplicationFailure], one: &ReplicationFailure| {
+        all.iter().all(|failure| failure.member != one.member)
+    };
+    for new in now.iter().filter(|failure| lacks(before, failure)) {
+        warn!(peer = new.member, "replication to a member is failing: {new}");
+    }
+    for old in before.iter().filter(|failure| lacks(now, failure)) {
+        info!(peer = old.member, "replication to a member is no longer failing");
+    }
+}
