@@ -398,7 +398,7 @@ mod tests {
         assert!(refusal.to_string().contains("peer protocol 1 only"), "{refusal}");
         let read = read::<Hello>(ours.versions.protocols, &header((1, 1)));
         let error = read.expect_err("there is no common protocol").to_string();
-        assert!(error.contains("speaks peer protocol 1 only, this node 2 to 6"), "{error}");
+        assert!(error.contains("speaks peer protocol 1 only, this node 2 to 7"), "{error}");
     }
 
     #[test]

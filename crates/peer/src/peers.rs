@@ -1,6 +1,6 @@
 //! The members of the cluster, as this node reaches them.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use tokio::sync::watch;
 
@@ -34,7 +34,12 @@ impl Peers {
     }
 
     /// Brings [`Self::timeouts`] up to date. While no voter responds, all count as last measured.
-    pub fn update_timeouts(&self, leader: Option<u64>) {
+    /// `round_trip_min` gives what is known of a round trip that has not ended yet.
+    pub fn update_timeouts(
+        &self,
+        leader: Option<u64>,
+        round_trip_min: impl Fn(&PeerLink) -> Duration,
+    ) {
         let membership = Arc::clone(&self.membership.borrow());
         let mut voters: Vec<_> =
             membership.voter_ids().filter_map(|id| self.links.find(id)).collect();
@@ -42,7 +47,8 @@ impl Peers {
         if voters.iter().any(|link| link.is_healthy()) {
             voters.retain(|link| link.is_healthy());
         }
-        let of = |link: &PeerLink| link.times().timeouts();
+        let of =
+            |link: &PeerLink| link.times().timeouts().with_round_trip_min(round_trip_min(link));
         let leader = voters.iter().find(|link| Some(link.node_id) == leader).map(of);
         let others: Vec<Timeouts> = voters.iter().map(of).collect();
         let own = self.links.own_times.timeouts();

@@ -107,6 +107,11 @@ impl Timeouts {
         }
     }
 
+    /// The same times, if the round trip is known to be at least `round_trip`.
+    pub(crate) fn with_round_trip_min(self, round_trip: Duration) -> Self {
+        self.measured(self.round_trip.max(round_trip), self.sync)
+    }
+
     /// The times for a quorum of `quorum` voters that outlasts one more failure. `others` are those
     /// of the other voters that respond. A follower also has to outlast the heartbeats of `leader`.
     pub(crate) fn of_quorum(self, quorum: usize, others: &[Self], leader: Option<Self>) -> Self {

@@ -63,8 +63,8 @@ pub const LOSS_RECORDS_SINCE: u16 = 5;
 /// The first protocol in which an append that only carries the commit index gets no response.
 pub const COMMIT_NOTICES_SINCE: u16 = 6;
 
-/// The first protocol in which a receiver reports that a large frame is still arriving, an idle log
-/// connection is pinged, and leaders hand over because their links cannot carry the log.
+/// The first protocol in which a receiver reports that a large frame is still arriving, and in
+/// which an idle log connection is pinged.
 pub const PROGRESS_SINCE: u16 = 7;
 
 /// The first replicated format under which every member reads reservations and peer URLs in member

@@ -13,6 +13,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::FutureExt as _;
 use mainstay_failure_detector::Level;
 use mainstay_peer::{
+    link::PeerLink,
     message::{DiskPressure, Election, FaultReport, HeartbeatRequest, PeerRequest, PeerResponse},
     peers::Peers,
     quorum::has_quorum,
@@ -80,7 +81,7 @@ impl HeartbeatTask {
                 .links
                 .own_times
                 .observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
-            peers.update_timeouts(leadership.leader);
+            peers.update_timeouts(leadership.leader, |link| self.open_round_trip(leadership, link));
             self.sample_commit();
             self.log_health.sample();
             // Before the tasks of `beat` start, so that its calls are queued together with theirs.
@@ -114,6 +115,26 @@ impl HeartbeatTask {
         leader.is_some_and(|leader| leader.leads && leader.at.elapsed() < self.period * 5 / 2)
             && faults == FaultReport::default()
             && usual_sync.max(Duration::from_millis(beat.oldest_sync_ms)) < self.period / 2
+    }
+
+    /// For how long a leader's heartbeat has been under way to a peer whose own heartbeats still
+    /// arrive. When the round trip leaps, that shows it before the first response does, and so the
+    /// leader does not reject writes in between.
+    fn open_round_trip(&self, leadership: KnownLeader, link: &PeerLink) -> Duration {
+        if !leadership.leads {
+            return Duration::ZERO;
+        }
+        let Some(answered) = link.last_heartbeat().sent_at else { return Duration::ZERO };
+        let open_for = answered.elapsed().saturating_sub(self.period);
+        let is_heard = || {
+            let reported = self.detector.peer_health(link.node_id);
+            reported.is_some_and(|health| health.at.elapsed() < open_for / 2)
+        };
+        if open_for > self.period && link.is_healthy() && is_heard() {
+            open_for
+        } else {
+            Duration::ZERO
+        }
     }
 
     fn sample_commit(&self) {

@@ -52,15 +52,15 @@ impl ReplicationWatch {
             if !sample.responds {
                 continue;
             }
-            let has_called = reported.is_some_and(|health| health.at.elapsed() < limit);
+            let silence_max = link.times().timeouts().append();
+            let is_one_way = progress.has_responded_for(now, silence_max)
+                && reported.is_none_or(|health| health.at.elapsed() >= silence_max);
             let is_nearly_full = reported.is_some_and(|it| it.faults.disk_pressure.is_nearly_full);
             responding.push(RespondingMember {
                 id,
                 link: match stalled_since {
                     Some(since) => LinkState::Stalled(now.since(since)),
-                    None if !has_called && progress.has_responded_for(now, limit) => {
-                        LinkState::OneWay
-                    }
+                    None if is_one_way => LinkState::OneWay,
                     None => LinkState::Works,
                 },
                 has_working_disk: !is_nearly_full && !has_stalled_disk(node, link),

@@ -5,7 +5,7 @@ use std::fs;
 
 use mainstay_consensus::{
     EnterError, MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError,
-    StartError,
+    StartError, Versions,
 };
 use mainstay_kv::{Proposal, Settings, command::Command};
 
@@ -118,7 +118,7 @@ fn a_member_with_a_new_address_is_reached_there() {
 
 #[test]
 fn a_leader_is_reached_at_its_old_address_until_it_responds_at_its_recorded_one() {
-    let mut cluster = Cluster::three();
+    let mut cluster = Cluster::of(3, Versions::default());
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let (id, old) =
         (cluster.node(leader).status().node_id, cluster.list[leader].peer_address.clone());
