@@ -67,8 +67,8 @@ pub fn check(timeline: &Timeline) -> Vec<Violation> {
                     hosts: &hosts,
                     faults: &faults,
                 };
-                let before = tolerated(from, |voter| moment.is_certainly_working(voter));
-                let after = tolerated(to, |voter| moment.may_be_working(voter));
+                let before = tolerated_by(from, |voter| moment.is_certainly_working(voter));
+                let after = tolerated_by(to, |voter| moment.may_be_working(voter));
                 if after < before {
                     violations.push(Violation {
                         at_us: event.at_us,
@@ -137,10 +137,14 @@ fn is_forced(from: &[Voter], to: &[Voter], forced: &BTreeSet<u64>) -> bool {
     gone.peek().is_some() && !gains && gone.all(|voter| forced.contains(&voter.id))
 }
 
-fn tolerated(voters: &[Voter], is_working: impl Fn(&Voter) -> bool) -> i64 {
-    let working = voters.iter().filter(|voter| is_working(voter)).count();
-    let quorum = voters.len() / 2 + 1;
-    i64::try_from(working).unwrap_or(i64::MAX) - i64::try_from(quorum).unwrap_or(i64::MAX)
+fn tolerated_by(voters: &[Voter], is_working: impl Fn(&Voter) -> bool) -> i64 {
+    tolerated(voters.iter().filter(|voter| is_working(voter)).count(), voters.len())
+}
+
+/// The working voters minus the quorum.
+pub(super) fn tolerated(working: usize, voters: usize) -> i64 {
+    let signed = |count| i64::try_from(count).unwrap_or(i64::MAX);
+    signed(working) - signed(voters / 2 + 1)
 }
 
 fn show(voters: &[Voter]) -> String {

@@ -2,11 +2,8 @@
 //!
 //! A fault may begin or end between two of these judgements, so only what has lasted counts.
 
-use super::Rule;
+use super::{Rule, verdicts::VERDICT_AGE_US_MAX};
 use crate::history::{History, Outcome};
-
-/// A longer time between two judgements means that the process was paused or started again.
-const GAP_US_MAX: u64 = 1_500_000;
 
 /// For how long a node must have called itself healthy, and have refused all writes within that.
 const HEALTHY_US: u64 = 5_000_000;
@@ -44,7 +41,7 @@ impl HealthChecker {
         history: &History,
     ) -> Option<(Rule, String)> {
         let now_us = new.at_us;
-        let last = self.last.replace(new).filter(|last| now_us - last.at_us <= GAP_US_MAX);
+        let last = self.last.replace(new).filter(|last| now_us - last.at_us <= VERDICT_AGE_US_MAX);
         let since = |since_us: Option<u64>, holds: bool| {
             holds.then(|| since_us.filter(|_us| last.is_some()).unwrap_or(now_us))
         };

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use mainstay_scenario::Fault;
 
-use super::{CheckerTolerances, Rule, Violation};
+use super::{CheckerTolerances, Rule, Violation, fault_tolerance::tolerated};
 use crate::{
     history::{Call, Consistency, History, Operation, Outcome},
     timeline::{Event, EventKind, FaultKind, FaultWindow, SecondsDisplay, Timeline},
@@ -322,10 +322,4 @@ impl Run<'_> {
         let first = self.verdicts.partition_point(|verdict| verdict.at_us < from_us);
         self.verdicts[first..].iter().take_while(move |verdict| verdict.at_us <= to_us)
     }
-}
-
-/// The working voters minus the quorum.
-fn tolerated(working: usize, voters: usize) -> i64 {
-    let signed = |count| i64::try_from(count).unwrap_or(i64::MAX);
-    signed(working) - signed(voters / 2 + 1)
 }

@@ -45,8 +45,8 @@ pub struct Injection {
     pub fault: Fault,
     /// The nodes.
     pub nodes: Vec<u32>,
-    /// The amount in milliseconds or thousandths. It is a range only for what happens many times: a
-    /// message, or a sync.
+    /// The amount in the unit of the fault: milliseconds, thousandths, bytes or kbit/s. It is a range
+    /// only for what happens many times: a message, or a sync.
     pub by: RangeInclusive<i64>,
 }
 
@@ -70,9 +70,9 @@ impl Injection {
         Some(format!("{} in line {} had no effect: {why}", self.fault, self.line?))
     }
 
-    /// The amount as a time.
+    /// The amount without its sign.
     #[must_use]
-    pub const fn by_ms(&self) -> RangeInclusive<u64> {
+    pub const fn amount(&self) -> RangeInclusive<u64> {
         self.by.start().unsigned_abs()..=self.by.end().unsigned_abs()
     }
 }

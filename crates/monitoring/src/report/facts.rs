@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use mainstay_api::{CertificateReport, CircuitBreaker, Drill, ErrorBudget, Fact};
-use mainstay_consensus::{Consensus, Damage, LostWrites};
+use mainstay_consensus::{Consensus, Damage, LostWrites, Status};
 use mainstay_diagnosis::{FactKind, NodeHealth, text::duration, thresholds::CERTIFICATE_ALERT_MS};
 use mainstay_disaster_recovery::Sites;
 use mainstay_kv::{RecordedLoss, Store};
@@ -54,13 +54,12 @@ pub(super) fn all(
     site_alarms: Vec<Fact>,
     certificates: &[CertificateReport],
 ) -> Vec<Fact> {
-    let reliability = node.reliability;
+    let (reliability, status) = (node.reliability, node.consensus.status());
     let mut facts = of_checks(node.etcd, reliability, node.sites, site_alarms);
-    facts.extend(of_members(node.consensus, node.repairs));
-    facts.extend(of_links(node.consensus));
+    facts.extend(of_members(node.consensus, &status, node.repairs));
+    facts.extend(of_links(node.consensus, &status));
     facts.extend(node.repairs.is_only_copy().then(|| FactKind::OnlyCopy.fact(ONLY_COPY)));
     // All members have the same history, so the leader speaks for them.
-    let status = node.consensus.status();
     if status.leader == Some(status.node_id) {
         facts.extend(node.consensus.read(of_history));
     }
@@ -71,8 +70,12 @@ pub(super) fn all(
     facts
 }
 
-fn of_members(consensus: &Consensus, repairs: &Repairs) -> impl Iterator<Item = Fact> {
-    let (status, own) = (consensus.status(), consensus.own_record().peer_address);
+fn of_members(
+    consensus: &Consensus,
+    status: &Status,
+    repairs: &Repairs,
+) -> impl Iterator<Item = Fact> {
+    let own = consensus.own_record().peer_address;
     let stored = status.members.get(&status.node_id).map(|member| &member.record);
     // Peer URLs that were set through etcd's API stay in force by design.
     let stored = stored.filter(|stored| stored.former_address != own);
@@ -101,8 +104,8 @@ fn of_members(consensus: &Consensus, repairs: &Repairs) -> impl Iterator<Item = 
 }
 
 /// The facts about this node's links to other members, each with the member's name as its subject.
-fn of_links(consensus: &Consensus) -> Vec<Fact> {
-    let members = consensus.status().members;
+fn of_links(consensus: &Consensus, status: &Status) -> Vec<Fact> {
+    let members = &status.members;
     let failing = consensus.replication_failures().into_iter().filter_map(|failure| {
         let name = &members.get(&failure.member)?.record.name;
         Some(FactKind::ReplicationFailing.fact(failure.to_string()).about(name))

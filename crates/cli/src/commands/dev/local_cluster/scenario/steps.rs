@@ -118,7 +118,7 @@ impl<'a> Steps<'a> {
         let names: Vec<_> = self.cluster.nodes.iter().map(|node| node.name().to_owned()).collect();
         let group: Vec<_> =
             injection.nodes.iter().map(|node| names[*node as usize].clone()).collect();
-        let injected = match faults::injected(injection.fault, &group, &names, injection.by_ms()) {
+        let injected = match faults::injected(injection.fault, &group, &names, injection.amount()) {
             Ok(injected) => InjectedFault { id: injection.id, ..injected },
             Err(why) => {
                 self.failures.extend(injection.without_effect(&why.to_string()));
