@@ -21,7 +21,8 @@ pub struct ClientOptions {
     /// The timeout of a call, including all retries.
     pub timeout: Duration,
     /// The timeout of a single attempt, for requests that can be retried. It grows, up to eightfold,
-    /// at an endpoint that responds slowly or has missed it.
+    /// at an endpoint that responds slowly or has missed it. A write gets another second for
+    /// every 64 KiB of its body.
     pub attempt_timeout: Duration,
     /// The timeout for connecting; it grows likewise.
     pub connect_timeout: Duration,

@@ -153,8 +153,10 @@ impl ClientState {
         deadline: Instant,
     ) -> Result<RawResponse, Failure> {
         let began = Instant::now();
-        let (remaining, limit) =
-            (deadline.since(began), transport.responses.timeout(self.options.attempt_timeout));
+        // A retry of a large write would queue behind its first copy on a slow link, and prolong the wait.
+        let limit =
+            transport.responses.timeout(self.options.attempt_timeout) + call.transfer_time();
+        let remaining = deadline.since(began);
         let wait = match call.idempotency {
             Idempotency::NotIdempotent => remaining,
             Idempotency::Read | Idempotency::Idempotent => remaining.min(limit),

@@ -28,6 +28,9 @@ const TIMEOUT_MS: HeaderName = HeaderName::from_static("mainstay-timeout-ms");
 /// The longest timeout that a node accepts for a request.
 const NODE_TIMEOUT_MS_MAX: u64 = 60_000;
 
+/// The lowest bandwidth between nodes that an attempt allows for, in bytes a second.
+const BANDWIDTH_MIN: u64 = 128 * 1024;
+
 /// A request that is not yet assigned to an endpoint.
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
@@ -129,6 +132,12 @@ impl Call {
                 Ok(self.header(IDEMPOTENCY_KEY, value).repeatable())
             }
         }
+    }
+
+    /// The time that a write's body may need between the nodes: to the leader, and on to the followers.
+    pub(super) fn transfer_time(&self) -> Duration {
+        let bytes = if self.is_read() { 0 } else { 2 * self.body.len() as u64 };
+        Duration::from_millis(1_000 * bytes / BANDWIDTH_MIN)
     }
 
     pub(super) fn is_read(&self) -> bool {

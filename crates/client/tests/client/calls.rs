@@ -128,6 +128,16 @@ async fn a_write_with_an_origin_is_retried_with_it_after_a_lost_response() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_large_write_is_not_sent_again_while_a_slow_link_may_still_be_carrying_it() {
+    let first = Node::start([Reply::Silence]);
+    let second = Node::start([json(WRITTEN)]);
+    let client = client(&[&first.endpoint, &second.endpoint]);
+    let large = PutRequest { value: vec![b'x'; 128 * 1024].into(), ..recognised_put() };
+    let error = client.put(large).await.expect_err("its one attempt has all the time");
+    assert_eq!((error.attempts, second.seen().len()), (1, 0));
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_write_that_was_refused_temporarily_is_retried() {
     for refusal in [
         problem(503, "no_leader", "no", r#","retry_after_ms":1000"#),
