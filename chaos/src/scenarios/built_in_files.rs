@@ -29,6 +29,7 @@ const TEXTS: &[(&str, &str)] = files![
     "slow-connections",
     "narrow-links",
     "round-trip-leap",
+    "distant-nodes",
     "stuck-connections",
     "undialable-node",
     "paused-leader",

@@ -5,10 +5,10 @@
 //! their own. So after a large batch, the next ones wait until they have half its size. With few
 //! clients there is no large batch, and nothing waits.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use mainstay_world::{self as world, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 /// The size from which a batch is large, and for how long it is remembered.
 const LARGE: usize = 32;
@@ -61,25 +61,6 @@ impl BatchLinger {
         }
         batch
     }
-}
-
-/// One of the `all` permits for batches in flight. It waits up to `wait` for the earlier batches to
-/// end, and after that only for a free permit.
-pub(crate) async fn acquire_permit(
-    permits: &Arc<Semaphore>,
-    all: u32,
-    wait: Duration,
-) -> OwnedSemaphorePermit {
-    if permits.available_permits() == all as usize
-        && let Ok(permit) = Arc::clone(permits).try_acquire_owned()
-    {
-        return permit;
-    }
-    let permit = match world::timeout(wait, Arc::clone(permits).acquire_many_owned(all)).await {
-        Ok(all) => all.ok().and_then(|mut all| all.split(1)),
-        Err(_elapsed) => Arc::clone(permits).acquire_owned().await.ok(),
-    };
-    permit.expect("the semaphore is never closed")
 }
 
 #[cfg(test)]

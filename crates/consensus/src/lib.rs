@@ -35,6 +35,7 @@ mod append_guard;
 mod apply;
 mod apply_lag;
 mod batch_linger;
+mod batch_window;
 mod error;
 mod leader;
 mod leadership;

@@ -31,11 +31,12 @@ use mainstay_peer::{
 };
 use mainstay_world::{self as world, planted};
 use openraft::{ReadPolicy, async_runtime::WatchReceiver};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tracing::debug;
 
 use crate::{
-    batch_linger::{BatchLinger, acquire_permit},
+    batch_linger::BatchLinger,
+    batch_window::BatchWindow,
     error::{ReadIndexError, RequestRejection},
     leader::KnownLeader,
     network::leader_call::CalledLeader,
@@ -49,8 +50,8 @@ const READERS_MAX: usize = 64 * 1024;
 /// When a reader that found the queue full should try again.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Rounds in flight: requests of one node, and confirmations on the leader.
-const ROUNDS_MAX: u32 = 8;
+/// Rounds in flight on a fast network: requests of one node, and confirmations on the leader.
+const ROUNDS_USUAL: u32 = 8;
 
 /// How long a round in flight delays the next.
 const STAGGER: Duration = Duration::from_millis(5);
@@ -137,7 +138,7 @@ impl ReadQueue {
 }
 
 async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadRequest>) {
-    let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
+    let rounds = BatchWindow::new(ROUNDS_USUAL, task.node.peers.links.quorum_timeouts.clone());
     let mut linger = BatchLinger::default();
     while let Some((permit, round)) = next_round(&rounds, &mut waiting, &mut linger).await {
         let task = Arc::clone(&task);
@@ -151,12 +152,12 @@ async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadRequest>) {
 /// All waiting requests, as soon as there is one and a round may start; `None` when the queue is
 /// closed. The round is in flight until the permit is dropped.
 async fn next_round<T>(
-    rounds: &Arc<Semaphore>,
+    rounds: &BatchWindow,
     waiting: &mut mpsc::Receiver<T>,
     linger: &mut BatchLinger,
 ) -> Option<(OwnedSemaphorePermit, Vec<T>)> {
     let first = waiting.recv().await?;
-    let permit = acquire_permit(rounds, ROUNDS_MAX, STAGGER).await;
+    let permit = rounds.admit_after_earlier(STAGGER, 0).await;
     let mut round = linger.start(first, waiting, |_any| true).await;
     while let Ok(next) = waiting.try_recv() {
         round.push(next);
@@ -398,7 +399,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn readers_that_arrive_while_a_round_is_in_flight_share_the_next_one() {
-        let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
+        let rounds = BatchWindow::at_round_trip(ROUNDS_USUAL, Duration::ZERO);
         let (queue, mut waiting) = mpsc::channel(8);
         let mut linger = BatchLinger::default();
         let mut next =
@@ -421,17 +422,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_number_of_rounds_in_flight_is_limited() {
-        let rounds = Arc::new(Semaphore::new(ROUNDS_MAX as usize));
+        let rounds = BatchWindow::at_round_trip(ROUNDS_USUAL, Duration::ZERO);
         let (queue, mut waiting) = mpsc::channel(64);
         let mut linger = BatchLinger::default();
         let mut permits = Vec::new();
-        for number in 0..ROUNDS_MAX {
+        for number in 0..ROUNDS_USUAL {
             queue.try_send(number).unwrap();
             permits.push(
                 next_round(&rounds, &mut waiting, &mut linger).await.expect("somebody waits").0,
             );
         }
-        queue.try_send(ROUNDS_MAX).unwrap();
+        queue.try_send(ROUNDS_USUAL).unwrap();
         let another =
             world::timeout(Duration::from_secs(1), next_round(&rounds, &mut waiting, &mut linger));
         assert!(another.await.is_err(), "every place is taken");

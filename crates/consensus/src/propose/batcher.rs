@@ -30,7 +30,8 @@ use tracing::{debug, warn};
 
 use crate::{
     apply::RaftHandle,
-    batch_linger::{BatchLinger, acquire_permit},
+    batch_linger::BatchLinger,
+    batch_window::BatchWindow,
     log::disk_space::{LowDiskWritePolicy, is_allowed_on_full_disk},
     node_handle::NodeHandle,
     propose::{
@@ -57,8 +58,8 @@ const BATCH_ENTRIES_MAX: usize = 2048;
 /// Bytes of one batch, after which no further proposal is added.
 const BATCH_BYTES_MAX: usize = 2 * 1024 * 1024;
 
-/// Batches in flight.
-const BATCHES_MAX: u32 = 2;
+/// Batches in flight on a fast network.
+const BATCHES_USUAL: u32 = 2;
 
 /// How long a batch waits for the one before it. With short round trips fewer and larger batches
 /// cost less; with long ones nobody should wait for two of them.
@@ -101,7 +102,7 @@ pub(crate) struct ProposalQueue {
     queues: PriorityLanes<mpsc::Sender<PendingProposal>>,
     bytes: PriorityLanes<Arc<Semaphore>>,
     pub(crate) delay: QueueDelay,
-    permits: Arc<Semaphore>,
+    window: BatchWindow,
     write_policy: watch::Receiver<LowDiskWritePolicy>,
 }
 
@@ -150,8 +151,7 @@ impl ProposalQueue {
     /// Waits until no batch is in flight, and prevents the next until the permit is dropped. New
     /// proposals are queued meanwhile.
     pub(crate) async fn hold(&self) -> OwnedSemaphorePermit {
-        let held = Arc::clone(&self.permits).acquire_many_owned(BATCHES_MAX).await;
-        held.expect("the semaphore is never closed")
+        self.window.hold().await
     }
 }
 
@@ -189,12 +189,13 @@ impl BatchingTask {
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
         let delay = QueueDelay::new();
-        let permits = Arc::new(Semaphore::new(BATCHES_MAX as usize));
+        let window = BatchWindow::new(BATCHES_USUAL, self.node.peers.links.quorum_timeouts.clone());
         let state = Batcher {
             task: self,
             waiting: PriorityLanes { urgent: urgent_waiting, ordinary: waiting },
             delay: delay.clone(),
-            permits: Arc::clone(&permits),
+            window: window.clone(),
+            previous_bytes: 0,
             write_policy: write_policy.clone(),
             linger: BatchLinger::default(),
             clock: None,
@@ -211,7 +212,7 @@ impl BatchingTask {
             queues: PriorityLanes { urgent, ordinary },
             bytes,
             delay,
-            permits,
+            window,
             write_policy,
         }
     }
@@ -222,9 +223,11 @@ struct Batcher {
     task: BatchingTask,
     waiting: PriorityLanes<mpsc::Receiver<PendingProposal>>,
     delay: QueueDelay,
-    permits: Arc<Semaphore>,
+    window: BatchWindow,
     write_policy: watch::Receiver<LowDiskWritePolicy>,
     linger: BatchLinger,
+    /// The size of the last batch that was gathered.
+    previous_bytes: usize,
     clock: Option<ReplicatedClock>,
     tick_in_flight: Option<Outcome>,
     /// The term in which this leader has proposed the settings.
@@ -271,7 +274,7 @@ impl Batcher {
 
     /// Forms a batch of all waiting proposals and sends it.
     async fn batch(&mut self, first: PendingProposal) {
-        let permit = acquire_permit(&self.permits, BATCHES_MAX, GATHERING_MAX).await;
+        let permit = self.window.admit_after_earlier(GATHERING_MAX, self.previous_bytes).await;
         let may_wait = |one: &PendingProposal| one.handling.may_linger(&one.body);
         let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
         self.task.node.buggify.pause(CrashPoint::BeforeBatch).await;
@@ -282,8 +285,7 @@ impl Batcher {
         self.propose(batch, permit).await;
         for change in changes {
             // With nothing in flight, the store has the settings that the change will meet.
-            let all = Arc::clone(&self.permits).acquire_many_owned(BATCHES_MAX).await;
-            let all = all.expect("the semaphore is never closed");
+            let all = self.window.hold().await;
             if let Some(change) = self.merged(change).await {
                 self.propose(vec![change], all).await;
             }
@@ -357,7 +359,7 @@ impl Batcher {
         };
         // The first proposals do not count yet: a large one must not keep urgent ones out.
         let urgent_bytes = fill(urgent, 0, 2);
-        fill(ordinary, urgent_bytes + first_bytes, 1);
+        self.previous_bytes = fill(ordinary, urgent_bytes + first_bytes, 1);
         if let Some(newest) = batch.iter().rfind(|waiting| !waiting.handling.is_urgent) {
             self.delay.note(newest.queued, ordinary.is_empty());
         }

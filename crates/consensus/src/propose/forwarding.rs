@@ -19,11 +19,12 @@ use mainstay_peer::{
 };
 use mainstay_replica::versions::{FORWARD_OPTIONS_SINCE, SETTINGS_CHANGES_SINCE};
 use mainstay_world::{self as world, Instant, planted};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tracing::debug;
 
 use crate::{
     batch_linger::BatchLinger,
+    batch_window::BatchWindow,
     network::leader_call::CalledLeader,
     node_handle::NodeHandle,
     planted_bugs,
@@ -45,8 +46,8 @@ const BATCH_PROPOSALS_MAX: usize = 1024;
 /// Bytes of one batch, after which no further proposal is added.
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
-/// Batches of a lane in flight to the present leader.
-const BATCHES_MAX: usize = 2;
+/// Batches of a lane in flight to the present leader on a fast network.
+const BATCHES_USUAL: u32 = 2;
 
 struct PendingForward {
     body: Bytes,
@@ -109,11 +110,10 @@ impl ForwardingTask {
         mut waiting: mpsc::Receiver<PendingForward>,
         delay: Option<QueueDelay>,
     ) {
-        let permits = Arc::new(Semaphore::new(BATCHES_MAX));
-        let mut linger = BatchLinger::default();
+        let window = BatchWindow::new(BATCHES_USUAL, self.node.peers.links.quorum_timeouts.clone());
+        let (mut linger, mut previous_bytes) = (BatchLinger::default(), 0);
         while let Some(first) = waiting.recv().await {
-            let permit = Arc::clone(&permits).acquire_owned().await;
-            let permit = permit.expect("the semaphore is never closed");
+            let permit = window.admit(previous_bytes).await;
             let may_wait = |one: &PendingForward| one.handling.may_linger(&one.body);
             let mut batch = linger.start(first, &mut waiting, may_wait).await;
             let mut bytes: usize = batch.iter().map(|first| first.body.len()).sum();
@@ -122,6 +122,7 @@ impl ForwardingTask {
                 bytes += next.body.len();
                 batch.push(next);
             }
+            previous_bytes = bytes;
             if let Some((delay, newest)) = delay.as_ref().zip(batch.last()) {
                 delay.note(newest.queued, waiting.is_empty());
             }
