@@ -18,6 +18,7 @@
 pub mod alarms;
 mod alerts;
 mod condition;
+mod connectivity;
 mod deployment;
 mod health;
 mod merge;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, iter, time::Duration};
 use mainstay_api::{ReadOnly, SiteStatus};
 
 use crate::{
-    alarms,
+    alarms, connectivity,
     deployment::{
         Archive, Deployment, Link, Member, MemberRole, MemberState, MissingFounder, Outsider, Site,
         SiteRole, Witness,
@@ -95,6 +95,14 @@ fn healthy_voters_where(view: &NodeView, condition: impl Fn(u64) -> bool) -> i64
     voters.map(|voter| i64::from(condition(voter.id))).sum()
 }
 
+/// The failures that the links between the voters of `best` allow for, as their ends report them.
+fn tolerated_by_links(best: &NodeView, views: &[&NodeView]) -> Option<i64> {
+    let voters = best.cluster.members.iter().filter(|member| member.voter);
+    let voters: Vec<u64> = voters.map(|voter| voter.id).collect();
+    let links: Vec<Link> = voters.iter().flat_map(|from| links(*from, views)).collect();
+    connectivity::failures_tolerated(&voters, &links)
+}
+
 fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
     let leads = |view: &NodeView| view.cluster.leader == Some(view.cluster.node.id);
     // A node whose storage has failed no longer hears its peers, so its view is out of date.
@@ -110,8 +118,9 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
     let mut members: Vec<Member> = members.collect();
     let is_silent = |id| members.iter().any(|it| it.id == id && it.error.is_some());
     // Silence does not prove that the quorum is lost: only the client addresses may be failing.
-    let failures_tolerated =
-        (spare_voters - healthy_voters_where(best, is_silent)).max(spare_voters.min(0));
+    let by_voters = spare_voters - healthy_voters_where(best, is_silent);
+    let by_links = tolerated_by_links(best, views).unwrap_or(by_voters);
+    let failures_tolerated = by_voters.min(by_links).max(spare_voters.min(0));
     members.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
     note_replacements(&mut members);
     let with_status = iter::once(best).chain(views.iter().copied()).find(|it| it.site.is_some());

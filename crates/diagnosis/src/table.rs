@@ -75,10 +75,10 @@ table! {
     /// The node knows no leader with a quorum.
     NoLeader "no_leader" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
         .fails(Check::Leader, Blocks::Readiness);
-    /// The leader hears a quorum, but has not committed its entries for several seconds.
+    /// The leader hears a quorum, but has not committed its entries for several seconds, or its links lose large messages.
     NotCommitting "not_committing" => Rule::through(&[State::NoQuorum])
         .fails(Check::Leader, Blocks::Readiness);
-    /// The leader responds to the node, but sends it no entries or does not get its requests.
+    /// The node is in contact with the leader, but gets no entries from it or cannot forward requests to it.
     CutOff "cut_off" => Rule::through(&[State::MemberCutOff])
         .fails(Check::Leader, Blocks::Readiness)
         .alerts("cut_off", HOLD);

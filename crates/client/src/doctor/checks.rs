@@ -248,7 +248,7 @@ fn round_trips(observed: &NodeObservation, site: &Site) -> Vec<Finding> {
                 "link",
                 &name(observed),
                 format!("does not hear {to}"),
-                "repair the network between their peer addresses; docs/runbook/lost-node.md",
+                "repair the network between their peer addresses; docs/runbook/failing-link.md",
             ));
             continue;
         }

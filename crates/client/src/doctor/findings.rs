@@ -130,7 +130,7 @@ fn quorum(site: &Site, subject: &str) -> Finding {
     } else if tolerated > 0 {
         Finding::ok("quorum", subject, found)
     } else {
-        let remedy = "run three sound voters to tolerate a failure; docs/guides/membership.md";
+        let remedy = "tolerating a failure takes three voters that are healthy and reach each other; docs/guides/membership.md";
         Finding::warn("quorum", subject, found, remedy)
     }
 }

@@ -81,6 +81,9 @@ fn no_quorum(deployment: &Deployment, site: &Site, too_slow: &mut Vec<Condition>
             .with(refused);
     }
     if running >= needed {
+        if let Some(out_of_reach) = replication::leader_out_of_reach(site) {
+            return out_of_reach.with(refused);
+        }
         let troubles = site.members.iter().filter_map(|member| {
             Some(format!("{} reports: {}.", member.name, member.trouble.as_ref()?))
         });
@@ -143,8 +146,9 @@ fn moved(site: &Site) -> Option<Condition> {
             .with_all(evidence)
             .with("The nodes dial the stored addresses; a changed bootstrap list is ignored.")
             .advise(
-                "Stop the nodes, give each data directory the new addresses of all members, and \
-                 start all of them. That keeps the cluster, its ids and all writes.",
+                "If the other nodes still have a leader, correct the stored address with etcdctl \
+                 member update. Otherwise stop the nodes, give each data directory the new addresses \
+                 of all members, and start all of them. That keeps the cluster, its ids and all writes.",
                 "mainstay recover --data-dir DIR --new-addresses NAME=HOST:PORT,...",
                 "runbook/new-addresses.md",
             )
@@ -208,8 +212,8 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
                 .with(tolerance(site))
                 .advise(
                     format!("Repair the network to and from {}.", member.peer_address),
-                    "mainstay detector",
-                    LOST_NODE,
+                    "mainstay doctor",
+                    replication::FAILING_LINK,
                 )
         }
         MemberState::Up => match &member.trouble {

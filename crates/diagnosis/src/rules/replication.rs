@@ -8,7 +8,7 @@ use crate::{
     text::list,
 };
 
-const FAILING_LINK: &str = "runbook/failing-link.md";
+pub(super) const FAILING_LINK: &str = "runbook/failing-link.md";
 
 /// The condition of a cluster whose leader commits nothing.
 pub(super) fn not_committing(site: &Site) -> Option<Condition> {
@@ -43,7 +43,7 @@ pub(super) fn cut_off(site: &Site, member: &Member) -> Option<Condition> {
         return None;
     }
     let (name, leader) = (&member.name, site.member(site.leader?)?);
-    let headline = if of_leader.is_some() {
+    let headline = if own.is_none() {
         format!("{} cannot send its log to {name}", leader.name)
     } else {
         format!("The link between {} and {name} does not work", leader.name)
@@ -61,6 +61,20 @@ pub(super) fn cut_off(site: &Site, member: &Member) -> Option<Condition> {
         );
         condition.advise(advice, "mainstay doctor", FAILING_LINK)
     })
+}
+
+/// The condition of a node that knows no leader only because it cannot connect to the one that calls it.
+pub(super) fn leader_out_of_reach(site: &Site) -> Option<Condition> {
+    let member = site.members.iter().find(|member| member.fact(FactKind::CutOff).is_some())?;
+    let name = &member.name;
+    let headline = format!("{name} gets entries from a leader, but cannot connect to it");
+    Some(Condition::new(State::NoQuorum, Severity::Critical, headline).advise(
+        format!(
+            "Use the other nodes, and open the leader's peer port for connections from {name}."
+        ),
+        "mainstay doctor",
+        FAILING_LINK,
+    ))
 }
 
 /// The condition of a member that gets the log, and is late in applying it.

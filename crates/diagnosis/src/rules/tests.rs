@@ -667,3 +667,26 @@ fn a_log_that_does_not_flow_is_one_condition_that_names_the_link_and_its_error()
         assert_eq!((main.consequences[0].as_str(), others), (evidence, Vec::new()));
     }
 }
+
+/// Marks the member `peer` as not responding to the node of `view`.
+fn stop_hearing(view: &mut NodeView, peer: u64) {
+    let members = view.cluster.members.iter_mut();
+    members.filter(|member| member.id == peer).for_each(|member| member.healthy = false);
+    view.cluster.failures_tolerated -= 1;
+}
+
+#[test]
+fn no_failure_is_tolerated_if_the_followers_cannot_reach_each_other() {
+    let mut views = cluster(1);
+    stop_hearing(&mut views[1], 3);
+    assert_eq!(Deployment::of(&views, &[], NOW_MS).sites[0].failures_tolerated, 0);
+}
+
+#[test]
+fn a_node_that_cannot_dial_its_leader_does_not_claim_that_there_is_none() {
+    let mut view = with_facts(&[(2, crate::FactKind::CutOff.fact("cannot connect"))]).remove(1);
+    stop_hearing(&mut view, 1);
+    view.cluster.leader = None;
+    let headline = diagnose(&Deployment::of(&[view], &[], NOW_MS)).main.headline;
+    assert_eq!(headline, "n2 gets entries from a leader, but cannot connect to it");
+}

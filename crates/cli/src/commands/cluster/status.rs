@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, time::Duration
 use mainstay_client::{
     Autopilot, AutopilotAdvice, Client, Cluster, Member, NodeState,
     diagnosis::{
-        MemberState, Severity, Site,
+        MemberState, Severity, Site, State,
         text::{self, count},
         thresholds::of_certificate,
     },
@@ -59,7 +59,9 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
         screen.finish()?;
         return Ok(Exit::Done);
     }
-    let (summary, members) = (summary(&cluster), &cluster.members);
+    let is_leader_stalled =
+        diagnosis.main.state == State::NoQuorum && site.is_some_and(|site| site.leader.is_some());
+    let (summary, members) = (summary(&cluster, is_leader_stalled), &cluster.members);
     let table = members_table(members, &states).show(output);
     let mut text = match output {
         Output::Table if members.is_empty() => diagnosis::text(diagnosis),
@@ -155,12 +157,14 @@ fn warnings(examination: &Examination, cluster: &Cluster) -> serde_json::Value {
     all.map(|(id, warnings)| (id.to_string(), serde_json::json!(warnings))).collect()
 }
 
-/// The numbers of the cluster; nothing for a node that is in none.
-fn summary(cluster: &Cluster) -> String {
+/// The numbers of the cluster; nothing for a node that is in none. A leader without a quorum is named
+/// only if it is stalled, that is, if the voters still follow it and its log does not reach them.
+fn summary(cluster: &Cluster, is_leader_stalled: bool) -> String {
     if cluster.members.is_empty() {
         return String::new();
     }
-    let leader = cluster.leader.filter(|_leader| cluster.failures_tolerated >= 0).map_or_else(
+    let still_leads = cluster.failures_tolerated >= 0 || is_leader_stalled;
+    let leader = cluster.leader.filter(|_leader| still_leads).map_or_else(
         || "none".to_owned(),
         |id| {
             let named = cluster.members.iter().find(|member| member.id == id);
@@ -390,11 +394,12 @@ mod tests {
     #[test]
     fn the_summary_names_no_leader_without_a_quorum_and_nothing_without_a_cluster() {
         let mut cluster = cluster();
-        assert!(summary(&cluster).ends_with("leader n1\nfailures tolerated now: 0\n"));
+        assert!(summary(&cluster, false).ends_with("leader n1\nfailures tolerated now: 0\n"));
         cluster.failures_tolerated = -1;
-        let text = summary(&cluster);
+        let text = summary(&cluster, false);
         assert!(text.ends_with("leader none\nfailures tolerated now: 0 (no quorum)\n"), "{text}");
+        assert!(summary(&cluster, true).contains("leader n1\n"));
         cluster.members.clear();
-        assert_eq!(summary(&cluster), "");
+        assert_eq!(summary(&cluster, false), "");
     }
 }
