@@ -30,7 +30,7 @@ struct ObservedState {
 ///
 /// openraft reports a new leader only once its vote is written. A node whose disk hangs would keep
 /// naming the old leader, or itself; so a peer's own claim to lead counts as soon as its term is
-/// later. Safety does not depend on it: a node that is wrongly asked refuses.
+/// later, or is one whose leader is not known yet. Safety does not depend on it: a node that is wrongly asked refuses.
 pub(crate) async fn follow(
     raft: RaftHandle,
     node_id: u64,
@@ -59,7 +59,8 @@ pub(crate) async fn follow(
                 seen.insert(now).clone();
             let members = Arc::new((*members).clone().into_message());
             let mut role = role(state, &members, node_id);
-            if claim.term > term && members.record(claim.leader).is_some() {
+            let is_news = claim.term > term || claim.term == term && leader.is_none();
+            if is_news && members.record(claim.leader).is_some() {
                 (term, leader) = (claim.term, Some(claim.leader));
                 if matches!(role, Role::Leader | Role::Candidate) {
                     role = Role::Follower;
