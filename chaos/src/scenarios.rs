@@ -19,6 +19,7 @@ mod etcd;
 mod falling_behind;
 mod file;
 mod idle;
+mod large_messages;
 mod large_work;
 mod leader_disk;
 mod leadership_transfers;
@@ -150,6 +151,7 @@ const SCENARIOS: &[Scenario] = &[
     distances::SLOW_LEADER_LINKS,
     distances::ROUND_TRIP_JUMP,
     distances::CONTINENTS,
+    large_messages::SCENARIO,
     warnings::DEGRADED_LEADER_DISK,
     warnings::DEGRADED_LEADER_LINKS,
     warnings::DEGRADED_FOLLOWER_DISK,

@@ -105,7 +105,7 @@ impl From<ProposalFailure> for ProposeError {
                 RequestRejection::ReadOnly { reason: ReadOnlyReason::DiskReserve }.into()
             }
             ProposalFailure::Unknown => Self::OutcomeUnknown {
-                why: "the leader changed or was lost while the write was on its way",
+                why: "the leader changed, or the connection to it was lost, while the write was on its way",
             },
             ProposalFailure::SiteClosed => RequestRejection::SITE_CLOSED.into(),
             ProposalFailure::Unarchived => Self::UNARCHIVED,

@@ -4,7 +4,8 @@
 //! says. [`failure_detection`] judges what they report, [`local_health`] and [`partial_partition`]
 //! judge this node, and [`campaign`] acts on both.
 //! [`log_health`] judges the path of the log: [`replication_watch`] follows each member with
-//! [`log_progress`], and [`resignation`] says when a leader gives way because of its links.
+//! [`log_progress`], [`recovery`] says when a node has caught up after an outage, and
+//! [`resignation`] says when a leader gives way because of its links.
 //! [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
 //! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
 //! [`placement`] exchanges [`placement_reports`], and moves the leader as [`slowness`] and
@@ -29,6 +30,7 @@ pub(crate) mod placement;
 pub(crate) mod placement_reports;
 mod preferred_zone;
 pub(crate) mod raft_observer;
+mod recovery;
 mod replication_watch;
 mod resignation;
 mod slowness;

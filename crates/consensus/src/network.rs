@@ -63,7 +63,7 @@ pub(crate) struct TransferNotice {
 }
 
 /// The notice of the current hand-over.
-pub(crate) type TransferCause = Arc<Mutex<TransferNotice>>;
+pub(crate) type SharedTransferNotice = Arc<Mutex<TransferNotice>>;
 
 /// Makes openraft's connections to the other members.
 pub(crate) struct PeerNetworkFactory {
@@ -74,8 +74,7 @@ pub(crate) struct PeerNetworkFactory {
     pub(crate) repair: RepairQueue,
     pub(crate) buggify: Buggify,
     pub(crate) recorder: Arc<WriteRecorder>,
-    /// The cause of the current hand-over, if there is one.
-    pub(crate) cause: TransferCause,
+    pub(crate) transfer_notice: SharedTransferNotice,
 }
 
 impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
@@ -110,7 +109,7 @@ impl PeerNetworkFactory {
             },
             buggify: self.buggify.clone(),
             recorder: Arc::clone(&self.recorder),
-            cause: Arc::clone(&self.cause),
+            transfer_notice: Arc::clone(&self.transfer_notice),
             purpose,
             connection: None,
         }
@@ -136,7 +135,7 @@ pub(crate) struct PeerNetwork {
     follower: Follower,
     buggify: Buggify,
     recorder: Arc<WriteRecorder>,
-    cause: TransferCause,
+    transfer_notice: SharedTransferNotice,
     purpose: RaftConnectionPurpose,
     connection: Option<IdleReplicationConnection>,
 }
@@ -299,8 +298,12 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             link.replication_failures.responded();
             Ok(SnapshotResponse::new(Convert::from_message(theirs)))
         };
-        let record_failure =
-            |error: &SnapshotSendError| link.replication_failures.failed(with_causes(error).into());
+        let record_failure = |error: &SnapshotSendError| {
+            link.replication_failures.failed(with_causes(error).into());
+            if matches!(error, SnapshotSendError::Timeout) {
+                link.replication_failures.fell_silent();
+            }
+        };
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
@@ -321,7 +324,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        let notice = *self.cause.lock().unwrap_or_else(PoisonError::into_inner);
+        let notice = *self.transfer_notice.lock().unwrap_or_else(PoisonError::into_inner);
         let cause = notice.cause.for_peer(self.links.peer_versions().protocol(self.link.node_id));
         let mut request: message::TransferRequest = request.into_message();
         if !notice.has_caught_up {

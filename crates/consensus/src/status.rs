@@ -145,6 +145,10 @@ pub enum LogFault {
     NoAppends,
     /// This node has no working connection for passing requests on to the leader.
     CannotForward,
+    /// The link between this node and the leader loses large messages.
+    LinkLosesLarge,
+    /// This node leads, and the links that pass large messages leave it no quorum.
+    QuorumLosesLarge,
     /// The leader has had entries for seconds, and has not committed them.
     NotCommitting,
     /// This node has applied nothing for seconds, although entries are committed.
@@ -163,7 +167,13 @@ impl fmt::Display for LogFault {
                 "this node reaches the leader, but gets no entries from it; the leader may be \
                  unable to connect to this node's peer address"
             }
-            Self::CannotForward => "this node cannot pass requests on to the leader",
+            Self::CannotForward => "this node cannot connect to the leader to forward requests",
+            Self::LinkLosesLarge => {
+                "large writes through this node fail, because its link to the leader loses large messages"
+            }
+            Self::QuorumLosesLarge => {
+                "large writes do not commit, because the leader's links lose large messages"
+            }
             Self::NotCommitting => "the leader has not committed its entries for several seconds",
             Self::Stuck => "this node has not applied the committed entries for several seconds",
             Self::Behind => "this node is several seconds behind the leader's log",
@@ -179,16 +189,25 @@ pub struct ReplicationFailure {
     pub member: u64,
     /// The peer address that is dialled.
     pub address: String,
-    /// For how long nothing has moved.
-    pub stalled_for: Duration,
+    /// For how long it has been failing.
+    pub failing_for: Duration,
     /// The last error within that time.
     pub error: Option<Arc<str>>,
+    /// Whether a test has shown that the link loses large messages.
+    pub loses_large_messages: bool,
 }
 
 impl fmt::Display for ReplicationFailure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (address, seconds) = (&self.address, self.stalled_for.as_secs());
-        write!(formatter, "nothing of the log has reached {address} for {seconds} s")?;
+        let (address, seconds) = (&self.address, self.failing_for.as_secs());
+        if self.loses_large_messages {
+            write!(
+                formatter,
+                "the link to {address} has been losing large messages for {seconds} s while small ones arrive, which suggests a wrong MTU"
+            )?;
+        } else {
+            write!(formatter, "replication to {address} has made no progress for {seconds} s")?;
+        }
         self.error.iter().try_for_each(|error| write!(formatter, "; the last error is: {error}"))
     }
 }
@@ -226,7 +245,7 @@ pub struct Status {
     /// during an election, on a node that is cut off, and under a leader that lost its quorum and
     /// does not know it yet.
     pub has_quorum: bool,
-    /// Why requests wait for long although there is a quorum; `None` if its storage or store explains it.
+    /// Why requests wait for long although the cluster has a leader; `None` if its storage or store explains it.
     pub log_fault: Option<LogFault>,
     /// Whether this node's own disk is nearly full. That alone does not refuse writes: see
     /// `read_only`.

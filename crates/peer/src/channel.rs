@@ -304,6 +304,7 @@ impl RpcChannelTask {
             SilenceStage::Pinged { .. } | SilenceStage::Extended { .. } => Duration::ZERO,
         };
         if extension.is_zero() {
+            self.failures.fell_silent();
             return Err(FrameError::Connection(std::io::ErrorKind::TimedOut.into()));
         }
         self.silence.enter(SilenceStage::Extended { by: extension });

@@ -12,6 +12,7 @@ pub struct FailureRecord(Arc<Mutex<Failures>>);
 struct Failures {
     since: Option<Instant>,
     last: Option<(Instant, Arc<str>)>,
+    has_fallen_silent: bool,
 }
 
 impl FailureRecord {
@@ -20,6 +21,16 @@ impl FailureRecord {
         let (now, mut failures) = (Instant::now(), self.lock());
         failures.since.get_or_insert(now);
         failures.last = Some((now, error));
+    }
+
+    /// Records that an open connection was given up because nothing arrived on it.
+    pub fn fell_silent(&self) {
+        self.lock().has_fallen_silent = true;
+    }
+
+    /// Whether [`Self::fell_silent`] was called since the last call of this method.
+    pub(crate) fn take_silence(&self) -> bool {
+        std::mem::take(&mut self.lock().has_fallen_silent)
     }
 
     /// Records that the peer has responded.

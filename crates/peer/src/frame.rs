@@ -35,7 +35,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants")]
 pub enum FrameError {
-    #[error("the connection was lost")]
+    #[error("the connection failed")]
     Connection(#[from] io::Error),
     #[error("the peer closed the connection")]
     Closed,

@@ -35,6 +35,7 @@ pub mod failure_record;
 pub mod frame;
 pub mod handshake;
 pub mod in_flight;
+pub mod large_messages;
 pub mod link;
 pub mod link_times;
 pub mod log_id;

@@ -15,7 +15,7 @@ use std::{
 
 use mainstay_replica::{
     histogram::{DurationCounts, DurationHistogram},
-    versions::PeerVersionTable,
+    versions::{LINK_TESTS_SINCE, PeerVersionTable},
 };
 use mainstay_world::{self as world, Instant, Net};
 use tokio::sync::{Mutex as AsyncMutex, watch};
@@ -26,9 +26,10 @@ use crate::{
     dialer::{Connection, Connector, Dialer},
     failure_record::FailureRecord,
     handshake::{ConnectionKind, LocalIdentity},
+    large_messages::LargeMessageTest,
     link_times::{LinkTimes, OwnTimes},
     member_record::MemberRecord,
-    message::HeartbeatResponse,
+    message::{HeartbeatResponse, PeerRequest},
     read_acks::ReadAcks,
     sample_buffer::SampleBuffer,
     timeouts::SharedTimeouts,
@@ -54,6 +55,8 @@ pub struct Link {
     pub round_trip_samples: SampleBuffer,
     /// Whether this node, as the leader, can send its log and its snapshots to the peer.
     pub replication_failures: FailureRecord,
+    /// Whether large messages pass.
+    pub large_messages: LargeMessageTest,
     address: String,
     times: LinkTimes,
     log: AsyncMutex<Connector>,
@@ -85,6 +88,7 @@ impl Link {
             forward: RpcChannel::start(of_kind(ConnectionKind::Forward)),
             round_trip_samples: SampleBuffer::default(),
             replication_failures: FailureRecord::default(),
+            large_messages: LargeMessageTest::new(of_kind(ConnectionKind::Control)),
             address: dialer.address.clone(),
             times: dialer.times.clone(),
             log: AsyncMutex::new(Connector::new(of_kind(ConnectionKind::Log))),
@@ -111,6 +115,21 @@ impl Link {
         if let Ok(mut connector) = self.log.try_lock() {
             connector.start_early();
         }
+    }
+
+    /// Opens or tests the forward connection in the background.
+    pub fn ping_forward(&self) {
+        let forward = self.forward.clone();
+        #[expect(clippy::disallowed_methods, reason = "a task for one call")]
+        world::spawn(async move { drop(forward.call(&PeerRequest::Ping).await) });
+    }
+
+    /// Whether a connection for writes or for the log has fallen silent since the last call, although
+    /// the peer responds to heartbeats.
+    pub fn take_unexplained_silence(&self) -> bool {
+        let of_forwarding = self.forward.connection_failures().take_silence();
+        let of_replication = self.replication_failures.take_silence();
+        (of_forwarding || of_replication) && self.is_healthy()
     }
 
     /// A new log connection.
@@ -300,6 +319,40 @@ impl PeerLinks {
         let route = Dialer::for_bootstrap(&self.net, address, &self.local_identity);
         let peer_versions = route.peer_versions.clone();
         (RpcChannel::for_first_contact(route), peer_versions)
+    }
+
+    /// A control channel to `address` for a caller with another id, so that this node would accept
+    /// it if the address is its own.
+    pub fn anonymous_channel_to(&self, address: &str) -> RpcChannel {
+        let node_id = world::random_u64().max(1);
+        let caller = LocalIdentity { node_id, ..LocalIdentity::clone(&self.local_identity) };
+        RpcChannel::for_first_contact(Dialer::for_bootstrap(&self.net, address, &caller))
+    }
+
+    /// The links to the peers that respond, and whose release can test them with large messages.
+    pub fn testable(&self) -> Vec<PeerLink> {
+        let mut links = self.all();
+        links.retain(|link| {
+            link.is_healthy() && self.peer_versions.speaks(link.node_id, LINK_TESTS_SINCE)
+        });
+        links
+    }
+
+    /// Tests those links with large messages, in the background.
+    pub fn test_large_messages(&self) {
+        for link in self.testable() {
+            link.large_messages.start(link.control.clone());
+        }
+    }
+
+    /// The number of links that have failed their last test.
+    pub fn losing_large_messages(&self) -> u64 {
+        self.all().iter().filter(|link| link.large_messages.loss().is_some()).count() as u64
+    }
+
+    /// Like [`Self::losing_large_messages`], plus the links whose first test has not ended.
+    pub fn in_doubt(&self) -> u64 {
+        self.all().iter().filter(|link| link.large_messages.is_in_doubt()).count() as u64
     }
 
     /// Lets the network dial these members as their URLs say.

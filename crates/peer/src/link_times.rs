@@ -14,8 +14,9 @@ use mainstay_world::Instant;
 
 use crate::timeouts::Timeouts;
 
-/// How often the time limit for an append is doubled at most.
-const APPEND_DOUBLINGS_MAX: u32 = 2;
+/// How often the time limit for an append is doubled at most. A longer limit would keep a dead
+/// connection beyond the time after which its leader resigns.
+const APPEND_DOUBLINGS_MAX: u32 = 1;
 
 /// After this time without a sync, nothing is said of how fast a disk is now.
 const SYNC_SHOWN_FOR: Duration = Duration::from_secs(60);

@@ -53,7 +53,8 @@ use mainstay_replica::{
     proposed_options::ProposedOptions,
     versions::{
         CLAIMS_SINCE, COMPARISONS_SINCE, COPIES_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
-        LOSS_RECORDS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE, PROOFS_SINCE, REPAIRS_SINCE,
+        LINK_TESTS_SINCE, LOSS_RECORDS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE, PROOFS_SINCE,
+        REPAIRS_SINCE,
     },
 };
 
@@ -145,6 +146,11 @@ pub enum PeerRequest {
     /// A member has acknowledged writes that the leader lacks. The response is that to
     /// [`Self::Forward`], or a refusal while the format in force has no entry for it.
     RecordLoss(RecordedLoss),
+    /// Asks for these bytes to be sent back, to test the link with a message of their size.
+    Echo(Bytes),
+    /// A connection of the sender has fallen silent, so the receiver should test its links, too. The
+    /// response is that to a ping.
+    TestLinks,
 }
 
 /// What the leader is told about a batch of forwarded proposals.
@@ -171,6 +177,7 @@ impl PeerRequest {
             Self::Copies(_) => COPIES_SINCE,
             Self::Options => OPTIONS_SINCE,
             Self::RecordLoss(_) => LOSS_RECORDS_SINCE,
+            Self::Echo(_) | Self::TestLinks => LINK_TESTS_SINCE,
             _ => 0,
         }
     }
@@ -219,6 +226,8 @@ pub enum PeerResponse {
     Copies(CopyResponse),
     /// To [`PeerRequest::Options`], with the incarnation of the node's heartbeats.
     Options { incarnation: u64, options: Box<ProposedOptions> },
+    /// To [`PeerRequest::Echo`], with the number of the node's links that may lose large messages.
+    Echo { bytes: Bytes, failing_links: u64 },
 }
 
 /// A node's state, as the response to a ping or a heartbeat.

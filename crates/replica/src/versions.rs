@@ -67,6 +67,9 @@ pub const COMMIT_NOTICES_SINCE: u16 = 6;
 /// which an idle log connection is pinged.
 pub const PROGRESS_SINCE: u16 = 7;
 
+/// The first protocol in which a link can be tested with large messages.
+pub const LINK_TESTS_SINCE: u16 = 7;
+
 /// The first replicated format under which every member reads reservations and peer URLs in member
 /// records, and knows the requests that write them.
 pub const RESERVATIONS_FORMAT: u64 = 4;

@@ -95,6 +95,7 @@ struct PeerMonitorState {
     peer_health: BTreeMap<u64, PeerHealth>,
     old_incarnations: BTreeMap<u64, u32>,
     last_append: Option<Instant>,
+    last_append_term: u64,
 }
 
 impl PeerMonitor {
@@ -115,6 +116,7 @@ impl PeerMonitor {
                 peer_health: BTreeMap::new(),
                 old_incarnations: BTreeMap::new(),
                 last_append: None,
+                last_append_term: 0,
             }),
         }))
     }
@@ -202,17 +204,23 @@ impl PeerMonitor {
         self.0.claims.subscribe()
     }
 
-    /// Records an append of the leader `peer`.
-    pub(crate) fn append_arrived(&self, peer: u64) {
+    /// Records an append of `peer`, the leader of `term`.
+    pub(crate) fn append_arrived(&self, peer: u64, term: u64) {
         let now = self.now();
         let mut state = self.lock();
         state.last_append = Some(Instant::now());
+        state.last_append_term = term;
         state.detector.contact(peer, now);
     }
 
     /// When the last append arrived.
     pub(crate) fn last_append(&self) -> Option<Instant> {
         self.lock().last_append
+    }
+
+    /// The term of the last append; 0 before the first.
+    pub(crate) fn last_append_term(&self) -> u64 {
+        self.lock().last_append_term
     }
 
     /// Updates this node's own health and logs changes of the others' state; returns the time until

@@ -9,7 +9,9 @@ use std::{
     time::Duration,
 };
 
-use mainstay_peer::{link::PeerLink, message::PeerRequest};
+use mainstay_peer::{
+    channel::RpcChannel, link::PeerLink, message::PeerRequest, quorum::has_quorum,
+};
 use mainstay_world::{self as world, Instant, planted};
 use openraft::async_runtime::WatchReceiver as _;
 use tracing::{info, warn};
@@ -17,7 +19,10 @@ use tracing::{info, warn};
 use crate::{
     leader::KnownLeader,
     leadership::{
-        failure_detection::PeerMonitor, log_progress::LogEnds, replication_watch::ReplicationWatch,
+        failure_detection::PeerMonitor,
+        log_progress::LogEnds,
+        recovery::{Recovery, RecoverySample},
+        replication_watch::ReplicationWatch,
         resignation::Resignation,
     },
     node_handle::NodeHandle,
@@ -44,20 +49,10 @@ struct State {
     /// The applied index, and since when it has not changed.
     applied: (u64, Instant),
     recovery: Recovery,
-    /// The commit index at the last recovery. Entries up to it may have been overdue for long.
-    required: u64,
     logged_fault: Option<LogFault>,
     /// The term in which this node leads; `replication` is empty if there is none.
     leads_in: Option<u64>,
     replication: ReplicationWatch,
-}
-
-/// After its start or a time without a leader, a node is not ready until the log has reached it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Recovery {
-    AwaitsLeader,
-    AwaitsEntries,
-    Done,
 }
 
 impl LogHealth {
@@ -67,8 +62,7 @@ impl LogHealth {
             next_sample: now,
             ends: LogEnds::default(),
             applied: (0, now),
-            recovery: Recovery::AwaitsLeader,
-            required: 0,
+            recovery: Recovery::default(),
             logged_fault: None,
             leads_in: None,
             replication: ReplicationWatch::default(),
@@ -86,14 +80,13 @@ impl LogHealth {
         let leadership = *shared.node.leadership.borrow();
         if let Some(end) = shared.leader_end(leadership) {
             state.ends.observe(now, end, shared.lag_max());
-            // A new leader overstates its commit index, and may lose those entries.
-            state.required = state.required.min(end);
+            state.recovery.limit_to(end);
         }
         if shared.applied() != state.applied.0 {
             state.applied = (shared.applied(), now);
         }
         if !shared.has_contact(leadership) {
-            state.recovery = Recovery::AwaitsLeader;
+            state.recovery.restart();
         }
         let leads_in = leadership.leads.then_some(leadership.term);
         if std::mem::replace(&mut state.leads_in, leads_in) != leads_in {
@@ -103,6 +96,7 @@ impl LogHealth {
             state.replication.observe(&shared.node, &shared.detector, now);
         }
         shared.test_forwarding(leadership);
+        shared.test_links_after_silence();
         let responds = leadership.leads
             || shared.leader_link(leadership).is_some_and(|link| link.claims_to_lead());
         if responds {
@@ -116,13 +110,23 @@ impl LogHealth {
         self.0.fault(&mut self.lock(), leadership)
     }
 
+    /// Whether this node gets appends from a leader that it cannot connect to.
+    pub(crate) fn cannot_dial(&self, leadership: KnownLeader) -> bool {
+        let lease = self.0.node.peers.timeouts().lease();
+        self.0.detector.last_append().is_some_and(|at| at.elapsed() < lease)
+            && self
+                .0
+                .leader_link(leadership)
+                .is_some_and(|link| keeps_failing(&link, &link.control))
+    }
+
     /// Whether the log of a member reaches as far as it should, so that it could help to commit.
     pub(crate) fn keeps_up(&self, id: u64, leadership: KnownLeader) -> bool {
         let (shared, mut state) = (&self.0, self.lock());
         planted!(shared.node.buggify, ToleranceIgnoresLog, return true);
         shared.advance_recovery(&mut state, leadership);
         let (last, oldest_sync) = if id == shared.node.peers.node_id {
-            if shared.gets_no_appends(leadership) {
+            if shared.gets_no_appends(leadership) || shared.loses_large_messages(leadership) {
                 return false;
             }
             let oldest_sync = shared.node.storage.progress().oldest_unfinished;
@@ -133,7 +137,7 @@ impl LogHealth {
                 reported.map(|health| (health.last.1, health.oldest_sync)).unwrap_or_default();
             (last.max(shared.node.matched(id).unwrap_or(0)), oldest_sync)
         };
-        last >= state.ends.overdue().max(state.required)
+        last >= state.ends.overdue().max(state.recovery.required())
             && oldest_sync < shared.lag_max()
             && state.replication.failures.iter().all(|failure| failure.member != id)
     }
@@ -159,11 +163,14 @@ impl Shared {
         if self.gets_no_appends(leadership) {
             return Some(LogFault::NoAppends);
         }
-        let cannot_forward = |link: PeerLink| {
-            let since = link.forward.connection_failures().failing_since();
-            since.is_some_and(|since| since.elapsed() >= link.times().timeouts().append())
-        };
-        if self.leader_link(leadership).is_some_and(cannot_forward) {
+        if self.loses_large_messages(leadership) {
+            return Some(if leadership.leads {
+                LogFault::QuorumLosesLarge
+            } else {
+                LogFault::LinkLosesLarge
+            });
+        }
+        if self.leader_link(leadership).is_some_and(|link| keeps_failing(&link, &link.forward)) {
             return Some(LogFault::CannotForward);
         }
         let (applied, committed) = (self.applied(), self.committed(leadership));
@@ -177,23 +184,22 @@ impl Shared {
             });
         }
         self.advance_recovery(state, leadership);
-        (state.recovery != Recovery::Done).then_some(LogFault::CatchingUp)
+        (!state.recovery.is_done()).then_some(LogFault::CatchingUp)
     }
 
     fn advance_recovery(&self, state: &mut State, leadership: KnownLeader) {
-        if state.recovery == Recovery::AwaitsLeader {
+        if state.recovery.is_done() {
+            return;
+        }
+        state.recovery.advance(RecoverySample {
+            has_contact: self.has_contact(leadership),
+            known_term: leadership.term,
+            append_term: self.detector.last_append_term(),
             // A leader that has not responded to this node yet has said it with its appends.
-            state.required = self.committed(leadership).unwrap_or_else(|| self.own_commit());
-            if self.has_contact(leadership) {
-                state.recovery = Recovery::AwaitsEntries;
-            }
-        }
-        if state.recovery == Recovery::AwaitsEntries
-            && self.applied() >= state.required
-            && self.node.store.applied_term() == leadership.term
-        {
-            state.recovery = Recovery::Done;
-        }
+            committed_index: self.committed(leadership).unwrap_or_else(|| self.own_commit()),
+            applied_index: self.applied(),
+            applied_term: self.node.store.applied_term(),
+        });
     }
 
     /// Pings a leader to which forwarding has failed, because no client may try again.
@@ -202,9 +208,36 @@ impl Shared {
             return;
         };
         if link.forward.connection_failures().failing_since().is_some() {
-            #[expect(clippy::disallowed_methods, reason = "a task for one call")]
-            world::spawn(async move { drop(link.forward.call(&PeerRequest::Ping).await) });
+            link.ping_forward();
         }
+    }
+
+    /// Has all members test their links if a connection of this node has fallen silent. Their
+    /// results show whether another leader would do better.
+    fn test_links_after_silence(&self) {
+        let links = &self.node.peers.links;
+        let silent = links.all().into_iter().filter(|link| link.take_unexplained_silence());
+        if silent.count() == 0 {
+            return;
+        }
+        links.test_large_messages();
+        for link in links.testable() {
+            #[expect(clippy::disallowed_methods, reason = "a task for one call")]
+            world::spawn(async move { drop(link.control.call(&PeerRequest::TestLinks).await) });
+        }
+    }
+
+    /// Whether large writes through this node fail on the way to its leader, or to its quorum.
+    fn loses_large_messages(&self, leadership: KnownLeader) -> bool {
+        let peers = &self.node.peers;
+        let loses =
+            |id| peers.links.find(id).is_some_and(|link| link.large_messages.loss().is_some());
+        if !leadership.leads {
+            return leadership.leader.is_some_and(loses);
+        }
+        let membership = Arc::clone(&peers.membership.borrow());
+        let works = |id| id == peers.node_id || peers.links.is_healthy(id) && !loses(id);
+        membership.voter_ids().any(loses) && !has_quorum(membership.voter_sets(), works)
     }
 
     fn lag_max(&self) -> Duration {
@@ -265,10 +298,18 @@ impl Shared {
     }
 }
 
+/// Whether a `channel` of `link` has had no working connection for longer than a reconnect takes.
+fn keeps_failing(link: &PeerLink, channel: &RpcChannel) -> bool {
+    let since = channel.connection_failures().failing_since();
+    since.is_some_and(|since| since.elapsed() >= link.times().timeouts().append())
+}
+
 fn log_fault(logged: &mut Option<LogFault>, fault: Option<LogFault>) {
     // Every start and every failover has a moment of that.
     let fault = fault.filter(|fault| *fault != LogFault::CatchingUp);
     match (std::mem::replace(logged, fault), fault) {
+        // A slow node is behind and stuck in turns.
+        (Some(LogFault::Behind | LogFault::Stuck), Some(LogFault::Behind | LogFault::Stuck)) => {}
         (before, Some(fault)) if before != Some(fault) => warn!("this node is not ready: {fault}"),
         (Some(_before), None) => info!("this node keeps up with the leader's log again"),
         _unchanged => {}

@@ -31,6 +31,7 @@ impl ReplicationWatch {
     pub(crate) fn observe(&mut self, node: &NodeHandle, detector: &PeerMonitor, now: Instant) {
         let (links, end) = (node.peers.links.all(), node.log_end());
         self.followers.retain(|id, _progress| links.iter().any(|link| link.node_id == *id));
+        let failing_links = node.peers.links.losing_large_messages();
         let (mut failures, mut responding) = (Vec::new(), Vec::new());
         for link in &links {
             let (id, limit) = (link.node_id, link.times().timeouts().replication_stall());
@@ -44,10 +45,12 @@ impl ReplicationWatch {
             };
             let progress = self.followers.entry(id).or_default();
             progress.observe(now, sample);
-            let stalled_since = progress.stalled_since(now, limit);
+            let (stalled_since, loss) =
+                (progress.stalled_since(now, limit), link.large_messages.loss());
             // A member that is down is reported as that.
             if sample.responds || reported.is_some_and(|health| health.is_recent()) {
-                failures.extend(stalled_since.map(|since| failure(link, since, now)));
+                let since = loss.map(|loss| loss.since).into_iter().chain(stalled_since).min();
+                failures.extend(since.map(|since| failure(link, since, now)));
             }
             if !sample.responds {
                 continue;
@@ -58,10 +61,14 @@ impl ReplicationWatch {
             let is_nearly_full = reported.is_some_and(|it| it.faults.disk_pressure.is_nearly_full);
             responding.push(RespondingMember {
                 id,
-                link: match stalled_since {
-                    Some(since) => LinkState::Stalled(now.since(since)),
-                    None if is_one_way => LinkState::OneWay,
-                    None => LinkState::Works,
+                link: match (stalled_since, loss) {
+                    (Some(since), _) => LinkState::Stalled(now.since(since)),
+                    (None, Some(loss)) => LinkState::LosesLarge {
+                        time: now.since(loss.since),
+                        has_better_links: loss.failing_links_of_peer < failing_links,
+                    },
+                    (None, None) if is_one_way => LinkState::OneWay,
+                    (None, None) => LinkState::Works,
                 },
                 has_working_disk: !is_nearly_full && !has_stalled_disk(node, link),
                 log_end: reported.map(|health| health.last.1).max(matched).unwrap_or(0),
@@ -84,7 +91,8 @@ fn failure(link: &PeerLink, since: Instant, now: Instant) -> ReplicationFailure 
     ReplicationFailure {
         member: link.node_id,
         address: link.address().to_owned(),
-        stalled_for: now.since(since),
+        failing_for: now.since(since),
+        loses_large_messages: link.large_messages.loss().is_some(),
         error: link.replication_failures.last_error(since),
     }
 }

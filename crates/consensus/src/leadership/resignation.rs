@@ -32,6 +32,12 @@ pub(crate) enum LinkState {
     Works,
     /// Nothing of the log has reached the member for this long.
     Stalled(Duration),
+    /// The link has been losing large messages for this long. The member has better links if fewer
+    /// of its own do that than of the leader's.
+    LosesLarge {
+        time: Duration,
+        has_better_links: bool,
+    },
     /// The member cannot dial the leader, and so cannot forward its clients' requests.
     OneWay,
 }
@@ -48,7 +54,7 @@ pub(crate) fn decide(
         return None;
     }
     let stalled_for = |member: &RespondingMember| match member.link {
-        LinkState::Stalled(time) => Some(time),
+        LinkState::Stalled(time) | LinkState::LosesLarge { time, .. } => Some(time),
         LinkState::Works | LinkState::OneWay => None,
     };
     let one_way = members.iter().filter(|member| member.link == LinkState::OneWay);
@@ -56,7 +62,9 @@ pub(crate) fn decide(
         Some(time) => ElectionCause::NoQuorum { quorum_age_ms: whole_ms(time) },
         None => ElectionCause::Unheard { voters: one_way.count() as u64 },
     };
-    members.retain(|member| member.has_working_disk);
+    // While only large messages are lost, small writes commit, so a change has to gain something.
+    let is_no_better = |link| matches!(link, LinkState::LosesLarge { has_better_links: false, .. });
+    members.retain(|member| member.has_working_disk && !is_no_better(member.link));
     members.sort_by_key(|member| Reverse(member.log_end));
     let successors: Vec<u64> = members.iter().map(|member| member.id).collect();
     has_quorum(voters, |id| successors.contains(&id)).then_some(Resignation { cause, successors })
@@ -67,13 +75,18 @@ mod tests {
     use super::*;
 
     /// The cause and the successors for leader 1 and a voter for each character, from 2 on: `.` works,
-    /// `s` is stalled, `d` is stalled with a bad disk, `o` has a one-way link, and `x` is down. A
-    /// higher id has a longer log. A stalled learner is always there.
+    /// `s` is stalled, `d` is stalled with a bad disk, `o` has a one-way link, and `x` is down.
+    /// The link to `l` loses large messages, and so do all links of `L`. A higher id has a longer log.
+    /// A stalled learner is always there.
     fn decision(others: &str) -> Option<(&'static str, Vec<u64>)> {
         let member = |(id, state): (u64, char)| {
             let link = match state {
                 '.' => LinkState::Works,
                 'o' => LinkState::OneWay,
+                'l' | 'L' => LinkState::LosesLarge {
+                    time: Duration::from_secs(1),
+                    has_better_links: state == 'l',
+                },
                 's' | 'd' => LinkState::Stalled(Duration::from_secs(2)),
                 _ => return None,
             };
@@ -87,14 +100,14 @@ mod tests {
 
     #[test]
     fn a_leader_stays_while_its_working_links_give_it_a_quorum() {
-        for others in ["", "..", ".s", ".o", ".x", "..ss"] {
+        for others in ["", "..", ".s", ".o", ".x", ".l", "..ss"] {
             assert_eq!(decision(others), None, "{others}");
         }
     }
 
     #[test]
     fn a_leader_stays_if_the_others_could_not_do_without_it() {
-        for others in ["s", "sx", "xx", "sd", "ssxx", ".sdd"] {
+        for others in ["s", "sx", "xx", "sd", "LL", "ssxx", ".sdd"] {
             assert_eq!(decision(others), None, "{others}");
         }
     }
@@ -102,6 +115,7 @@ mod tests {
     #[test]
     fn a_leader_gives_way_to_the_voter_with_the_longest_log() {
         assert_eq!(decision("ss"), Some(("no_quorum", vec![3, 2])));
+        assert_eq!(decision("ll"), Some(("no_quorum", vec![3, 2])));
         assert_eq!(decision("oo"), Some(("unheard", vec![3, 2])));
         assert_eq!(decision(".osd"), Some(("no_quorum", vec![4, 3, 2])));
     }

@@ -35,7 +35,7 @@ use crate::{
         resignation::Resignation,
     },
     log::disk_space::DiskSpace,
-    network::{TransferCause, TransferNotice},
+    network::{SharedTransferNotice, TransferNotice},
     node_handle::NodeHandle,
     propose::batcher::ProposalQueue,
 };
@@ -73,7 +73,7 @@ pub(crate) struct LeaderTransferContext {
     pub(crate) disk_space: DiskSpace,
     pub(crate) detector: PeerMonitor,
     pub(crate) proposals: ProposalQueue,
-    pub(crate) cause: TransferCause,
+    pub(crate) notice: SharedTransferNotice,
     pub(crate) options: KnownOptions,
 }
 
@@ -222,7 +222,7 @@ impl LeaderTransfer {
             Err(HandOverError::Lagging { .. }) if may_lag => false,
             Err(error) => return Err(error),
         };
-        *context.cause.lock().unwrap_or_else(PoisonError::into_inner) =
+        *context.notice.lock().unwrap_or_else(PoisonError::into_inner) =
             TransferNotice { cause, has_caught_up };
         if context.node.raft.trigger().transfer_leader(wanted).await.is_err() {
             return Err(HandOverError::ShuttingDown);
@@ -337,7 +337,10 @@ impl LeaderTransfer {
                         let usual = context.node.peers.links.find(id)?.times().sync();
                         2 * usual < Duration::from_millis(oldest_sync_ms)
                     }
-                    ElectionCause::Unheard { voters } => peer_health.faults.unheard < voters,
+                    ElectionCause::Unheard { voters } => {
+                        peer_health.faults.unheard < voters
+                            && context.node.peers.links.is_healthy(id)
+                    }
                     ElectionCause::SlowDisk
                     | ElectionCause::SlowLinks
                     | ElectionCause::PreferredZone => {
@@ -392,13 +395,10 @@ impl LeaderTransfer {
 
     /// The number of entries of this leader's log that a peer may lack.
     fn behind(&self, id: u64) -> u64 {
-        let metrics = self.0.context.node.raft.data_metrics();
-        let metrics = metrics.borrow_watched();
-        let next = |id: Option<u64>| id.map_or(0, |index| index + 1);
-        let last = next(metrics.last_log.as_ref().map(|last| last.index));
-        let matched = metrics.replication.as_ref().and_then(|replication| replication.get(&id));
-        let matched = matched.and_then(|matched| matched.as_ref()).map(|matched| matched.index);
-        last.saturating_sub(next(matched))
+        let node = &self.0.context.node;
+        // The log begins at index 0, so a peer that has acknowledged nothing lacks one more.
+        let acknowledged = node.matched(id).map_or(0, |index| index + 1);
+        (node.log_end() + 1).saturating_sub(acknowledged)
     }
 
     /// Waits until the target has the whole log.

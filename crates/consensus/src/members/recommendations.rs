@@ -88,8 +88,8 @@ fn on_silent_voter(
     let name = view.name(id);
     // Silence is not counted while there is no quorum.
     let silent = match silence.as_secs() {
-        0 => "it does not answer".to_owned(),
-        seconds => format!("it has not answered for {seconds} s"),
+        0 => "it does not respond to the leader".to_owned(),
+        seconds => format!("it has not responded to the leader for {seconds} s"),
     };
     let wait = |why: String| (AutopilotAction::Wait, why);
     let namesake = view
@@ -115,8 +115,8 @@ fn on_silent_voter(
             }
         }
         (None, Ok(_)) => wait(format!(
-            "{silent} and stays, since without it no more failures \
-             would be tolerated; start it again, or a new one in its place: mainstay serve --name \
+            "{silent}, and stays a member because removing it would not help; start it again, \
+             repair the network to it, or start a new node in its place: mainstay serve --name \
              {name} --join URL"
         )),
         (None, Err(refusal)) => wait(format!("{silent}; {refusal}")),

@@ -169,6 +169,9 @@ where
 
 fn record_failure(link: &PeerLink, error: &LogStreamError) {
     link.replication_failures.failed(error.to_string().into());
+    if matches!(error, LogStreamError::Timeout { .. }) {
+        link.replication_failures.fell_silent();
+    }
 }
 
 impl LogStreamState<'_> {

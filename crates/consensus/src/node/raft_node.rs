@@ -50,7 +50,7 @@ use crate::{
         secret_distribution::SecretDistributor,
     },
     network::{
-        PeerNetworkFactory, TransferCause, TransferNotice, acknowledged::Acknowledged,
+        PeerNetworkFactory, SharedTransferNotice, TransferNotice, acknowledged::Acknowledged,
         snapshot_slot::SnapshotSlot,
     },
     node::{options::Options, signals::NodeWatchSenders},
@@ -103,7 +103,7 @@ struct TaskSpawner<'a> {
     world: &'a World,
     signals: &'a NodeWatchSenders,
     local_identity: Arc<LocalIdentity>,
-    cause: TransferCause,
+    transfer_notice: SharedTransferNotice,
     node: NodeHandle,
     detector: PeerMonitor,
     elections: ElectionHistory,
@@ -187,7 +187,7 @@ impl<'a> TaskSpawner<'a> {
         let net = Arc::clone(&world.net);
         let own = Arc::clone(&local_identity);
         let links = Arc::new(PeerLinks::new(net, own));
-        let cause: TransferCause = Arc::new(Mutex::new(TransferNotice {
+        let transfer_notice = Arc::new(Mutex::new(TransferNotice {
             cause: ElectionCause::Operator,
             has_caught_up: true,
         }));
@@ -199,7 +199,7 @@ impl<'a> TaskSpawner<'a> {
             repair: signals.repair.clone(),
             buggify: world.buggify.clone(),
             recorder: Arc::clone(&signals.recorder),
-            cause: Arc::clone(&cause),
+            transfer_notice: Arc::clone(&transfer_notice),
         };
         let mut machine = StateMachine::new(
             node_id,
@@ -251,7 +251,7 @@ impl<'a> TaskSpawner<'a> {
             world,
             signals,
             local_identity,
-            cause,
+            transfer_notice,
             disk_space: DiskSpace::new(storage.clone()),
             node: NodeHandle {
                 raft,
@@ -314,7 +314,7 @@ impl<'a> TaskSpawner<'a> {
             disk_space: self.disk_space.clone(),
             detector: self.detector.clone(),
             proposals: proposals.clone(),
-            cause: Arc::clone(&self.cause),
+            notice: Arc::clone(&self.transfer_notice),
             options: self.known_options.clone(),
         })
     }

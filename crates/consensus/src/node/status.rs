@@ -45,12 +45,23 @@ impl Consensus {
         };
         let keeps_up =
             |id| running.as_ref().is_none_or(|node| node.log_health.keeps_up(id, leadership));
-        let failures_tolerated = failures_tolerated(&voters, |id| {
+        let mut failures_tolerated = failures_tolerated(&voters, |id| {
             members.get(&id).is_some_and(|member| member.healthy) && !is_damaged(id) && keeps_up(id)
         });
         let has_quorum = running.as_deref().is_some_and(|it| Self::has_quorum(leadership, it));
         if has_quorum {
             self.core.signals.has_had_quorum.store(true, Relaxed);
+        }
+        let log_fault = if has_quorum {
+            self.log_fault()
+        } else {
+            let cannot_dial =
+                running.as_ref().is_some_and(|node| node.log_health.cannot_dial(leadership));
+            cannot_dial.then_some(LogFault::CannotForward)
+        };
+        // A node that nobody can dial gets no reports of the other logs. Its leader does have a quorum.
+        if log_fault == Some(LogFault::NoAppends) {
+            failures_tolerated = failures_tolerated.max(0);
         }
         let mut status = Status {
             cluster_id: local_identity.cluster_id,
@@ -66,7 +77,7 @@ impl Consensus {
             snapshot_index: 0,
             failures_tolerated,
             has_quorum,
-            log_fault: self.log_fault().filter(|_fault| has_quorum),
+            log_fault,
             disk_nearly_full: running
                 .as_deref()
                 .is_some_and(|running| running.disk_space.is_nearly_full()),

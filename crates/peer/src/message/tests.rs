@@ -91,6 +91,14 @@ fn the_report_of_a_loss_has_golden_bytes() {
 }
 
 #[test]
+fn the_calls_that_test_links_have_golden_bytes() {
+    let bytes = Bytes::from_static(b"ab");
+    assert_golden(&PeerRequest::Echo(bytes.clone()), &[26, 2, b'a', b'b']);
+    assert_golden(&PeerResponse::Echo { bytes, failing_links: 3 }, &[18, 2, b'a', b'b', 3]);
+    assert_golden(&PeerRequest::TestLinks, &[27]);
+}
+
+#[test]
 fn the_call_for_options_has_golden_bytes() {
     assert_golden(&PeerRequest::Options, &[24]);
     let mut options = ProposedOptions::default();

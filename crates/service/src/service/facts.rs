@@ -86,7 +86,7 @@ impl Service {
         ];
         let stated = stated.into_iter().filter(|(holds, ..)| *holds);
         let mut facts: Vec<Fact> = stated.map(|(_, kind, detail)| kind.fact(detail)).collect();
-        let mut log_fault = status.log_fault.filter(|_fault| has_leader);
+        let mut log_fault = status.log_fault;
         planted!(self.buggify(), HealthIgnoresLog, log_fault = None);
         facts.extend(log_fault.map(of_log_fault));
         let refusals = refusals.into_iter().filter(|(holds, ..)| *holds);
@@ -123,8 +123,10 @@ impl Service {
 
 fn of_log_fault(fault: LogFault) -> Fact {
     let kind = match fault {
-        LogFault::NoAppends | LogFault::CannotForward => FactKind::CutOff,
-        LogFault::NotCommitting => FactKind::NotCommitting,
+        LogFault::NoAppends | LogFault::CannotForward | LogFault::LinkLosesLarge => {
+            FactKind::CutOff
+        }
+        LogFault::NotCommitting | LogFault::QuorumLosesLarge => FactKind::NotCommitting,
         LogFault::Stuck | LogFault::Behind | LogFault::CatchingUp => FactKind::LogBehind,
     };
     kind.fact(fault.to_string())

@@ -16,7 +16,7 @@ use openraft::{
 };
 
 use crate::{
-    node::{peer_server::LOG_IS_FORKED, raft_node::RaftNode},
+    node::{peer_server::LOG_IS_FORKED, raft_node::RaftNode, wait_for_change},
     propose::priority_lanes::ProposeOptions,
     raft::{
         messages::{Convert, append_response, for_voter},
@@ -29,21 +29,13 @@ impl RaftNode {
     pub(crate) async fn handle(&self, peer: u64, call: PeerRequest) -> PeerResponse {
         match call {
             PeerRequest::Append(request) => {
-                let request = AppendEntriesRequest::from_message(request);
-                let from = request.vote;
-                if !self.append_guard.admits(&request).await {
-                    return PeerResponse::Refused(LOG_IS_FORKED.to_owned());
-                }
-                match self.raft.append_entries(request).await {
-                    Ok(response) => {
-                        self.note_append(peer, &from);
-                        PeerResponse::Append(append_response(response))
-                    }
-                    Err(error) => PeerResponse::Refused(with_causes(&error)),
-                }
+                self.append(peer, AppendEntriesRequest::from_message(request)).await
             }
             PeerRequest::Vote(request) => {
-                self.dial_forward_early(peer);
+                // So that the first writes for the winner need not wait for a connection.
+                if let Some(candidate) = self.peers.links.find(peer) {
+                    candidate.ping_forward();
+                }
                 match self.raft.vote(for_voter(&request, self.vote())).await {
                     Ok(response) => PeerResponse::Vote(response.into_message()),
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
@@ -73,6 +65,13 @@ impl RaftNode {
                 PeerResponse::Heartbeat(self.pong())
             }
             PeerRequest::Ping => PeerResponse::Heartbeat(self.pong()),
+            PeerRequest::Echo(bytes) => {
+                PeerResponse::Echo { bytes, failing_links: self.peers.links.in_doubt() }
+            }
+            PeerRequest::TestLinks => {
+                self.peers.links.test_large_messages();
+                PeerResponse::Heartbeat(self.pong())
+            }
             PeerRequest::Placement(report) => {
                 self.detector.placement_reports().insert(peer, report);
                 PeerResponse::Heartbeat(self.pong())
@@ -119,15 +118,23 @@ impl RaftNode {
         }
     }
 
-    fn vote(&self) -> Vote {
-        self.raft.server_metrics().borrow_watched().vote
+    /// Handles an append that came as a call, which is usually one of Raft's heartbeats.
+    async fn append(&self, peer: u64, request: AppendEntriesRequest<TypeConfig>) -> PeerResponse {
+        let from = request.vote;
+        if !self.append_guard.admits(&request).await {
+            return PeerResponse::Refused(LOG_IS_FORKED.to_owned());
+        }
+        match self.raft.append_entries(request).await {
+            Ok(response) => {
+                self.note_append(peer, &from);
+                PeerResponse::Append(append_response(response))
+            }
+            Err(error) => PeerResponse::Refused(with_causes(&error)),
+        }
     }
 
-    /// Connects to a candidate, so that the first writes for it need not wait for that.
-    fn dial_forward_early(&self, candidate: u64) {
-        let Some(link) = self.peers.links.find(candidate) else { return };
-        #[expect(clippy::disallowed_methods, reason = "a task for one call")]
-        mainstay_world::spawn(async move { drop(link.forward.call(&PeerRequest::Ping).await) });
+    fn vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
     }
 
     /// Processes a heartbeat from a peer.
@@ -159,7 +166,7 @@ impl RaftNode {
     /// Notes an append that a peer sent under `vote`.
     pub(crate) fn note_append(&self, peer: u64, vote: &Vote) {
         if vote.leader_id.term >= self.leadership.borrow().term {
-            self.detector.append_arrived(peer);
+            self.detector.append_arrived(peer, vote.leader_id.term);
         }
     }
 
@@ -231,12 +238,29 @@ impl RaftNode {
         }
     }
 
+    /// Waits while this leader's lease has only just run out, as it does when the round trip leaps.
+    /// openraft rejects writes then, and a follower's retry would cost another round trip.
+    async fn await_lease(&self) {
+        let mut leadership = self.leadership.clone();
+        while leadership.borrow_and_update().leads {
+            let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
+            let (Some(acked), timeouts) = (acked, self.peers.timeouts()) else { return };
+            let give_up = acked.0 + timeouts.leader_progress();
+            if acked.0.elapsed() < timeouts.lease()
+                || !wait_for_change(&mut leadership, give_up).await
+            {
+                return;
+            }
+        }
+    }
+
     /// Proposes what a follower forwarded; returns the outcomes in order.
     async fn propose_forwarded(
         &self,
         bodies: Vec<Bytes>,
         forward_options: ForwardOptions,
     ) -> Vec<Result<Applied, ProposalFailure>> {
+        self.await_lease().await;
         let leads = self.leadership.borrow().leads;
         let mut traced = forward_options.traced.into_iter().peekable();
         let submit = |(position, body)| {

@@ -1,0 +1,109 @@
+//! Whether the leader's log has reached a node since its start, or since a time without a leader.
+//!
+//! Pure: the caller supplies the terms and the indexes.
+
+/// The progress of one node towards being ready.
+#[derive(Debug, Default)]
+pub(crate) struct Recovery {
+    stage: Stage,
+    required: u64,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Stage {
+    #[default]
+    AwaitsLeader,
+    AwaitsEntries,
+    Done,
+}
+
+/// What a node knows at one time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RecoverySample {
+    /// Whether it has recently been in contact with a leader, or as the leader with a quorum.
+    pub(crate) has_contact: bool,
+    /// The term of the leader that it knows, and that of the last append that it has received.
+    pub(crate) known_term: u64,
+    pub(crate) append_term: u64,
+    pub(crate) committed_index: u64,
+    pub(crate) applied_index: u64,
+    pub(crate) applied_term: u64,
+}
+
+impl Recovery {
+    /// Starts over, because the contact with the leader was lost.
+    pub(crate) const fn restart(&mut self) {
+        self.stage = Stage::AwaitsLeader;
+    }
+
+    /// Records that the leader's log ends at `end`. A new leader overstates its commit index, and
+    /// may lose those entries.
+    pub(crate) fn limit_to(&mut self, end: u64) {
+        self.required = self.required.min(end);
+    }
+
+    pub(crate) fn advance(&mut self, sample: RecoverySample) {
+        if self.stage == Stage::AwaitsLeader {
+            self.required = sample.committed_index;
+            // An append may arrive before the node knows that its sender leads. The node's entries
+            // of an earlier term would then pass for those of the present leader.
+            if sample.has_contact && sample.append_term <= sample.known_term {
+                self.stage = Stage::AwaitsEntries;
+            }
+        }
+        if self.stage == Stage::AwaitsEntries
+            && sample.applied_index >= self.required
+            && sample.applied_term == sample.known_term
+        {
+            self.stage = Stage::Done;
+        }
+    }
+
+    pub(crate) fn is_done(&self) -> bool {
+        self.stage == Stage::Done
+    }
+
+    /// The commit index when the contact began. Entries up to it may have been overdue for long.
+    pub(crate) const fn required(&self) -> u64 {
+        self.required
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A node that has all of term 1, and is in contact with that term's leader.
+    const CURRENT: RecoverySample = RecoverySample {
+        has_contact: true,
+        known_term: 1,
+        append_term: 1,
+        committed_index: 70,
+        applied_index: 70,
+        applied_term: 1,
+    };
+
+    fn done_after<const N: usize>(samples: [RecoverySample; N]) -> [bool; N] {
+        let mut recovery = Recovery::default();
+        samples.map(|sample| {
+            recovery.advance(sample);
+            recovery.is_done()
+        })
+    }
+
+    #[test]
+    fn a_node_needs_a_leader_and_the_entries_that_were_committed_when_it_found_one() {
+        let alone = RecoverySample { has_contact: false, ..CURRENT };
+        let found = RecoverySample { committed_index: 90, ..CURRENT };
+        let caught_up = RecoverySample { committed_index: 95, applied_index: 90, ..CURRENT };
+        assert_eq!(done_after([alone, found, caught_up]), [false, false, true]);
+    }
+
+    #[test]
+    fn an_append_from_a_leader_that_is_not_known_yet_does_not_end_the_recovery() {
+        let first_append = RecoverySample { append_term: 5, ..CURRENT };
+        let known = RecoverySample { known_term: 5, committed_index: 120, ..first_append };
+        let caught_up = RecoverySample { applied_index: 120, applied_term: 5, ..known };
+        assert_eq!(done_after([first_append, known, caught_up]), [false, false, true]);
+    }
+}
