@@ -192,7 +192,10 @@ impl MembershipChanger {
                 ChangeRequest::Promote(*id)
             }
             MemberOperation::Remove { id } => ChangeRequest::Remove(*id),
-            MemberOperation::Describe(record) => ChangeRequest::Describe(record.clone()),
+            MemberOperation::Describe(record) => {
+                self.check_new_address(record).await?;
+                ChangeRequest::Describe(record.clone())
+            }
             MemberOperation::Reserve { peer_address, peer_urls, is_learner } => {
                 self.resolve_reservation(peer_address, peer_urls, *is_learner).await
             }
@@ -204,6 +207,29 @@ impl MembershipChanger {
                 ChangeRequest::SetPeerUrls { id: *id, peer_address, peer_urls }
             }
         })
+    }
+
+    /// Rejects a new peer address at which the member does not respond. Once that was recorded, a
+    /// node that restarts would know no other way to reach the member.
+    async fn check_new_address(&self, own: &MemberRecord) -> Result<(), MembershipError> {
+        let MembershipChangeContext { node, local_identity, .. } = &self.0.context;
+        let membership = Arc::clone(&node.peers.membership.borrow());
+        let (id, address) = (own.directory_id, &own.peer_address);
+        let Some(known) = membership.record(id) else { return Ok(()) };
+        let is_new = known.updated_by(own).peer_address != known.peer_address;
+        let is_from_operator =
+            local_identity.moved.new_address(id, &known.peer_address).as_ref() == Some(address);
+        if !is_new || is_from_operator || membership.records().count() == 1 {
+            return Ok(());
+        }
+        let channel = node.peers.links.anonymous_channel_to(address);
+        let why = match channel.call(&PeerRequest::BootstrapQuery).await {
+            Ok(PeerResponse::Bootstrap(found)) if found.record.directory_id == id => return Ok(()),
+            Ok(_other) => "another node responds there".to_owned(),
+            Err(RpcFailure::NotSent(why)) => why.to_string(),
+            Err(error) => error.to_string(),
+        };
+        Err(MembershipError::Unreachable { address: address.clone(), why })
     }
 
     /// A reservation, or the addition of the node that waits at `address` without a cluster.

@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_peer::message::{MemberOperation, MemberRequest};
+use mainstay_peer::message::{MemberOperation, MemberRequest, MembershipError};
 use mainstay_replica::versions::RESERVATIONS_FORMAT;
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
@@ -58,6 +58,11 @@ pub(crate) async fn keep_current(consensus: Consensus) {
                         "the cluster has updated the member record of this node"
                     )
                 }
+                Err(MembershipError::Unreachable { address, why }) => warn!(
+                    "the leader cannot reach this node at its advertised peer address {address} \
+                     ({why}), so the cluster keeps the old address; check advertise_peer_addr and \
+                     the firewall"
+                ),
                 Err(error) => {
                     warn!(%error, "the member record of this node could not be updated yet")
                 }

@@ -148,6 +148,35 @@ fn a_leader_is_reached_at_its_old_address_until_it_responds_at_its_recorded_one(
     is_served_through(&cluster, &[], "after the move");
 }
 
+#[test]
+fn an_advertised_address_is_recorded_only_if_the_member_responds_there() {
+    let mut cluster = Cluster::three();
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    cluster.put(follower, "the members are known", "v").expect("all three run");
+    for node in [follower, leader] {
+        let mut record = cluster.node(node).own_record();
+        let right = record.peer_address.clone();
+        cluster.move_to_another_port(node);
+        record.peer_address.clone_from(&cluster.list[node].peer_address);
+        let id = record.directory_id;
+        let rejected = change(&cluster, leader, &MemberOperation::Describe(record));
+        assert!(matches!(rejected, Err(MembershipError::Unreachable { .. })), "{rejected:?}");
+        assert_eq!(cluster.node(leader).status().members[&id].record.peer_address, right);
+    }
+}
+
+#[test]
+fn a_leader_records_another_name_for_its_own_address() {
+    let cluster = Cluster::three();
+    let leader = cluster.leader();
+    cluster.put(leader, "the members are known", "v").expect("all three run");
+    let mut record = cluster.node(leader).own_record();
+    record.peer_address = record.peer_address.replace("127.0.0.1", "localhost");
+    let update = MemberOperation::Describe(record);
+    let changed = wait_for("the name to be recorded", || change(&cluster, leader, &update).ok());
+    assert_ne!(changed.kind, MemberChangeKind::Unchanged);
+}
+
 /// Restarts a follower at another address, and requires that it is a working voter there.
 fn move_a_follower(cluster: &mut Cluster) {
     let leader = cluster.leader();
