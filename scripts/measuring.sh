@@ -249,6 +249,14 @@ cpu_us() { # PID...: the processor time of them all
     awk -v hz="$(getconf CLK_TCK)" '{ ticks += $12 + $13 } END { printf "%.0f", ticks * 1e6 / hz }'
 }
 
+idle_cpu_ms() { # SECONDS: the processor time that the nodes of a new cluster take in a second
+  local before
+  sleep 12 # until the work of the start is over
+  before="$(cpu_us "${mainstay_pids[@]}")"
+  sleep "$1"
+  calculate "($(cpu_us "${mainstay_pids[@]}") - $before) / 1000 / $1" 2
+}
+
 memory_mib() { # VmRSS|VmHWM|RssAnon PID...: the present, peak or unreclaimable memory, a line for each
   local pid
   for pid in "${@:2}"; do awk "/$1/ { printf \"%.0f\\n\", \$2 / 1024 }" "/proc/$pid/status"; done

@@ -130,12 +130,8 @@ idle() {
 
 section_quiet() { api=etcd on_each_side "$rounds" quiet; }
 quiet() {
-  local cpu
-  sleep 12 # until the work of the start is over
+  idle_cpu_ms "$seconds" >>"$work/$side.quiet.cpu"
   calculate "$(written_bytes "${mainstay_pids[@]}") / 2 ^ 20" 2 >>"$work/$side.quiet.mib"
-  cpu="$(cpu_us "${mainstay_pids[@]}")"
-  sleep "$seconds"
-  calculate "($(cpu_us "${mainstay_pids[@]}") - $cpu) / 1000 / $seconds" 2 >>"$work/$side.quiet.cpu"
   echo "  $side idle: $(tail -n 1 "$work/$side.quiet.cpu") ms of CPU a second" >&2
   run quiet-put put --clients 3 --rate 100 --keys 100
   run quiet-get get --clients 3 --rate 100 --keys 100
