@@ -16,6 +16,7 @@ const LAYERS: &[&[&str]] = &[
     &[
         "apply_lag",
         "batch_linger",
+        "batch_window",
         "error",
         "leader",
         "planted_bugs",
