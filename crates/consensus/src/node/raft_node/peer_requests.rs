@@ -16,6 +16,7 @@ use openraft::{
 };
 
 use crate::{
+    leader::KnownLeader,
     node::{peer_server::LOG_IS_FORKED, raft_node::RaftNode, wait_for_change},
     propose::priority_lanes::ProposeOptions,
     raft::{
@@ -242,7 +243,10 @@ impl RaftNode {
     /// openraft rejects writes then, and a follower's retry would cost another round trip.
     async fn await_lease(&self) {
         let mut leadership = self.leadership.clone();
-        while leadership.borrow_and_update().leads {
+        while matches!(
+            *leadership.borrow_and_update(),
+            KnownLeader { leads: true, alone: false, .. }
+        ) {
             let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
             let (Some(acked), timeouts) = (acked, self.peers.timeouts()) else { return };
             let give_up = acked.0 + timeouts.leader_progress();
