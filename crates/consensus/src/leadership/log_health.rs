@@ -195,6 +195,7 @@ impl Shared {
             has_contact: self.has_contact(leadership),
             known_term: leadership.term,
             append_term: self.detector.last_append_term(),
+            leader_end: self.leader_end(leadership),
             // A leader that has not responded to this node yet has said it with its appends.
             committed_index: self.committed(leadership).unwrap_or_else(|| self.own_commit()),
             applied_index: self.applied(),

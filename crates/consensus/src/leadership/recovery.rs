@@ -12,7 +12,7 @@ pub(crate) struct Recovery {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Stage {
     #[default]
-    AwaitsLeader,
+    AwaitsTerm,
     AwaitsEntries,
     Done,
 }
@@ -25,6 +25,8 @@ pub(crate) struct RecoverySample {
     /// The term of the leader that it knows, and that of the last append that it has received.
     pub(crate) known_term: u64,
     pub(crate) append_term: u64,
+    /// The last entry of the leader's log, if that is known.
+    pub(crate) leader_end: Option<u64>,
     pub(crate) committed_index: u64,
     pub(crate) applied_index: u64,
     pub(crate) applied_term: u64,
@@ -33,7 +35,7 @@ pub(crate) struct RecoverySample {
 impl Recovery {
     /// Starts over, because the contact with the leader was lost.
     pub(crate) const fn restart(&mut self) {
-        self.stage = Stage::AwaitsLeader;
+        self.stage = Stage::AwaitsTerm;
     }
 
     /// Records that the leader's log ends at `end`. A new leader overstates its commit index, and
@@ -43,18 +45,18 @@ impl Recovery {
     }
 
     pub(crate) fn advance(&mut self, sample: RecoverySample) {
-        if self.stage == Stage::AwaitsLeader {
-            self.required = sample.committed_index;
+        if self.stage == Stage::AwaitsTerm {
+            // Until an entry of its term is applied, not even the leader knows what is committed.
+            let has_term = sample.applied_term == sample.known_term;
+            let bound = sample.leader_end.filter(|_end| !has_term);
+            self.required = bound.unwrap_or(sample.committed_index);
             // An append may arrive before the node knows that its sender leads. The node's entries
             // of an earlier term would then pass for those of the present leader.
-            if sample.has_contact && sample.append_term <= sample.known_term {
+            if has_term && sample.has_contact && sample.append_term <= sample.known_term {
                 self.stage = Stage::AwaitsEntries;
             }
         }
-        if self.stage == Stage::AwaitsEntries
-            && sample.applied_index >= self.required
-            && sample.applied_term == sample.known_term
-        {
+        if self.stage == Stage::AwaitsEntries && sample.applied_index >= self.required {
             self.stage = Stage::Done;
         }
     }
@@ -78,6 +80,7 @@ mod tests {
         has_contact: true,
         known_term: 1,
         append_term: 1,
+        leader_end: None,
         committed_index: 70,
         applied_index: 70,
         applied_term: 1,
@@ -97,6 +100,24 @@ mod tests {
         let found = RecoverySample { committed_index: 90, ..CURRENT };
         let caught_up = RecoverySample { committed_index: 95, applied_index: 90, ..CURRENT };
         assert_eq!(done_after([alone, found, caught_up]), [false, false, true]);
+    }
+
+    #[test]
+    fn a_restarted_leader_does_not_take_its_unknown_commit_index_for_a_low_one() {
+        let (known_term, append_term, leader_end) = (8, 0, Some(178));
+        let elected =
+            RecoverySample { known_term, append_term, leader_end, committed_index: 0, ..CURRENT };
+        let mut recovery = Recovery::default();
+        recovery.advance(elected);
+        assert_eq!(recovery.required(), 178);
+        let (committed_index, applied_index, applied_term) = (180, 180, 8);
+        recovery.advance(RecoverySample {
+            committed_index,
+            applied_index,
+            applied_term,
+            ..elected
+        });
+        assert_eq!((recovery.required(), recovery.is_done()), (180, true));
     }
 
     #[test]
