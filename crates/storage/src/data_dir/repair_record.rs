@@ -17,6 +17,10 @@ use crate::{
 const FORMAT: u16 = 1;
 pub(crate) const FILE_NAME: &str = "repairs";
 
+/// A record that cannot be read counts as missing, and the start then skips the repair that it orders.
+/// So only a read error that lasts may have that effect.
+const READ_RETRIES: u32 = 3;
+
 /// The size limit of the record in bytes.
 pub const REPAIR_RECORD_BYTES_MAX: usize = 64 * 1024;
 
@@ -30,7 +34,13 @@ pub async fn load_repair_record(disk: &Arc<dyn Disk>) -> io::Result<Option<Vec<u
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,
     };
-    let read = disk.read_at(file, 0, record_file::BODY_AT + REPAIR_RECORD_BYTES_MAX).await;
+    let read_all = || disk.read_at(file, 0, record_file::BODY_AT + REPAIR_RECORD_BYTES_MAX);
+    let mut read = read_all().await;
+    for _retry in 0..READ_RETRIES {
+        if read.is_err() {
+            read = read_all().await;
+        }
+    }
     drop(disk.close(file));
     let bytes = read?;
     let header = FileHeader::from_bytes(&bytes, FileKind::RepairRecord, FORMAT).ok();

@@ -106,6 +106,22 @@ fn files_that_go_during_a_pass_are_no_damage() {
 }
 
 #[test]
+fn only_a_read_error_that_lasts_hides_the_record_of_repairs() {
+    let disk = FaultyDisk::new(1);
+    run_process(async {
+        let lane = disk.lane("log");
+        mainstay_storage::save_repair_record(&lane, b"a step").await.expect("is saved");
+        let load = async |left| {
+            let is_meant = |call: &Call, _name: &str| matches!(call, Call::Read(..));
+            disk.directory().refusal = Some(InjectedError { is_meant, errno: EIO, left });
+            mainstay_storage::load_repair_record(&lane).await.ok()
+        };
+        assert_eq!(load(3).await, Some(Some(b"a step".to_vec())));
+        assert_eq!(load(4).await, None);
+    });
+}
+
+#[test]
 fn only_a_read_error_that_lasts_is_damage() {
     let disk = FaultyDisk::new(1);
     run_process(async {
