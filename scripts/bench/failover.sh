@@ -1,19 +1,55 @@
 # Measures how long writes are interrupted when the leader is killed, paused or replaced by a
-# transfer, or when its disk stalls, and prints a table.
+# transfer, or when its disk stalls. It can also count the elections that a follower's bad link causes.
 #
-#   scripts/bench.sh failover [--rounds N] [--only SECTIONS] [--binary MAINSTAY STALLING]
-#                             [--keep-logs DIRECTORY]
+#   scripts/bench.sh failover [--rounds N] [--only SECTIONS] [--nodes N] [--etcd FILE] [--seconds N]
+#                             [--binary MAINSTAY STALLING] [--keep-logs DIRECTORY]
 #
-# Three real nodes run on loopback with default flags and data in a temporary directory. One client
-# that knows all endpoints writes continuously, with a timeout of 100 ms for each attempt. SECTIONS
-# are words of "kill transfer freeze stall" (default: all). The second program of --binary is
-# mainstay_on_a_stalling_disk, for the section stall.
+# Each section starts a new cluster of 3 or 5 real nodes (--nodes, default: 3) with default flags and
+# data in a temporary directory. SECTIONS are words of "kill transfer freeze stall loss reset"
+# (default: the first four). --etcd names an etcd binary, which kill, loss and reset then measure
+# after Mainstay. These three sections write through etcd's JSON gateway on both systems.
+#
+# kill: the leader is killed under continuous writes. A new write then begins at one of the other
+# nodes every 2 ms, without waiting for earlier ones, until one is acknowledged within 100 ms.
+#
+# transfer, freeze, stall: one client that knows all endpoints writes continuously, with a timeout of
+# 100 ms for each attempt. The second program of --binary is mainstay_on_a_stalling_disk, which only
+# stall needs.
+#
+# loss, reset: for --seconds (default: 300), one client sends the leader 20 writes a second, each with
+# a timeout of 1 s. In loss, one follower loses 30 % of the IP packets to and from the other nodes. In
+# reset, all connections between the leader and one follower are reset every second. Every node has
+# its own network namespace, so these sections need user namespaces and iproute2.
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 
-rounds=20 only="kill transfer freeze stall" stalling=""
+rounds=20 only="kill transfer freeze stall" nodes=3 seconds=300 etcd="" stalling=""
 operands=stalling read_options "$@"
-use_ports 25790
+[[ "$nodes" == [35] && "$rounds $seconds" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]] || usage
+[[ -z "$etcd" || -x "$etcd" ]] || fail "There is no etcd at $etcd; scripts/install-test-tools.sh installs one."
+use_ports 25790 "$nodes"
+mainstay_endpoints() { echo "$MAINSTAY_ENDPOINTS"; } # The harness would ask only three nodes.
+
+new_cluster() { # [PROGRAM]
+  local n founders=""
+  remove_cluster
+  for ((n = 0; n < nodes; n++)); do founders+="${founders:+,}$(founder "$n")"; done
+  for ((n = 0; n < nodes; n++)); do mainstay="${1:-$mainstay}" serve "$n" "$work" --bootstrap "$founders"; done
+}
+
+# Runs a section of elections.py on Mainstay and then on etcd. The figures go to $work/SECTION.SYSTEM.
+on_each_system() { # SECTION ROUNDS-OR-SECONDS [LAUNCHER...]
+  local system pid
+  remove_cluster
+  for system in mainstay ${etcd:+etcd}; do
+    background "${@:3}" python3 -B scripts/bench/elections.py "$1" "$system" "${!system}" "$work" \
+      "$MAINSTAY_PORT" "$nodes" "$2" >"$work/$1.$system"
+    pid=$!
+    wait "$pid" || fail "The section $1 failed for $system."
+    await_process "$pid"
+  done
+  note_causes "$1"
+}
 
 one_client() { bench --clients 1 --mode "$@"; }
 settle() { await_health && sleep 3; } # until the failure detectors have enough samples
@@ -24,8 +60,12 @@ note() { # SECTION MILLISECONDS
   printf '  %-8s round %2d: %8.1f ms\n' "$1" "$(wc -l <"$work/$1")" "$2" >&2
 }
 
-note_elections() { # SECTION: the causes with their counts, and the time from campaign to quorum
+note_elections() { # SECTION
   "$mainstay" detector --limit "$rounds" >"$work/elections"
+  note_causes "$1"
+}
+
+note_causes() { # SECTION: the causes in $work/elections, and the time from campaign to quorum
   sed -n 's/^election\t.*\tcause=\([a-z_]*\)\t.*/\1/p' "$work/elections" | sort | uniq -c | sort -rn |
     awk '{ printf "%s%s %s", (NR > 1 ? ", " : ""), $1, $2 } END { print "" }' >"$work/$1.causes"
   sed -n 's/^election\t.*\tpre_vote_ms=\([0-9]*\)\tvote_ms=\([0-9]*\)\t.*/\1 \2/p' "$work/elections" |
@@ -33,19 +73,15 @@ note_elections() { # SECTION: the causes with their counts, and the time from ca
 }
 
 section_kill() {
-  local leader
-  for _ in $(seq "$rounds"); do
-    settle
-    leader="$(mainstay_leader)"
-    note kill "$(one_client failover --kill-pid "${mainstay_pids[$leader]}" | field failover_ms)"
-    await_process "${mainstay_pids[$leader]}"
-    start_mainstay_node "$leader"
-  done
-  settle
-  note_elections kill
+  on_each_system kill "$rounds"
+  mv "$work/kill.mainstay" "$work/kill"
 }
 
+section_loss() { on_each_system loss "$seconds" unshare --map-root-user --net; }
+section_reset() { on_each_system reset "$seconds" unshare --map-root-user --net; }
+
 section_transfer() {
+  new_cluster
   for _ in $(seq "$rounds"); do
     settle
     one_client transfer >"$work/load.json"
@@ -57,6 +93,7 @@ section_transfer() {
 }
 
 section_freeze() {
+  new_cluster
   for _ in $(seq "$rounds"); do
     settle
     note freeze "$(one_client freeze --stop-pid "$(leader_pid)" | field longest_gap_ms)"
@@ -69,8 +106,7 @@ section_freeze() {
 section_stall() {
   local stalled next
   [[ -n "$stalling" ]] || stalling="$(build mainstay-tests mainstay_on_a_stalling_disk)"
-  remove_cluster
-  start_cluster "$work" "$stalling"
+  new_cluster "$stalling"
   for _ in $(seq "$rounds"); do
     settle
     sleep 10 # a leader that replaced one in trouble does not transfer the leadership before
@@ -98,16 +134,46 @@ row() { # TITLE SECTION WANTED-MEDIAN WANTED-WORST
 
 count() { [[ ! -e "$work/$1" ]] || echo "$2 $(wc -l <"$work/$1") $3"; } # FILE BEFORE AFTER
 
-run_sections "$only" start_cluster
-printf '\n%s; %s rounds each, milliseconds\n' "$(machine)" "$rounds"
-printf '%-52s %8s %8s   %-9s %-9s %s\n' "" median worst "wanted" "" "elections by cause"
-row "kill -9 of the leader to the next acknowledged write" kill "<= 450" "<= 800"
-row "planned transfer, longest time without one" transfer "" "<= 50"
-row "  the transfer itself" transfer.took "" ""
-row "leader frozen and woken, longest time without one" freeze "" "<= 1000"
-row "leader's disk stalled for 10 s, longest without one" stall "" "<= 1500"
-row "campaign to leader, after a kill" kill.campaign "" "< 152"
-row "campaign to leader, after a stall" stall.campaign "" "< 152"
-count stall.kept "a leader kept its title over its stall in" rounds
-count stall.back "leadership moved again after the stall in" rounds
-count transfer.others "another node than the wanted one won" transfers
+interruptions() {
+  printf '\n%s rounds each, milliseconds\n' "$rounds"
+  printf '%-52s %8s %8s   %-9s %-9s %s\n' "" median worst "wanted" "" "elections by cause"
+  row "kill -9 of the leader to the next acknowledged write" kill "<= 60" "<= 150"
+  row "  the same for etcd" kill.etcd "" ""
+  [[ ! -e "$work/kill.etcd" ]] ||
+    printf '%-52s %8s\n' "  ratio of Mainstay to etcd" "$(calculate "$(of kill) / $(of kill.etcd)" 3)"
+  row "planned transfer, longest time without one" transfer "" "<= 50"
+  row "  the transfer itself" transfer.took "" ""
+  row "leader frozen and woken, longest time without one" freeze "" "<= 1000"
+  row "leader's disk stalled for 10 s, longest without one" stall "" "<= 1500"
+  row "campaign to leader, after a kill" kill.campaign "" "< 152"
+  row "campaign to leader, after a stall" stall.campaign "" "< 152"
+  count stall.kept "a leader kept its title over its stall in" rounds
+  count stall.back "leadership moved again after the stall in" rounds
+  count transfer.others "another node than the wanted one won" transfers
+}
+
+link_row() { printf '%-32s %-9s %9s %14s %12s   %-24s %s\n' "$@"; }
+
+link_rows() { # TITLE SECTION
+  local system terms changes written faults causes
+  for system in mainstay etcd; do
+    [[ -e "$work/$2.$system" ]] || continue
+    read -r terms changes written faults <"$work/$2.$system"
+    causes=""
+    [[ "$system" == etcd ]] || causes="$(<"$work/$2.causes")"
+    link_row "$1" "$system" "$terms" "$changes" "$written" "$faults" "$causes"
+  done
+}
+
+bad_links() {
+  printf '\n%s seconds each\n' "$seconds"
+  link_row "" "" "new terms" "leader changes" "writes ok, %" "injected" "elections by cause"
+  link_rows "a follower loses 30 % of packets" loss
+  link_rows "a follower is reset every second" reset
+}
+
+run_sections "$only"
+printf '\n%s; %s nodes\n' "$(machine)" "$nodes"
+[[ -z "$etcd" ]] || "$etcd" --version | sed -n 1p
+[[ ! "$only" =~ kill|transfer|freeze|stall ]] || interruptions
+[[ ! "$only" =~ loss|reset ]] || bad_links

@@ -54,14 +54,18 @@ async def relay(source: asyncio.StreamReader, sink: asyncio.StreamWriter, link: 
 
 @dataclass
 class Cluster:
-    """Three members of one system, which all speak etcd's JSON gateway."""
+    """The members of one system, which all speak etcd's JSON gateway."""
 
     program: list[str]
     directory: Path
     first_port: int
     round_trip_ms: int
     sync_ms: int
+    members: range = MEMBERS
     processes: dict[int, subprocess.Popen[bytes]] = field(default_factory=dict)
+
+    def host(self, _member: int) -> str:
+        return "127.0.0.1"
 
     def port(self, member: int, kind: int) -> int:
         return self.first_port + 10 * member + kind
@@ -70,7 +74,7 @@ class Cluster:
         is_native = self.program[-1] == "serve"
 
         def address(of: int, kind: int) -> str:
-            return f"{'' if is_native else 'http://'}127.0.0.1:{self.port(of, kind)}"
+            return f"{'' if is_native else 'http://'}{self.host(of)}:{self.port(of, kind)}"
 
         names = (
             ["client-addr", "peer-addr", "advertise-peer-addr", "bootstrap"]
@@ -78,13 +82,16 @@ class Cluster:
             else ["listen-client-urls", "listen-peer-urls", "initial-advertise-peer-urls"]
             + ["initial-cluster", "advertise-client-urls"]
         )
-        founders = ",".join(f"m{it}={address(it, PROXY)}" for it in MEMBERS)
+        founders = ",".join(f"m{it}={address(it, PROXY)}" for it in self.members)
         own = [address(member, kind) for kind in (CLIENT, PEER, PROXY)]
         addresses = dict(zip(names, [*own, founders, own[CLIENT]], strict=False))
         return {"name": f"m{member}", "data-dir": f"{self.directory}/m{member}", **addresses}
 
+    def command(self, member: int) -> list[str]:
+        return [*self.program, *(f"--{name}={it}" for name, it in self.flags(member).items())]
+
     def start(self, member: int) -> None:
-        command = [*self.program, *(f"--{name}={it}" for name, it in self.flags(member).items())]
+        command = self.command(member)
         if self.sync_ms:
             syncs = "fsync,fdatasync"
             command[:0] = ["strace", "--follow-forks", "--seccomp-bpf", "--output=/dev/null"]
@@ -118,7 +125,7 @@ class Cluster:
         with contextlib.suppress(OSError, ValueError):
             async with asyncio.timeout(timeout_s):
                 port = self.port(member, CLIENT)
-                reader, writer = await asyncio.open_connection("127.0.0.1", port)
+                reader, writer = await asyncio.open_connection(self.host(member), port)
                 with contextlib.closing(writer):
                     head = f"POST /v3/{path} HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n"
                     writer.write((head + body).encode())
@@ -127,29 +134,31 @@ class Cluster:
                         return dict(json.loads(document))
         return None
 
-    async def write(self, member: int) -> bool:
-        return await self.call(member, "kv/put", '{"key": "aw=="}') is not None
+    async def write(self, member: int, timeout_s: float = REQUEST_TIMEOUT_S) -> bool:
+        return await self.call(member, "kv/put", '{"key": "aw=="}', timeout_s) is not None
 
-    async def seconds_to_write(self, members: list[int]) -> float:
-        """Begins a write every 50 ms, at the members in turn, until one succeeds."""
+    async def seconds_to_write(
+        self, members: list[int], interval_s: float = 0.05, timeout_s: float = REQUEST_TIMEOUT_S
+    ) -> float:
+        """Begins a write every `interval_s`, at the members in turn, until one succeeds."""
         began, written = time.monotonic(), asyncio.Event()
 
         async def attempt(member: int) -> None:
-            if await self.write(member):
+            if await self.write(member, timeout_s):
                 written.set()
 
         async with asyncio.timeout(WAIT_MAX_S), asyncio.TaskGroup() as attempts:
             for member in itertools.cycle(members):
                 attempts.create_task(attempt(member))
                 with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(written.wait(), 0.05)
+                    await asyncio.wait_for(written.wait(), interval_s)
                     break
             return time.monotonic() - began
 
     async def leader(self) -> int:
         async with asyncio.timeout(WAIT_MAX_S):
             while True:
-                for member in MEMBERS:
+                for member in self.members:
                     status = await self.call(member, "maintenance/status")
                     if status and status.get("leader") == status["header"]["member_id"]:
                         return member
@@ -168,16 +177,16 @@ class Cluster:
     async def measure(self, kills: int) -> str:
         """The two cells of this system."""
         self.directory.mkdir()
-        proxies = [await self.proxy(member) for member in MEMBERS]
+        proxies = [await self.proxy(member) for member in self.members]
         writes = "no cluster"
         try:
-            for member in MEMBERS:
+            for member in self.members:
                 self.start(member)
-            await self.seconds_to_write(list(MEMBERS))
+            await self.seconds_to_write(list(self.members))
             await asyncio.sleep(SETTLE_S)
             written = 0
             for number in range(QUIET_WRITES):
-                written += await self.write(number % len(MEMBERS))
+                written += await self.write(number % len(self.members))
                 await asyncio.sleep(0.5)
             writes = f"{written} of {QUIET_WRITES}"
             failovers = [await self.failover_ms() for _ in range(kills)]
