@@ -10,10 +10,7 @@ use mainstay_codec::{FileHeader, FileKind};
 use mainstay_world::Disk;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    disk::{record_file, retrying_disk::RetryingDisk},
-    identity::Identity,
-};
+use crate::{disk::record_file, identity::Identity};
 
 /// The newest format of the file that this program can read; it writes this format.
 const FORMAT: u16 = 1;
@@ -38,14 +35,10 @@ impl AddressChange {
     /// # Errors
     /// The error of the disk; `InvalidData` if the file is damaged or of a newer format.
     pub async fn load_all(disk: &Arc<dyn Disk>, identity: &Identity) -> io::Result<Vec<Self>> {
-        let disk = RetryingDisk::over(Arc::clone(disk));
-        let file = match disk.open(FILE_NAME).await {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            opened => opened?,
+        let Some(bytes) = record_file::read(disk, FILE_NAME, BODY_LEN_MAX).await? else {
+            return Ok(Vec::new());
         };
-        let read = disk.read_at(file, 0, record_file::BODY_AT + BODY_LEN_MAX).await;
-        drop(disk.close(file));
-        from_bytes(&read?, identity)
+        from_bytes(&bytes, identity)
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is damaged"))
     }
 

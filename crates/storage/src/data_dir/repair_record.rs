@@ -8,18 +8,11 @@ use std::{io, sync::Arc};
 use mainstay_codec::{FileHeader, FileKind};
 use mainstay_world::Disk;
 
-use crate::{
-    disk::{record_file, retrying_disk::RetryingDisk},
-    identity::Identity,
-};
+use crate::{disk::record_file, identity::Identity};
 
 /// The newest format of the file that this program can read; it writes this format.
 const FORMAT: u16 = 1;
 pub(crate) const FILE_NAME: &str = "repairs";
-
-/// A record that cannot be read counts as missing, and the start then skips the repair that it orders.
-/// So only a read error that lasts may have that effect.
-const READ_RETRIES: u32 = 3;
 
 /// The size limit of the record in bytes.
 pub const REPAIR_RECORD_BYTES_MAX: usize = 64 * 1024;
@@ -29,20 +22,9 @@ pub const REPAIR_RECORD_BYTES_MAX: usize = 64 * 1024;
 /// # Errors
 /// The error of the disk; `InvalidData` if the file is damaged.
 pub async fn load_repair_record(disk: &Arc<dyn Disk>) -> io::Result<Option<Vec<u8>>> {
-    let disk = RetryingDisk::over(Arc::clone(disk));
-    let file = match disk.open(FILE_NAME).await {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        opened => opened?,
+    let Some(bytes) = record_file::read(disk, FILE_NAME, REPAIR_RECORD_BYTES_MAX).await? else {
+        return Ok(None);
     };
-    let read_all = || disk.read_at(file, 0, record_file::BODY_AT + REPAIR_RECORD_BYTES_MAX);
-    let mut read = read_all().await;
-    for _retry in 0..READ_RETRIES {
-        if read.is_err() {
-            read = read_all().await;
-        }
-    }
-    drop(disk.close(file));
-    let bytes = read?;
     let header = FileHeader::from_bytes(&bytes, FileKind::RepairRecord, FORMAT).ok();
     let body = header.and_then(|_header| record_file::body(&bytes));
     let damaged = || io::Error::new(io::ErrorKind::InvalidData, "the file repairs is damaged");

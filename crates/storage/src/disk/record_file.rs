@@ -8,9 +8,12 @@ use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileHeader, checksum};
-use mainstay_world::Disk;
+use mainstay_world::{Disk, sleep};
 
-use crate::disk::retrying_disk::RetryingDisk;
+use crate::disk::{
+    lenient_read::{READ_ATTEMPTS, READ_PAUSE},
+    retrying_disk::RetryingDisk,
+};
 
 /// The suffix of files that are not yet complete.
 pub(crate) const TEMPORARY: &str = ".tmp";
@@ -39,6 +42,29 @@ pub(crate) fn body(bytes: &[u8]) -> Option<&[u8]> {
     let len = &front[FILE_HEADER_LEN..];
     let is_whole = len == u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes();
     (is_whole && sum == checksum(checksum(0, front), body).to_le_bytes()).then_some(body)
+}
+
+/// The bytes of a file whose body has at most `body_len_max`; `None` if there is no such file. Only a
+/// read error that lasts is returned, because some callers then go on without the record.
+pub(crate) async fn read(
+    disk: &Arc<dyn Disk>,
+    name: &str,
+    body_len_max: usize,
+) -> io::Result<Option<Bytes>> {
+    let disk = RetryingDisk::over(Arc::clone(disk));
+    let file = match disk.open(name).await {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+    let mut read = disk.read_at(file, 0, BODY_AT + body_len_max).await;
+    for _retry in 0..READ_ATTEMPTS {
+        if read.is_err() {
+            sleep(READ_PAUSE).await;
+            read = disk.read_at(file, 0, BODY_AT + body_len_max).await;
+        }
+    }
+    drop(disk.close(file));
+    read.map(Some)
 }
 
 /// Replaces the file; the new one is durable when this returns. After an error, the old one may
