@@ -16,7 +16,7 @@ use std::{
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    channel::RpcFailure,
+    channel::{RpcChannel, RpcFailure},
     handshake::LocalIdentity,
     member_record::{MemberRecord, Reservation},
     membership::StoredMembership,
@@ -223,12 +223,10 @@ impl MembershipChanger {
             return Ok(());
         }
         let channel = node.peers.links.anonymous_channel_to(address);
-        let why = match channel.call(&PeerRequest::BootstrapQuery).await {
-            Ok(PeerResponse::Bootstrap(found)) if found.record.directory_id == id => return Ok(()),
-            Ok(_other) => "another node responds there".to_owned(),
-            Err(RpcFailure::NotSent(why)) => why.to_string(),
-            Err(error) => error.to_string(),
-        };
+        if query_state(&channel, address).await?.record.directory_id == id {
+            return Ok(());
+        }
+        let why = "another node responds there".to_owned();
         Err(MembershipError::Unreachable { address: address.clone(), why })
     }
 
@@ -320,21 +318,13 @@ impl MembershipChanger {
     }
 
     async fn query_node(&self, address: &str) -> Result<JoiningNode, MembershipError> {
-        let unreachable =
-            |why: String| MembershipError::Unreachable { address: address.to_owned(), why };
         let (channel, peer_versions) = self.0.context.node.peers.links.channel_to(address);
-        let response = channel.call(&PeerRequest::BootstrapQuery).await;
+        let state = query_state(&channel, address).await;
         if let Some(why) = peer_versions.incompatibility() {
             let address = address.to_owned();
             return Err(MembershipError::Protocol { address, why: why.to_string() });
         }
-        let state: BootstrapState = match response {
-            Ok(PeerResponse::Bootstrap(state)) => state,
-            Ok(_other) => return Err(unreachable("it gave an answer of another kind".to_owned())),
-            Err(RpcFailure::NotSent(why)) => return Err(unreachable(why.to_string())),
-            Err(error) => return Err(unreachable(error.to_string())),
-        };
-        let BootstrapState { cluster_id, record, formats, .. } = state;
+        let BootstrapState { cluster_id, record, formats, .. } = state?;
         Ok(JoiningNode { record, cluster_id, formats })
     }
 
@@ -569,4 +559,18 @@ fn joint_configuration(
     let records = membership.records().map(|(id, record)| (*id, record.clone()));
     // openraft refuses the change itself if the new voters are not valid.
     Membership::new(voters, records.collect::<BTreeMap<_, _>>()).ok()
+}
+
+/// Asks the node at `address` who it is.
+async fn query_state(
+    channel: &RpcChannel,
+    address: &str,
+) -> Result<BootstrapState, MembershipError> {
+    let why = match channel.call(&PeerRequest::BootstrapQuery).await {
+        Ok(PeerResponse::Bootstrap(state)) => return Ok(state),
+        Ok(_other) => "it gave an answer of another kind".to_owned(),
+        Err(RpcFailure::NotSent(why)) => why.to_string(),
+        Err(error) => error.to_string(),
+    };
+    Err(MembershipError::Unreachable { address: address.to_owned(), why })
 }
