@@ -304,6 +304,8 @@ impl ArchiverLoop {
         if is_inventory_requested && !self.is_writing() || self.is_poll_due() {
             self.poll_tail(&archive).await?;
             self.record_poll(started);
+        } else if self.has_progress_without_writes() {
+            self.publish_progress();
         }
         self.maintain(&archive, identity).await?;
 

@@ -157,8 +157,16 @@ impl ArchiverLoop {
         Ok(())
     }
 
+    /// Whether a follower has applied entries that change no key, such as the grant of a lease. It
+    /// would otherwise count them as unarchived writes until its next poll.
+    pub(super) fn has_progress_without_writes(&self) -> bool {
+        let complete = self.shared.state.borrow().complete.map(|(sequence, _at)| sequence);
+        let applied = self.checkpoints.newest().map(|newest| newest.sequence);
+        !self.is_leader && !self.is_behind() && applied > complete
+    }
+
     /// On a node that does not write: notes up to when the archive is known to be complete.
-    fn publish_progress(&mut self) {
+    pub(super) fn publish_progress(&mut self) {
         let (Some(tail), Some(newest)) = (self.chain.state.tail(), self.checkpoints.newest())
         else {
             return;
