@@ -22,6 +22,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("codec", &[]),
     ("world", &[]),
     ("failure-detector", &[]),
+    ("leadership", &[]),
     ("resilience", &[]),
     ("object-store", &["world"]),
     ("kv", &["codec"]),
@@ -29,10 +30,13 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("roles", &["kv"]),
     ("diagnosis", &["api"]),
     ("storage", &["codec", "world"]),
-    ("peer", &["codec", "world", "kv", "storage", "replica", "resilience"]),
+    ("peer", &["codec", "world", "kv", "storage", "replica", "leadership", "resilience"]),
     ("repair", &["codec", "world", "kv", "storage", "replica", "peer", "consensus"]),
     ("replica", &["codec", "world", "kv", "storage"]),
-    ("consensus", &["codec", "world", "kv", "replica", "storage", "peer", "failure-detector"]),
+    (
+        "consensus",
+        &["codec", "world", "kv", "replica", "storage", "peer", "failure-detector", "leadership"],
+    ),
     ("service", &["codec", "world", "kv", "consensus", "diagnosis", "resilience"]),
     (
         "disaster-recovery",
@@ -197,8 +201,17 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
 ];
 
 /// Crates without I/O, clock, threads, async code or logging.
-const PURE: &[&str] =
-    &["api", "checkers", "codec", "diagnosis", "kv", "failure-detector", "resilience", "roles"];
+const PURE: &[&str] = &[
+    "api",
+    "checkers",
+    "codec",
+    "diagnosis",
+    "kv",
+    "failure-detector",
+    "leadership",
+    "resilience",
+    "roles",
+];
 
 #[test]
 fn crates_depend_downwards_only() {

@@ -1,23 +1,23 @@
-//! Decides when to request an election, and when and to whom to hand leadership over.
+//! Measures what decides about elections and leadership transfers, and performs them.
+//!
+//! The decisions themselves are made by the pure crate `mainstay_leadership`. [`task`] gives it the
+//! [`facts`], and performs its steps. The other modules supply those facts, or serve that task.
 //!
 //! [`heartbeats`] reports this node's health to the others, as often as [`heartbeat_schedule`]
-//! says. [`failure_detection`] judges what they report, [`local_health`] and [`partial_partition`]
-//! judge this node, and [`campaign`] acts on both.
+//! says. [`failure_detection`] judges what they report, and [`local_health`] judges this node.
 //! [`log_health`] judges the path of the log: [`replication_watch`] follows each member with
-//! [`log_progress`], [`recovery`] says when a node has caught up after an outage, and
-//! [`resignation`] says when a leader gives way because of its links.
-//! [`transfer`] hands leadership to another voter, [`election_timing`] times a campaign,
-//! [`election_history`] records past elections, and [`raft_observer`] follows openraft's metrics.
-//! [`placement`] exchanges [`placement_reports`], and moves the leader as [`slowness`] and
-//! [`preferred_zone`] advise. [`option_exchange`] moves it away from a node whose options do not
-//! suffice for the stored rules.
+//! [`log_progress`], and [`recovery`] says when a node has caught up after an outage.
+//! [`placement_exchange`] sends the verdict of [`slowness`] and collects [`placement_reports`].
+//! [`option_exchange`] learns the options of the other voters.
 //!
-//! It does not decide who wins: openraft and the voters do, and no decision made here can make an
-//! election unsafe.
+//! [`transfer`] transfers leadership to another voter, and [`raft_observer`] follows openraft's
+//! metrics. [`election_recorder`] explains each election, with the help of [`election_timing`], and
+//! [`election_history`] keeps the explanations.
 
-pub(crate) mod campaign;
 pub(crate) mod election_history;
+pub(crate) mod election_recorder;
 mod election_timing;
+pub(crate) mod facts;
 pub(crate) mod failure_detection;
 mod heartbeat_schedule;
 pub(crate) mod heartbeats;
@@ -25,13 +25,11 @@ pub(crate) mod local_health;
 pub(crate) mod log_health;
 mod log_progress;
 pub(crate) mod option_exchange;
-mod partial_partition;
-pub(crate) mod placement;
+pub(crate) mod placement_exchange;
 pub(crate) mod placement_reports;
-mod preferred_zone;
 pub(crate) mod raft_observer;
 mod recovery;
 mod replication_watch;
-mod resignation;
 mod slowness;
+pub(crate) mod task;
 pub(crate) mod transfer;

@@ -325,7 +325,10 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let notice = *self.transfer_notice.lock().unwrap_or_else(PoisonError::into_inner);
-        let cause = notice.cause.for_peer(self.links.peer_versions().protocol(self.link.node_id));
+        let cause = message::cause_for_peer(
+            notice.cause,
+            self.links.peer_versions().protocol(self.link.node_id),
+        );
         let mut request: message::TransferRequest = request.into_message();
         if !notice.has_caught_up {
             request.last_log_id = None;

@@ -31,7 +31,24 @@ impl NodeHandle {
 
     /// The last entry of this node's log, synced or not; 0 if it is empty.
     pub(crate) fn log_end(&self) -> u64 {
-        self.raft.data_metrics().borrow_watched().last_log.map_or(0, |last| last.index)
+        self.last_entry().1
+    }
+
+    /// The term and the index of that entry; zeros if there is none.
+    pub(crate) fn last_entry(&self) -> (u64, u64) {
+        let last = self.raft.data_metrics().borrow_watched().last_log;
+        last.map_or((0, 0), |last| (last.leader_id.term, last.index))
+    }
+
+    /// The number of entries of this leader's log that a member may lack.
+    pub(crate) fn behind(&self, id: u64) -> u64 {
+        // The log begins at index 0, so a member that has acknowledged nothing lacks one more.
+        let acknowledged = self.matched(id).map_or(0, |index| index + 1);
+        (self.log_end() + 1).saturating_sub(acknowledged)
+    }
+
+    pub(crate) fn has_failed_storage(&self) -> bool {
+        self.storage.failure().borrow().is_some()
     }
 
     /// The last entry that a member has acknowledged to this node as its leader.

@@ -127,6 +127,13 @@ impl RpcChannel {
         outcome
     }
 
+    /// Sends a call in the background, and ignores its outcome.
+    pub fn notify(&self, call: PeerRequest) {
+        let channel = self.clone();
+        #[expect(clippy::disallowed_methods, reason = "a task for one call")]
+        world::spawn(async move { drop(channel.call(&call).await) });
+    }
+
     /// The number of failed calls since the start.
     pub fn failures(&self) -> u64 {
         self.failures.load(Ordering::Relaxed)

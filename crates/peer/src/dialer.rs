@@ -7,7 +7,11 @@
 use std::{
     collections::VecDeque,
     future::poll_fn,
-    sync::Arc,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
@@ -51,6 +55,8 @@ pub struct Dialer {
     pub traffic: PeerTrafficCounters,
     /// What was measured of the peer.
     pub times: LinkTimes,
+    /// Whether the peer's port has refused the last attempt to connect.
+    pub is_refused: Arc<AtomicBool>,
 }
 
 /// An open connection.
@@ -69,14 +75,18 @@ impl Dialer {
             peer_versions: PeerVersionTable::default(),
             traffic: PeerTrafficCounters::default(),
             times: OwnTimes::new(own.floors()).new_link(),
+            is_refused: Arc::default(),
         }
     }
 
     /// One attempt to connect and perform the handshake.
     async fn dial(&self) -> Result<Connection, Arc<str>> {
         let dialled = world::timeout(RESPONSE_MAX, async {
-            let stream = self.net.connect(&self.address).await.map_err(FrameError::from)?;
-            let (mut reader, mut writer) = split(stream);
+            let stream = self.net.connect(&self.address).await;
+            let error_kind = stream.as_ref().err().map(io::Error::kind);
+            let is_refused = error_kind == Some(io::ErrorKind::ConnectionRefused);
+            self.is_refused.store(is_refused, Ordering::Relaxed);
+            let (mut reader, mut writer) = split(stream.map_err(FrameError::from)?);
             let hello = self.local_identity.hello(self.kind);
             let theirs = connect(&mut reader, &mut writer, &hello).await?;
             if authentication::is_due(theirs.1.protocol, hello.cluster_id, theirs.0.cluster_id) {

@@ -4,6 +4,9 @@
 //! newest response to a heartbeat. Links follow the membership; a peer whose address changes gets a
 //! new link once it responds there.
 
+mod crash_evidence;
+mod quality;
+
 use std::{
     collections::BTreeMap,
     sync::{
@@ -20,6 +23,7 @@ use mainstay_replica::{
 use mainstay_world::{self as world, Instant, Net};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 
+use self::{crash_evidence::IncomingConnections, quality::LinkQuality};
 use crate::{
     address_change::AddressSearch,
     channel::RpcChannel,
@@ -29,7 +33,7 @@ use crate::{
     large_messages::LargeMessageTest,
     link_times::{LinkTimes, OwnTimes},
     member_record::MemberRecord,
-    message::{HeartbeatResponse, PeerRequest},
+    message::HeartbeatResponse,
     read_acks::ReadAcks,
     sample_buffer::SampleBuffer,
     timeouts::SharedTimeouts,
@@ -65,6 +69,8 @@ pub struct Link {
     last_heartbeat: Mutex<LastHeartbeat>,
     round_trips: DurationHistogram,
     has_failed_proof: AtomicBool,
+    quality: Mutex<LinkQuality>,
+    is_refused: Arc<AtomicBool>,
 }
 
 /// The newest response to a heartbeat.
@@ -97,6 +103,8 @@ impl Link {
             last_heartbeat: Mutex::default(),
             round_trips: DurationHistogram::default(),
             has_failed_proof: AtomicBool::default(),
+            quality: Mutex::default(),
+            is_refused: Arc::clone(&dialer.is_refused),
         }
     }
 
@@ -115,13 +123,6 @@ impl Link {
         if let Ok(mut connector) = self.log.try_lock() {
             connector.start_early();
         }
-    }
-
-    /// Opens or tests the forward connection in the background.
-    pub fn ping_forward(&self) {
-        let forward = self.forward.clone();
-        #[expect(clippy::disallowed_methods, reason = "a task for one call")]
-        world::spawn(async move { drop(forward.call(&PeerRequest::Ping).await) });
     }
 
     /// Whether a connection for writes or for the log has fallen silent since the last call, although
@@ -157,7 +158,28 @@ impl Link {
         let round_trip = sent_at.elapsed();
         self.round_trips.record(round_trip);
         self.round_trip_samples.record(round_trip);
+        self.quality().record_response(sent_at + round_trip, round_trip);
         *self.lock() = LastHeartbeat { sent_at: Some(sent_at), round_trip, pong: Some(pong) };
+    }
+
+    /// Records a heartbeat that got no response.
+    pub fn record_failure(&self) {
+        self.quality().record_failure();
+    }
+
+    /// Whether the peer responds, but heartbeats were lost or held up in the last seconds.
+    pub fn is_lossy(&self) -> bool {
+        self.quality().is_lossy(Instant::now()) && self.is_healthy()
+    }
+
+    /// Whether the peer does not respond, and the link was lossy when it last did.
+    pub fn was_lossy_before_silence(&self) -> bool {
+        !self.is_healthy() && self.quality().was_lossy_at_last_response()
+    }
+
+    /// Whether the peer's port has refused the last attempt to connect.
+    fn is_refused(&self) -> bool {
+        self.is_refused.load(Ordering::Relaxed)
     }
 
     /// The round trips of all completed heartbeats.
@@ -182,9 +204,10 @@ impl Link {
     }
 
     /// Whether the peer may lead in `term`: it responded recently, and did not deny it in this term
-    /// or a later one.
-    pub fn may_lead(&self, term: u64) -> bool {
-        self.recent_pong().is_some_and(|pong| pong.leads || pong.term < term)
+    /// or a later one. A response to a heartbeat from before `elected_at` may be a candidate's.
+    pub fn may_lead(&self, term: u64, elected_at: Option<Instant>) -> bool {
+        let is_outdated = self.last_heartbeat().sent_at <= elected_at;
+        self.recent_pong().is_some_and(|pong| pong.leads || pong.term < term || is_outdated)
     }
 
     /// Whether the peer responded recently.
@@ -205,6 +228,10 @@ impl Link {
     /// Whether a failed proof was recorded since the last call.
     pub fn take_failed_proof(&self) -> bool {
         self.has_failed_proof.swap(false, Ordering::Relaxed)
+    }
+
+    fn quality(&self) -> MutexGuard<'_, LinkQuality> {
+        self.quality.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock(&self) -> MutexGuard<'_, LastHeartbeat> {
@@ -231,6 +258,7 @@ pub struct PeerLinks {
     force_purge: watch::Sender<u64>,
     links: Mutex<BTreeMap<u64, MemberLink>>,
     peer_changes: watch::Sender<()>,
+    incoming: IncomingConnections,
 }
 
 struct MemberLink {
@@ -256,10 +284,12 @@ impl PeerLinks {
             force_purge: watch::Sender::new(0),
             links: Mutex::default(),
             peer_changes: watch::Sender::new(()),
+            incoming: IncomingConnections::default(),
         }
     }
 
-    /// Notes that a peer has started, is heard again, or has failed to prove the secret.
+    /// Notes that a peer has started, is heard again, has crashed, has seen its leader crash, or has
+    /// failed to prove the secret.
     pub fn note_peer_change(&self) {
         self.peer_changes.send_replace(());
     }
@@ -397,6 +427,7 @@ impl PeerLinks {
             removal: self.removal.clone(),
             peer_versions: self.peer_versions.clone(),
             traffic: self.traffic.clone(),
+            is_refused: Arc::default(),
         }
     }
 

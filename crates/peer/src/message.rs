@@ -34,8 +34,8 @@ pub use self::{
     bootstrap::{BootstrapState, ClusterAssignment},
     copies::{CopyRequest, CopyResponse, KnownMembers, LogOutline, NodePhase},
     hashes::{HashRequest, HashResponse},
-    heartbeat::{DiskPressure, FaultReport, HeartbeatRequest},
-    leader_change::{Election, ElectionCause, ElectionPhases},
+    heartbeat::{DiskPressure, FaultReport, HeartbeatRequest, LinkReport},
+    leader_change::{Election, ElectionPhases, cause_for_peer},
     leader_transfer::{CompletedLeaderTransfer, HandOverError},
     members::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest},
     membership_error::MembershipError,
@@ -49,12 +49,13 @@ pub use self::{
     secret::{ClusterSecretRequest, ClusterSecretResponse, SecretBytes},
     trace::SpanContext,
 };
+pub use mainstay_leadership::ElectionCause;
 use mainstay_replica::{
     proposed_options::ProposedOptions,
     versions::{
         CLAIMS_SINCE, COMPARISONS_SINCE, COPIES_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
-        LINK_TESTS_SINCE, LOSS_RECORDS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE, PROOFS_SINCE,
-        REPAIRS_SINCE,
+        LINK_REPORTS_SINCE, LINK_TESTS_SINCE, LOSS_RECORDS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE,
+        PROOFS_SINCE, REPAIRS_SINCE,
     },
 };
 
@@ -151,6 +152,8 @@ pub enum PeerRequest {
     /// A connection of the sender has fallen silent, so the receiver should test its links, too. The
     /// response is that to a ping.
     TestLinks,
+    /// As [`Self::HeartbeatWithFaults`], from a node that has lossy links or has seen its leader crash.
+    HeartbeatWithLinks(HeartbeatRequest, FaultReport, LinkReport),
 }
 
 /// What the leader is told about a batch of forwarded proposals.
@@ -178,6 +181,7 @@ impl PeerRequest {
             Self::Options => OPTIONS_SINCE,
             Self::RecordLoss(_) => LOSS_RECORDS_SINCE,
             Self::Echo(_) | Self::TestLinks => LINK_TESTS_SINCE,
+            Self::HeartbeatWithLinks(..) => LINK_REPORTS_SINCE,
             _ => 0,
         }
     }
@@ -194,8 +198,7 @@ pub enum PeerResponse {
     Vote(VoteResponse),
     /// To [`PeerRequest::TransferLeader`].
     TransferLeader(Result<(), TransferError>),
-    /// To [`PeerRequest::Heartbeat`], [`PeerRequest::HeartbeatWithFaults`], [`PeerRequest::Ping`]
-    /// and [`PeerRequest::Downtimes`].
+    /// To every kind of heartbeat, to [`PeerRequest::Ping`] and to [`PeerRequest::Downtimes`].
     Heartbeat(HeartbeatResponse),
     /// To [`PeerRequest::HandOver`].
     HandedOver(Result<CompletedLeaderTransfer, HandOverError>),

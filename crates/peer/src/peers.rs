@@ -63,8 +63,23 @@ impl Peers {
 
     /// How many of the other voters have not responded to this node lately.
     pub fn unheard_voters(&self) -> u64 {
+        self.count_other_voters(|id| !self.links.is_healthy(id))
+    }
+
+    /// How many of the other voters respond to this node over a link that has lost packets recently.
+    pub fn lossy_links(&self) -> u64 {
+        self.count_other_voters(|id| self.links.find(id).is_some_and(|link| link.is_lossy()))
+    }
+
+    /// How many of the unheard voters had a lossy link before they fell silent.
+    pub fn silent_lossy_links(&self) -> u64 {
+        self.count_other_voters(|id| {
+            self.links.find(id).is_some_and(|link| link.was_lossy_before_silence())
+        })
+    }
+
+    fn count_other_voters(&self, counts: impl Fn(u64) -> bool) -> u64 {
         let membership = Arc::clone(&self.membership.borrow());
-        let others = membership.voter_ids().filter(|id| *id != self.node_id);
-        others.filter(|id| !self.links.is_healthy(*id)).count() as u64
+        membership.voter_ids().filter(|id| *id != self.node_id && counts(*id)).count() as u64
     }
 }

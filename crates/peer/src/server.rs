@@ -130,24 +130,32 @@ impl<H: PeerHandler> PeerServer<H> {
             &self.handler.local_identity(),
             &caller,
         );
-        if let Some(links) = self.handler.links() {
+        let links = self.handler.links();
+        if let Some(links) = &links {
             let traffic = links.traffic().of(caller.node_id);
             reader.count_in(&traffic);
             writer.count_in(&traffic);
         }
-        match caller.kind {
+        // A node without a cluster has not proved that it is the member whose id it gives.
+        let links = links.filter(|_links| caller.cluster_id != 0);
+        if let Some(links) = &links {
+            links.connection_opened(caller.node_id);
+        }
+        let mut calls = FuturesUnordered::new();
+        let served = match caller.kind {
             ConnectionKind::Control | ConnectionKind::Forward => {
-                let mut calls = FuturesUnordered::new();
-                let served = self.serve_calls(&caller, (reader, writer), &mut calls).await;
-                // A call that has begun is completed, although nobody gets its response.
-                while calls.next().await.is_some() {}
-                served?;
+                self.serve_calls(&caller, (reader, writer), &mut calls).await
             }
             ConnectionKind::Log | ConnectionKind::Snapshot | ConnectionKind::SnapshotFetch => {
-                self.handler.serve_stream(&caller, (reader, writer)).await?;
+                self.handler.serve_stream(&caller, (reader, writer)).await
             }
+        };
+        if let Some(links) = &links {
+            links.connection_closed(caller.node_id);
         }
-        Ok(())
+        // A call that has begun is completed, although nobody gets its response.
+        while calls.next().await.is_some() {}
+        Ok(served?)
     }
 
     /// Performs the handshake and demands the proof; `None` if the caller is turned away.

@@ -21,9 +21,6 @@ pub const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 /// The longest sync that is supported.
 pub const SYNC_MAX: Duration = Duration::from_secs(1);
 
-/// How often a candidacy is doubled at most.
-const CANDIDACY_DOUBLINGS_MAX: u64 = 3;
-
 /// A sync is stalled when it takes this many times the 99th percentile of recent syncs.
 const STALL_FACTOR: u32 = 10;
 
@@ -146,10 +143,10 @@ impl Timeouts {
         self.measured(Duration::MAX, Duration::MAX).lease()
     }
 
-    /// The time that a candidate gets to win and to make itself known, after `failed` terms without
-    /// a leader. The voters store their votes, and the winner stores its victory.
-    pub fn candidacy(&self, failed: u64) -> Duration {
-        self.after(self.candidacy_min, 2, 4) * (1 << failed.min(CANDIDACY_DOUBLINGS_MAX))
+    /// The time that a candidate gets to win and to make itself known. The voters store their votes,
+    /// and the winner stores its victory.
+    pub fn candidacy(&self) -> Duration {
+        self.after(self.candidacy_min, 2, 4)
     }
 
     /// How much later each voter campaigns than the one before it in rank. That is the time in which
@@ -251,12 +248,6 @@ mod tests {
         assert_eq!(at(0, 50).of_quorum(3, &others, Some(at(400, 1))), at(400, 50));
         assert_eq!(at(0, 1).of_quorum(2, &others[1..3], None), at(140, 300));
         assert_eq!(at(0, 1).of_quorum(1, &[], None), at(0, 1));
-    }
-
-    #[test]
-    fn a_candidacy_doubles_with_each_term_without_a_leader_up_to_a_limit() {
-        let candidacies = [0, 1, 3, u64::MAX].map(|failed| at(0, 0).candidacy(failed));
-        assert_eq!(candidacies, [150, 300, 1_200, 1_200].map(ms));
     }
 
     #[test]

@@ -70,6 +70,9 @@ pub const PROGRESS_SINCE: u16 = 7;
 /// The first protocol in which a link can be tested with large messages.
 pub const LINK_TESTS_SINCE: u16 = 7;
 
+/// The first protocol whose heartbeats report lossy links and the crash of a leader.
+pub const LINK_REPORTS_SINCE: u16 = 7;
+
 /// The first replicated format under which every member reads reservations and peer URLs in member
 /// records, and knows the requests that write them.
 pub const RESERVATIONS_FORMAT: u64 = 4;

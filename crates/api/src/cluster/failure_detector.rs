@@ -175,7 +175,7 @@ pub struct Election {
         schemars(extend("enum" = [
             "no_leader", "silence", "lease_expired", "stall", "storage_failed", "lag", "no_quorum",
             "operator", "shutdown", "disk_full", "unheard", "damaged", "options", "slow_disk", "slow_links",
-            "preferred_zone", "untold",
+            "preferred_zone", "untold", "crash",
         ]))
     )]
     pub cause: String,

@@ -31,6 +31,11 @@ impl CampaignPhaseTimes {
         self.requested = Some(now);
     }
 
+    /// Whether the latest request for a pre-vote came before `time`.
+    pub(crate) fn was_requested_before(&self, time: Option<Instant>) -> bool {
+        self.requested.is_some() && self.requested < time
+    }
+
     /// This node is a candidate in `term`. After a split vote it is one again in the next term.
     pub(crate) fn candidate(&mut self, term: u64, now: Instant) {
         if self.candidate.is_none_or(|(known, _since)| known != term) {

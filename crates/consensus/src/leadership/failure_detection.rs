@@ -4,8 +4,7 @@
 //! the state of its disk and timers; `mainstay_failure_detector` judges their rhythm. Appends also
 //! prove that the leader is alive, but their timing is not sampled, because it depends on the load.
 //!
-//! This module does not act: `campaign` decides when to request an election, `transfer` to whom
-//! leadership is transferred.
+//! This module does not act: its judgements are among the facts that `task` decides on.
 
 use std::{
     collections::BTreeMap,
@@ -21,7 +20,7 @@ use mainstay_failure_detector::{
     Settings,
 };
 use mainstay_peer::{
-    message::{FaultReport, HeartbeatRequest},
+    message::{FaultReport, HeartbeatRequest, LinkReport},
     sample_buffer::SampleBuffer,
 };
 use mainstay_world::{self as world, Instant};
@@ -54,11 +53,14 @@ pub struct DetectorStatus {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PeerHealth {
     pub(crate) at: Instant,
+    pub(crate) incarnation: u64,
     pub(crate) term: u64,
     pub(crate) leads: bool,
     pub(crate) last: (u64, u64),
     pub(crate) oldest_sync: Duration,
+    pub(crate) lag: Duration,
     pub(crate) faults: FaultReport,
+    pub(crate) links: LinkReport,
 }
 
 impl PeerHealth {
@@ -82,6 +84,8 @@ pub(crate) struct LeaderClaim {
 struct PeerMonitorShared {
     origin: Instant,
     claims: watch::Sender<LeaderClaim>,
+    /// The newest term in which this node has ended the leader lease.
+    ended_lease: watch::Sender<Option<u64>>,
     incarnation: u64,
     sent: AtomicU64,
     placement_reports: PlacementReports,
@@ -106,6 +110,7 @@ impl PeerMonitor {
         Self(Arc::new(PeerMonitorShared {
             origin: Instant::now(),
             claims: watch::Sender::new(LeaderClaim::default()),
+            ended_lease: watch::Sender::new(None),
             incarnation: world::wall_clock_ms(),
             sent: AtomicU64::new(0),
             placement_reports: PlacementReports::default(),
@@ -140,12 +145,13 @@ impl PeerMonitor {
     }
 
     /// Processes a heartbeat of `peer` that has just arrived. Returns whether the peer is new, has
-    /// restarted, or is heard again.
+    /// restarted, is heard again, or has just seen its leader crash.
     pub(crate) fn on_heartbeat(
         &self,
         peer: u64,
         beat: &HeartbeatRequest,
         faults: FaultReport,
+        links: LinkReport,
     ) -> bool {
         let now = self.now();
         let heartbeat = Heartbeat {
@@ -166,15 +172,19 @@ impl PeerMonitor {
                 heard = state.detector.heartbeat(peer, &heartbeat, now);
             }
         }
+        let had_seen_crash = state.peer_health.get(&peer).is_some_and(|it| it.links.has_seen_crash);
         if let Ok(heard) = heard {
             state.old_incarnations.remove(&peer);
             let peer_health = PeerHealth {
                 at: Instant::now(),
+                incarnation: beat.incarnation,
                 term: beat.term,
                 leads: beat.leads,
                 last: beat.last,
                 oldest_sync: heartbeat.oldest_sync_age,
+                lag: heartbeat.scheduling_lag,
                 faults,
+                links,
             };
             state.peer_health.insert(peer, peer_health);
             if beat.leads {
@@ -185,7 +195,8 @@ impl PeerMonitor {
                 info!(peer, silence_ms, "a peer is heard again");
             }
         }
-        heard.is_ok_and(|heard| heard.new_incarnation || heard.was != Level::Alive)
+        let is_news = links.has_seen_crash && !had_seen_crash;
+        heard.is_ok_and(|heard| is_news || heard.new_incarnation || heard.was != Level::Alive)
     }
 
     /// Records that a peer says that it leads, in a heartbeat or in the response to one.
@@ -202,6 +213,16 @@ impl PeerMonitor {
     /// The newest leader that has claimed leadership itself, of any term.
     pub(crate) fn claims(&self) -> watch::Receiver<LeaderClaim> {
         self.0.claims.subscribe()
+    }
+
+    /// Records that this node has ended the lease of the leader of `term`.
+    pub(crate) fn lease_ended(&self, term: u64) {
+        self.0.ended_lease.send_replace(Some(term));
+    }
+
+    /// The newest term for which [`Self::lease_ended`] was called.
+    pub(crate) fn ended_lease(&self) -> watch::Receiver<Option<u64>> {
+        self.0.ended_lease.subscribe()
     }
 
     /// Records an append of `peer`, the leader of `term`.
@@ -260,11 +281,6 @@ impl PeerMonitor {
     /// The newest heartbeat of a peer.
     pub(crate) fn peer_health(&self, peer: u64) -> Option<PeerHealth> {
         self.lock().peer_health.get(&peer).copied()
-    }
-
-    /// The newest heartbeats of all peers.
-    pub(crate) fn all_peer_health(&self) -> Vec<(u64, PeerHealth)> {
-        self.lock().peer_health.iter().map(|(peer, peer_health)| (*peer, *peer_health)).collect()
     }
 
     /// The health of this node.
@@ -344,8 +360,8 @@ mod tests {
     fn only_members_are_watched_and_their_newest_heartbeat_is_kept() {
         let detector = PeerMonitor::new();
         detector.watch_only([2, 3].into_iter());
-        detector.on_heartbeat(2, &beat(7, 1), FaultReport::default());
-        detector.on_heartbeat(9, &beat(7, 1), FaultReport::default());
+        detector.on_heartbeat(2, &beat(7, 1), FaultReport::default(), LinkReport::default());
+        detector.on_heartbeat(9, &beat(7, 1), FaultReport::default(), LinkReport::default());
         assert_eq!(detector.level(2), Some(Level::Alive));
         assert_eq!(detector.level(3), Some(Level::Unheard));
         assert_eq!(detector.level(9), None);
@@ -359,9 +375,14 @@ mod tests {
     fn a_new_process_is_accepted_even_if_its_wall_clock_was_set_back() {
         let detector = PeerMonitor::new();
         detector.watch_only([2].into_iter());
-        detector.on_heartbeat(2, &beat(100, 1), FaultReport::default());
+        detector.on_heartbeat(2, &beat(100, 1), FaultReport::default(), LinkReport::default());
         for sequence in 1..=u64::from(OLD_INCARNATIONS_MAX) {
-            detector.on_heartbeat(2, &beat(50, sequence), FaultReport::default());
+            detector.on_heartbeat(
+                2,
+                &beat(50, sequence),
+                FaultReport::default(),
+                LinkReport::default(),
+            );
         }
         let reading = detector.reading(2).expect("it is watched");
         assert_eq!((reading.incarnation, reading.heartbeats), (50, 1));

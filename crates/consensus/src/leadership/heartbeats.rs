@@ -3,7 +3,8 @@
 //! A heartbeat is a call: its response reports the peer's state and bounds how stale this node's
 //! store may be. A node whose storage failed for good sends none, because it can neither vote nor
 //! lead, and the others detect missing heartbeats fastest. Heartbeats also report that the disk is
-//! nearly full and how many voters the node does not hear.
+//! nearly full, how many voters the node does not hear, how many of its links are lossy, and that
+//! its leader has crashed.
 //!
 //! On a leader this task also triggers openraft's heartbeats, which renew the leader lease. So both
 //! kinds leave in one write, and openraft's timer, which fires five times a period, can be off.
@@ -14,11 +15,14 @@ use futures_util::FutureExt as _;
 use mainstay_failure_detector::Level;
 use mainstay_peer::{
     link::PeerLink,
-    message::{DiskPressure, Election, FaultReport, HeartbeatRequest, PeerRequest, PeerResponse},
+    message::{
+        DiskPressure, Election, FaultReport, HeartbeatRequest, LinkReport, PeerRequest,
+        PeerResponse, cause_for_peer,
+    },
     peers::Peers,
     quorum::has_quorum,
 };
-use mainstay_replica::versions::FAULT_REPORTS_SINCE;
+use mainstay_replica::versions::{FAULT_REPORTS_SINCE, LINK_REPORTS_SINCE};
 use mainstay_world::{self as world, Instant, whole_ms};
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 
@@ -54,6 +58,7 @@ impl HeartbeatTask {
         let failure = self.node.storage.failure();
         let server = self.node.raft.server_metrics();
         let mut changes = self.node.leadership.clone();
+        let mut ended_lease = self.detector.ended_lease();
         let mut schedule = HeartbeatSchedule::new(self.period);
         let mut won: Option<(u64, Instant)> = None;
         let mut next = Instant::now();
@@ -75,6 +80,12 @@ impl HeartbeatTask {
                 disk_pressure: self.disk_pressure(leadership),
                 unheard: self.node.peers.unheard_voters(),
             };
+            let has_ended_lease = *ended_lease.borrow_and_update() == Some(leadership.term);
+            let links = LinkReport {
+                lossy: self.node.peers.lossy_links(),
+                has_seen_crash: has_ended_lease
+                    && leadership.leader.is_some_and(|id| self.node.peers.links.has_crashed(id)),
+            };
             let beat = self.heartbeat(leadership, reported);
             let peers = &self.node.peers;
             peers
@@ -89,15 +100,16 @@ impl HeartbeatTask {
                 // Skipped if openraft's queue is full: the other heartbeats must not wait for it.
                 let _queued = self.node.raft.trigger().heartbeat().now_or_never();
             }
-            let is_calm = self.is_calm_follower(leadership, &beat, faults);
+            let is_calm = !links.has_seen_crash && self.is_calm_follower(leadership, &beat, faults);
             let round = schedule.begin_round(Instant::now(), is_calm);
-            self.beat(&mut schedule, leadership, &beat, faults);
+            self.beat(&mut schedule, leadership, &beat, (faults, links));
             // Keeps the period on average, without catching up after a pause.
             next = world::aligned((next + round).max(Instant::now()), round);
             tokio::select! {
                 biased;
                 () = world::sleep_until(next) => {}
                 Ok(()) = changes.changed(), if schedule.is_slowed() => next = Instant::now(),
+                Ok(()) = ended_lease.changed() => next = Instant::now(),
             }
         }
     }
@@ -146,12 +158,6 @@ impl HeartbeatTask {
 
     /// The state of this node; the sequence and the period are set for each peer.
     fn heartbeat(&self, leadership: KnownLeader, election: Option<Election>) -> HeartbeatRequest {
-        let metrics = self.node.raft.data_metrics();
-        let last = metrics
-            .borrow_watched()
-            .last_log
-            .as_ref()
-            .map_or((0, 0), |last| (last.leader_id.term, last.index));
         HeartbeatRequest {
             incarnation: self.detector.incarnation(),
             sequence: 0,
@@ -160,7 +166,7 @@ impl HeartbeatTask {
             lag_ms: whole_ms(self.detector.own_health().scheduling_lag),
             term: leadership.term,
             leads: leadership.leads,
-            last,
+            last: self.node.last_entry(),
             election,
         }
     }
@@ -193,7 +199,7 @@ impl HeartbeatTask {
         schedule: &mut HeartbeatSchedule,
         leadership: KnownLeader,
         beat: &HeartbeatRequest,
-        faults: FaultReport,
+        (faults, links): (FaultReport, LinkReport),
     ) {
         let now = Instant::now();
         for link in self.node.peers.links.all() {
@@ -204,24 +210,26 @@ impl HeartbeatTask {
             let mut beat = HeartbeatRequest { sequence, period_ms, ..beat.clone() };
             let protocol = self.node.peers.links.peer_versions().protocol(link.node_id);
             if let Some(election) = &mut beat.election {
-                election.cause = election.cause.for_peer(protocol);
+                election.cause = cause_for_peer(election.cause, protocol);
             }
-            let call = if faults == FaultReport::default() || protocol < FAULT_REPORTS_SINCE {
-                PeerRequest::Heartbeat(beat)
-            } else {
+            let call = if links != LinkReport::default() && protocol >= LINK_REPORTS_SINCE {
+                PeerRequest::HeartbeatWithLinks(beat, faults, links)
+            } else if faults != FaultReport::default() && protocol >= FAULT_REPORTS_SINCE {
                 PeerRequest::HeartbeatWithFaults(beat, faults)
+            } else {
+                PeerRequest::Heartbeat(beat)
             };
             let detector = self.detector.clone();
             #[expect(clippy::disallowed_methods, reason = "a task for one call")]
             world::spawn(async move {
                 let sent_at = Instant::now();
-                let response = link.control.call(&call).await;
-                if let Ok(PeerResponse::Heartbeat(pong)) = response {
-                    link.record(sent_at, pong);
-                    // A node that nobody can dial learns of a new leader in no other way.
-                    if pong.leads && pong.term > leadership.term {
-                        detector.note_claim(LeaderClaim { term: pong.term, leader: link.node_id });
-                    }
+                let Ok(PeerResponse::Heartbeat(pong)) = link.control.call(&call).await else {
+                    return link.record_failure();
+                };
+                link.record(sent_at, pong);
+                // A node that nobody can dial learns of a new leader in no other way.
+                if pong.leads && pong.term > leadership.term {
+                    detector.note_claim(LeaderClaim { term: pong.term, leader: link.node_id });
                 }
             });
         }

@@ -1,23 +1,12 @@
-//! Whether this node can lead: the state of its disk and timers, and who responds to it.
-//!
-//! A node with problems does not campaign, and a leader that cannot write hands over; `campaign`
-//! acts on the results of this module.
+//! Measures this node's timers and disk, and finds the faults that keep it from leading.
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_failure_detector::OwnHealth;
+use mainstay_failure_detector::{Level, OwnHealth};
 use mainstay_peer::{message::ElectionCause, timeouts::STALL_BUDGET_MIN};
-use mainstay_replica::versions::FAULT_REPORTS_SINCE;
-use mainstay_world::{Instant, whole_ms};
+use mainstay_world::{planted, whole_ms};
 
-use crate::{
-    leadership::{failure_detection::PeerMonitor, partial_partition::PartialPartitionDetector},
-    log::disk_space::DiskSpace,
-    node_handle::NodeHandle,
-};
-
-/// A node whose timers are delayed by more than this does not campaign.
-const LAG_UNHEALTHY: Duration = Duration::from_millis(100);
+use crate::{leadership::failure_detection::PeerMonitor, node_handle::NodeHandle};
 
 /// A leader whose timers are delayed by more than this, on average over about a second, hands over.
 const LAG_MEAN_MAX: Duration = Duration::from_millis(150);
@@ -28,23 +17,13 @@ const LAG_AT_REST: Duration = Duration::from_millis(10);
 /// The facts about this node's own state.
 pub(crate) struct LocalHealth {
     node: NodeHandle,
-    disk_space: DiskSpace,
     detector: PeerMonitor,
     lag: TimerLag,
-    origin: Instant,
-    partition: PartialPartitionDetector,
 }
 
 impl LocalHealth {
-    pub(crate) fn new(node: NodeHandle, disk_space: DiskSpace, detector: PeerMonitor) -> Self {
-        let (lag, origin, partition) =
-            (TimerLag::default(), Instant::now(), PartialPartitionDetector::default());
-        Self { node, disk_space, detector, lag, origin, partition }
-    }
-
-    /// Whether this node's disk is nearly full.
-    pub(crate) fn is_disk_nearly_full(&self) -> bool {
-        self.disk_space.is_nearly_full()
+    pub(crate) fn new(node: NodeHandle, detector: PeerMonitor) -> Self {
+        Self { node, detector, lag: TimerLag::default() }
     }
 
     /// Records the delay of a timer.
@@ -63,60 +42,46 @@ impl LocalHealth {
         self.lag.recent < LAG_AT_REST && self.node.storage.progress().oldest_unfinished.is_none()
     }
 
-    /// Whether it may campaign.
-    pub(crate) fn is_healthy(&self) -> bool {
-        let oldest = self.oldest_sync();
-        // Compared with the minimum first, since the budget itself is costly to compute.
-        let slow = oldest * 2 >= STALL_BUDGET_MIN && oldest * 2 >= self.stall_budget();
-        !slow && self.lag.recent < LAG_UNHEALTHY
-    }
-
-    /// The reason why this node should not continue to lead, if there is one.
-    pub(crate) fn fault(&mut self, storage_failed: bool, alone: bool) -> Option<ElectionCause> {
-        if storage_failed {
-            return Some(ElectionCause::StorageFailed);
-        }
-        let oldest = self.oldest_sync();
-        if oldest >= STALL_BUDGET_MIN {
-            let budget = self.stall_budget();
-            if oldest >= budget {
-                return Some(ElectionCause::Stall {
-                    oldest_sync_ms: whole_ms(oldest),
-                    budget_ms: whole_ms(budget),
-                });
-            }
-        }
-        if self.lag.mean >= LAG_MEAN_MAX {
-            return Some(ElectionCause::Lag { lag_ms: whole_ms(self.lag.mean) });
-        }
+    /// The reasons why this leader cannot write, or cannot do so for long.
+    pub(crate) fn faults(&self, is_alone: bool) -> Vec<ElectionCause> {
+        let node = &self.node;
+        let is_damaged = node.store.damage().of_store().is_some() || self.prolongs_dispute();
         // Followers may still hear it and not replace it, while their responses arrive too late for
         // it to commit anything.
-        if let Some(quorum_age) = self.node.overdue_quorum().filter(|_age| !alone) {
-            return Some(ElectionCause::NoQuorum { quorum_age_ms: whole_ms(quorum_age) });
-        }
-        if self.disk_space.is_nearly_full() {
-            return Some(ElectionCause::DiskFull);
-        }
-        let voters = self.node.peers.unheard_voters();
-        let others = self.detector.all_peer_health();
-        let membership = Arc::clone(&self.node.peers.membership.borrow());
-        // Older versions do not report whom they hear.
-        let reports = |id| {
-            membership.voter_ids().any(|voter| voter == id)
-                && self.node.peers.links.peer_versions().speaks(id, FAULT_REPORTS_SINCE)
-        };
-        let by_others = others
-            .iter()
-            .filter(|(id, peer_health)| peer_health.is_recent() && reports(*id))
-            .map(|(_id, peer_health)| peer_health.faults.unheard);
-        let timeouts = self.node.peers.timeouts();
-        let is_outdone =
-            self.partition.check(self.origin.elapsed(), timeouts.noticing(), voters, by_others);
-        is_outdone.then_some(ElectionCause::Unheard { voters })
+        let quorum_age = node.overdue_quorum().filter(|_age| !is_alone);
+        let faults = [
+            node.has_failed_storage().then_some(ElectionCause::StorageFailed),
+            is_damaged.then_some(ElectionCause::Damaged),
+            self.stall(),
+            (self.lag.mean >= LAG_MEAN_MAX)
+                .then(|| ElectionCause::Lag { lag_ms: whole_ms(self.lag.mean) }),
+            quorum_age.map(|age| ElectionCause::NoQuorum { quorum_age_ms: whole_ms(age) }),
+        ];
+        faults.into_iter().flatten().collect()
     }
 
-    fn stall_budget(&self) -> Duration {
-        self.node.stall_budget(self.node.peers.links.own_times.timeouts())
+    fn stall(&self) -> Option<ElectionCause> {
+        // The minimum comes first, since the budget itself is costly to compute.
+        let oldest = Some(self.oldest_sync()).filter(|oldest| *oldest >= STALL_BUDGET_MIN)?;
+        let budget = self.node.stall_budget(self.node.peers.links.own_times.timeouts());
+        let (oldest_sync_ms, budget_ms) = (whole_ms(oldest), whole_ms(budget));
+        (oldest >= budget).then_some(ElectionCause::Stall { oldest_sync_ms, budget_ms })
+    }
+
+    /// Whether a voter that could settle a dispute needs a snapshot, which no disputing node sends.
+    /// Another leader may still have the entries that it lacks.
+    fn prolongs_dispute(&self) -> bool {
+        let (node, detector) = (&self.node, &self.detector);
+        planted!(node.buggify, SnapshotFromDamagedLeader, return false);
+        if !node.store.agreement().is_disputed() {
+            return false;
+        }
+        let purged = node.storage.purged().map_or(0, |purged| purged.index);
+        let membership = Arc::clone(&node.peers.membership.borrow());
+        membership.voter_ids().any(|id| {
+            detector.level(id) == Some(Level::Alive)
+                && detector.peer_health(id).is_some_and(|health| health.last.1 < purged)
+        })
     }
 
     fn oldest_sync(&self) -> Duration {

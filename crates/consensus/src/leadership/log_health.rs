@@ -9,10 +9,11 @@ use std::{
     time::Duration,
 };
 
+use mainstay_leadership::resignation::Resignation;
 use mainstay_peer::{
     channel::RpcChannel, link::PeerLink, message::PeerRequest, quorum::has_quorum,
 };
-use mainstay_world::{self as world, Instant, planted};
+use mainstay_world::{Instant, planted};
 use openraft::async_runtime::WatchReceiver as _;
 use tracing::{info, warn};
 
@@ -23,7 +24,6 @@ use crate::{
         log_progress::LogEnds,
         recovery::{Recovery, RecoverySample},
         replication_watch::ReplicationWatch,
-        resignation::Resignation,
     },
     node_handle::NodeHandle,
     status::{LogFault, ReplicationFailure},
@@ -147,6 +147,11 @@ impl LogHealth {
         self.lock().replication.failures.clone()
     }
 
+    /// Whether the link between this leader and a responding voter passes no more than heartbeats.
+    pub(crate) fn has_failing_link(&self, id: u64) -> bool {
+        self.lock().replication.failing_links.contains(&id)
+    }
+
     /// Whether this leader should give way, as of the last sample in `term`.
     pub(crate) fn resignation(&self, term: u64) -> Option<Resignation> {
         let state = self.lock();
@@ -209,7 +214,7 @@ impl Shared {
             return;
         };
         if link.forward.connection_failures().failing_since().is_some() {
-            link.ping_forward();
+            link.forward.notify(PeerRequest::Ping);
         }
     }
 
@@ -223,8 +228,7 @@ impl Shared {
         }
         links.test_large_messages();
         for link in links.testable() {
-            #[expect(clippy::disallowed_methods, reason = "a task for one call")]
-            world::spawn(async move { drop(link.control.call(&PeerRequest::TestLinks).await) });
+            link.control.notify(PeerRequest::TestLinks);
         }
     }
 

@@ -1,13 +1,13 @@
 //! The newest placement report of each member, this node included.
 //!
-//! Reports age in intervals of the task `placement`, so that reading them needs no clock.
+//! Reports age in intervals of `placement_exchange`, so that reading them needs no clock.
 
 use std::{
     collections::BTreeMap,
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-use mainstay_peer::message::PlacementReport;
+use mainstay_peer::message::{PlacementReport, SlowPart};
 
 /// A report is dropped after this many intervals without a newer one.
 const AGE_MAX: u32 = 3;
@@ -35,9 +35,9 @@ impl PlacementReports {
         ids.filter_map(|id| Some((id, reports.get(&id)?.1.clone()))).collect()
     }
 
-    /// Whether the member has found itself slow.
-    pub(crate) fn is_slow(&self, id: u64) -> bool {
-        self.lock().get(&id).is_some_and(|(_age, report)| !report.slow.is_empty())
+    /// What the member has found slow about itself, if anything.
+    pub(crate) fn slow_part(&self, id: u64) -> Option<SlowPart> {
+        Some(self.lock().get(&id)?.1.slow.first()?.part)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (u32, PlacementReport)>> {

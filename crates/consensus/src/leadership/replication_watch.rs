@@ -2,15 +2,15 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mainstay_peer::link::PeerLink;
+use mainstay_leadership::resignation::{self, LinkState, Resignation, RespondingVoter};
+use mainstay_peer::{link::PeerLink, quorum::has_quorum};
 use mainstay_world::{Instant, planted};
 use tracing::{info, warn};
 
 use crate::{
     leadership::{
-        failure_detection::PeerMonitor,
+        failure_detection::{PeerHealth, PeerMonitor},
         log_progress::{FollowerProgress, FollowerSample},
-        resignation::{self, LinkState, Resignation, RespondingMember},
     },
     node_handle::NodeHandle,
     planted_bugs,
@@ -23,6 +23,8 @@ pub(crate) struct ReplicationWatch {
     followers: BTreeMap<u64, FollowerProgress>,
     /// The running members to which the log cannot be sent.
     pub(crate) failures: Vec<ReplicationFailure>,
+    /// The responding voters whose links pass no more than heartbeats.
+    pub(crate) failing_links: Vec<u64>,
     pub(crate) resignation: Option<Resignation>,
 }
 
@@ -59,19 +61,22 @@ impl ReplicationWatch {
             let is_one_way = progress.has_responded_for(now, silence_max)
                 && reported.is_none_or(|health| health.at.elapsed() >= silence_max);
             let is_nearly_full = reported.is_some_and(|it| it.faults.disk_pressure.is_nearly_full);
-            responding.push(RespondingMember {
+            responding.push(RespondingVoter {
                 id,
                 link: match (stalled_since, loss) {
                     (Some(since), _) => LinkState::Stalled(now.since(since)),
                     (None, Some(loss)) => LinkState::LosesLarge {
                         time: now.since(loss.since),
-                        has_better_links: loss.failing_links_of_peer < failing_links,
+                        links_of_leader: failing_links,
+                        links_of_voter: loss.failing_links_of_peer,
                     },
                     (None, None) if is_one_way => LinkState::OneWay,
                     (None, None) => LinkState::Works,
                 },
                 has_working_disk: !is_nearly_full && !has_stalled_disk(node, link),
                 log_end: reported.map(|health| health.last.1).max(matched).unwrap_or(0),
+                unheard: reported.filter(PeerHealth::is_recent).map(|it| it.faults.unheard),
+                lossy: reported.map_or(0, |it| it.links.lossy),
             });
         }
         planted!(
@@ -82,8 +87,14 @@ impl ReplicationWatch {
         log_changes(&self.failures, &failures);
         self.failures = failures;
         let membership = node.peers.membership.borrow();
-        self.resignation =
-            resignation::decide(node.peers.node_id, membership.voter_sets(), responding);
+        responding.retain(|member| membership.voter_ids().any(|id| id == member.id));
+        let failing = responding.iter().filter(|voter| voter.link != LinkState::Works);
+        self.failing_links = failing.map(|voter| voter.id).collect();
+        let is_quorum = |ids: &[u64]| has_quorum(membership.voter_sets(), |id| ids.contains(&id));
+        let own = node.peers.node_id;
+        let is_unheard = |id: &u64| *id != own && responding.iter().all(|voter| voter.id != *id);
+        let unheard: Vec<u64> = membership.voter_ids().filter(is_unheard).collect();
+        self.resignation = resignation::decide(own, responding, &unheard, is_quorum);
     }
 }
 

@@ -19,6 +19,7 @@ use std::{
 };
 
 use mainstay_failure_detector::Level;
+use mainstay_leadership::{BEHIND_MAX, Defect, Transfer, successors};
 use mainstay_peer::{
     message::{CompletedLeaderTransfer, ElectionCause, HandOverError, PeerRequest, PeerResponse},
     timeouts::Timeouts,
@@ -29,19 +30,11 @@ use tokio::sync::Mutex as AsyncMutex;
 use tracing::{info, warn};
 
 use crate::{
-    leadership::{
-        failure_detection::{PeerHealth, PeerMonitor},
-        option_exchange::KnownOptions,
-        resignation::Resignation,
-    },
-    log::disk_space::DiskSpace,
+    leadership::{facts::FactSource, failure_detection::PeerHealth},
     network::{SharedTransferNotice, TransferNotice},
     node_handle::NodeHandle,
     propose::batcher::ProposalQueue,
 };
-
-/// A voter that is behind by more entries than this is refused without waiting.
-const LAG_ENTRIES_MAX: u64 = 10_000;
 
 /// Why a voter is not fit to lead.
 #[derive(Debug, thiserror::Error)]
@@ -57,10 +50,11 @@ enum Unfit {
 /// Who is to take over.
 enum Target {
     Named(u64),
-    /// The most suitable voter.
-    Best,
-    /// The first of these that responds, even if it lacks entries.
-    FirstOf(Vec<u64>),
+    /// The first of these that responds.
+    FirstOf {
+        voters: Vec<u64>,
+        may_lag: bool,
+    },
 }
 
 /// Transfers leadership; shared by all tasks that may need to.
@@ -70,11 +64,9 @@ pub(crate) struct LeaderTransfer(Arc<LeaderTransferState>);
 /// The dependencies of a hand-over.
 pub(crate) struct LeaderTransferContext {
     pub(crate) node: NodeHandle,
-    pub(crate) disk_space: DiskSpace,
-    pub(crate) detector: PeerMonitor,
+    pub(crate) source: FactSource,
     pub(crate) proposals: ProposalQueue,
     pub(crate) notice: SharedTransferNotice,
-    pub(crate) options: KnownOptions,
 }
 
 struct LeaderTransferState {
@@ -105,16 +97,18 @@ impl LeaderTransfer {
         cause: ElectionCause,
         deadline: Instant,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        self.run_and_log(to.map_or(Target::Best, Target::Named), cause, deadline).await
+        let best = || Target::FirstOf { voters: self.candidates(cause), may_lag: false };
+        self.run_and_log(to.map_or_else(best, Target::Named), cause, deadline).await
     }
 
-    /// Hands over from a leader that may be unable to bring any voter up to date.
-    pub(crate) async fn resign(
+    /// Performs a transfer that this leader has decided on.
+    pub(crate) async fn perform(
         &self,
-        Resignation { cause, successors }: Resignation,
+        Transfer { to, cause, is_resignation }: Transfer,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        let deadline = Instant::now() + self.time_limit(None, Timeouts::hand_over);
-        self.run_and_log(Target::FirstOf(successors), cause, deadline).await
+        let deadline = Instant::now() + self.time_limit(to.first().copied(), Timeouts::hand_over);
+        self.run_and_log(Target::FirstOf { voters: to, may_lag: is_resignation }, cause, deadline)
+            .await
     }
 
     async fn run_and_log(
@@ -143,11 +137,6 @@ impl LeaderTransfer {
     /// The number of refused hand-overs.
     pub(crate) fn refused(&self) -> u64 {
         self.0.refused.load(Ordering::Relaxed)
-    }
-
-    /// Whether a voter could take over right now, judged by its heartbeats.
-    pub(crate) fn has_candidate(&self, cause: ElectionCause) -> bool {
-        !self.candidates(cause).is_empty()
     }
 
     /// The voter that would take over now. Only the leader knows how far the others lag, so a
@@ -193,15 +182,14 @@ impl LeaderTransfer {
         if !before.leads {
             return Err(HandOverError::NoLeader);
         }
-        let may_lag = matches!(target, Target::FirstOf(_));
+        let may_lag = matches!(target, Target::FirstOf { may_lag: true, .. });
         let wanted = match target {
             Target::Named(id) => {
                 let id = self.check(id)?;
                 self.ping(id).await?;
                 id
             }
-            Target::Best => self.first_responsive(self.candidates(cause)).await?,
-            Target::FirstOf(voters) => self.first_responsive(voters).await?,
+            Target::FirstOf { voters, .. } => self.first_responsive(voters).await?,
         };
         // If the round trips have only become longer, the quorum has responded along with the target.
         let has_no_cause = !may_lag
@@ -215,7 +203,10 @@ impl LeaderTransfer {
         let held_until = Instant::now() + held_max;
         let held = world::timeout(held_max, context.proposals.hold()).await;
         if held.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
-            return Err(HandOverError::Lagging { id: wanted, behind: self.behind(wanted) });
+            return Err(HandOverError::Lagging {
+                id: wanted,
+                behind: self.0.context.node.behind(wanted),
+            });
         }
         let has_caught_up = match self.caught_up(wanted, held_until).await {
             Ok(()) => true,
@@ -275,32 +266,30 @@ impl LeaderTransfer {
         let peer_health = self
             .health(id)
             .map_err(|why| HandOverError::NotHealthy { id, why: why.to_string() })?;
-        if peer_health.faults.disk_pressure.is_nearly_full && !context.disk_space.is_nearly_full() {
+        if peer_health.faults.disk_pressure.is_nearly_full
+            && !context.source.disk_space.is_nearly_full()
+        {
             let why = "its disk is nearly full".to_owned();
             return Err(HandOverError::NotHealthy { id, why });
         }
         self.check_stays(id)?;
-        match self.behind(id) {
-            behind if behind > LAG_ENTRIES_MAX => Err(HandOverError::Lagging { id, behind }),
+        match self.0.context.node.behind(id) {
+            behind if behind > BEHIND_MAX => Err(HandOverError::Lagging { id, behind }),
             _ => Ok(id),
         }
     }
 
     /// Refuses a target that would hand over again.
     fn check_stays(&self, id: u64) -> Result<(), HandOverError> {
-        let why = if self.0.context.detector.placement_reports().is_slow(id) {
+        let source = &self.0.context.source;
+        let why = if source.detector.placement_reports().slow_part(id).is_some() {
             "its disk or its links have become much slower than its peers'"
-        } else if !self.can_follow_rules(id) {
+        } else if source.options.obstacle(id).is_some() {
             "its options do not suffice for the archive in use, see mainstay dr pair"
         } else {
             return Ok(());
         };
         Err(HandOverError::NotHealthy { id, why: why.to_owned() })
-    }
-
-    /// Whether nothing is known that keeps a voter from following the stored rules.
-    pub(crate) fn can_follow_rules(&self, id: u64) -> bool {
-        self.0.context.options.obstacle(id).is_none()
     }
 
     /// The first of the voters that responds now; one that is stopping does not.
@@ -313,67 +302,28 @@ impl LeaderTransfer {
         Err(HandOverError::NoCandidate)
     }
 
-    /// The healthy voters: first those that can follow the stored rules, then those with space on
-    /// their disks, those that are not slow, with the longest log, and with the fastest disk.
-    /// Voters with the same fault as this leader are left out, and if the hand-over can wait, those
-    /// with any fault.
-    pub(crate) fn candidates(&self, cause: ElectionCause) -> Vec<u64> {
+    /// The successors of a leader that is told to give way, best first. An operator gets none that
+    /// would hand over again.
+    fn candidates(&self, cause: ElectionCause) -> Vec<u64> {
         let context = &self.0.context;
-        let membership = Arc::clone(&context.node.peers.membership.borrow());
-        let mut voters: Vec<_> = membership
-            .voter_ids()
-            .filter(|id| *id != context.node.peers.node_id)
-            .filter_map(|id| {
-                let peer_health = self.health(id).ok()?;
-                let behind = self.behind(id);
-                let is_nearly_full = peer_health.faults.disk_pressure.is_nearly_full;
-                let is_slow = context.detector.placement_reports().is_slow(id);
-                let is_unable = !self.can_follow_rules(id);
-                let helps = match cause {
-                    ElectionCause::Options => !is_unable && context.options.of(id).is_some(),
-                    ElectionCause::Operator => !is_unable,
-                    ElectionCause::DiskFull => !is_nearly_full,
-                    ElectionCause::Stall { oldest_sync_ms, .. } => {
-                        let usual = context.node.peers.links.find(id)?.times().sync();
-                        2 * usual < Duration::from_millis(oldest_sync_ms)
-                    }
-                    ElectionCause::Unheard { voters } => {
-                        peer_health.faults.unheard < voters
-                            && context.node.peers.links.is_healthy(id)
-                    }
-                    ElectionCause::SlowDisk
-                    | ElectionCause::SlowLinks
-                    | ElectionCause::PreferredZone => {
-                        let hears_as_many =
-                            peer_health.faults.unheard <= context.node.peers.unheard_voters();
-                        !is_unable && !is_nearly_full && !is_slow && hears_as_many
-                    }
-                    _ => true,
-                };
-                (helps && behind <= LAG_ENTRIES_MAX).then_some((
-                    is_unable,
-                    is_nearly_full,
-                    is_slow,
-                    behind,
-                    peer_health.oldest_sync,
-                    id,
-                ))
-            })
-            .collect();
-        voters.sort_unstable();
-        voters.into_iter().map(|(.., id)| id).collect()
+        let seen = *context.node.leadership.borrow();
+        let mut others = context.source.others(seen);
+        others.retain(|voter| {
+            cause != ElectionCause::Operator || voter.defects[Defect::Options] == 0
+        });
+        successors(&others).iter().map(|voter| voter.id).collect()
     }
 
     /// The newest heartbeat of a healthy peer, or why it is not healthy.
     fn health(&self, id: u64) -> Result<PeerHealth, Unfit> {
         let context = &self.0.context;
-        if context.detector.level(id) != Some(Level::Alive) {
+        if context.source.detector.level(id) != Some(Level::Alive) {
             return Err(Unfit::NotHeard);
         }
-        let peer_health = context.detector.peer_health(id).filter(PeerHealth::is_recent);
+        let peer_health = context.source.detector.peer_health(id).filter(PeerHealth::is_recent);
         let peer_health = peer_health.ok_or(Unfit::NoReport)?;
-        let budget = context.node.stall_budget(context.node.peers.timeouts_with(id));
-        if peer_health.oldest_sync * 2 >= budget {
+        let timeouts = || context.node.peers.timeouts_with(id);
+        if context.source.is_stalled(peer_health.oldest_sync, timeouts) {
             let ms = peer_health.oldest_sync.as_millis();
             return Err(Unfit::SlowDisk { ms });
         }
@@ -393,20 +343,12 @@ impl LeaderTransfer {
         }
     }
 
-    /// The number of entries of this leader's log that a peer may lack.
-    fn behind(&self, id: u64) -> u64 {
-        let node = &self.0.context.node;
-        // The log begins at index 0, so a peer that has acknowledged nothing lacks one more.
-        let acknowledged = node.matched(id).map_or(0, |index| index + 1);
-        (node.log_end() + 1).saturating_sub(acknowledged)
-    }
-
     /// Waits until the target has the whole log.
     async fn caught_up(&self, id: u64, until: Instant) -> Result<(), HandOverError> {
         planted!(self.0.context.node.buggify, TransferUnchecked, return Ok(()));
         let mut metrics = self.0.context.node.raft.data_metrics();
         let caught_up = async {
-            while self.behind(id) > 0 {
+            while self.0.context.node.behind(id) > 0 {
                 if metrics.changed().await.is_err() {
                     return Err(HandOverError::ShuttingDown);
                 }
@@ -415,7 +357,9 @@ impl LeaderTransfer {
         };
         match world::timeout(until.since(Instant::now()), caught_up).await {
             Ok(outcome) => outcome,
-            Err(_elapsed) => Err(HandOverError::Lagging { id, behind: self.behind(id) }),
+            Err(_elapsed) => {
+                Err(HandOverError::Lagging { id, behind: self.0.context.node.behind(id) })
+            }
         }
     }
 }

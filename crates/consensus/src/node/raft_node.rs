@@ -17,7 +17,7 @@ use mainstay_peer::{
 };
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
-use mainstay_world::{self as world, World};
+use mainstay_world::{self as world, Buggify, World};
 use openraft::{Config, Raft, SnapshotPolicy};
 use tokio::sync::watch;
 
@@ -28,15 +28,16 @@ use crate::{
     error::StartError,
     leader::KnownLeader,
     leadership::{
-        campaign::CampaignTask,
         election_history::ElectionHistory,
+        election_recorder::ElectionRecorder,
+        facts::FactSource,
         failure_detection::PeerMonitor,
         heartbeats::HeartbeatTask,
         local_health::LocalHealth,
         log_health::LogHealth,
-        option_exchange::{KnownOptions, OptionExchangeTask},
-        placement::PlacementTask,
-        raft_observer,
+        option_exchange::KnownOptions,
+        placement_exchange, raft_observer,
+        task::LeadershipTask,
         transfer::{LeaderTransfer, LeaderTransferContext},
     },
     log::{
@@ -95,6 +96,7 @@ pub(crate) struct RaftNode {
     pub(crate) append_guard: Arc<AppendGuard>,
     pub(crate) repair: RepairQueue,
     pub(crate) options: KnownOptions,
+    pub(crate) buggify: Buggify,
 }
 
 /// Everything that the tasks need; each task gets only a part.
@@ -128,19 +130,19 @@ impl RaftNode {
         let reads = wiring.reads();
         let retention = wiring.retention();
         wiring.compact(&proposals);
-        let transfer = wiring.transfer(&proposals);
+        let log_health = LogHealth::new(wiring.node.clone(), wiring.detector.clone());
+        let source = wiring.fact_source(&log_health);
+        let transfer = wiring.transfer(&proposals, &source);
         let member_changes = wiring.member_changes(&transfer);
         let autopilot = wiring.autopilot(&member_changes);
-        let log_health = LogHealth::new(wiring.node.clone(), wiring.detector.clone());
-        let campaigns = wiring.campaign(&transfer, &log_health);
+        let campaigns = wiring.leadership(&transfer, source);
         let apply_lag = wiring.heartbeats(&log_health);
-        wiring.placement(&transfer);
-        wiring.option_exchange(&transfer);
+        wiring.exchanges();
         let format = wiring.format(&proposals);
         let forwarding = wiring.forwarding();
         let secret = wiring.secret();
         let TaskSpawner { node, detector, elections, disk_space, known_options, .. } = wiring;
-        let NodeHandle { peers, raft, storage, store, leadership, .. } = node;
+        let NodeHandle { peers, raft, storage, store, leadership, buggify } = node;
         let append_guard = Arc::new(AppendGuard::new(storage.clone(), store.clone()));
         Ok(Arc::new(Self {
             peers,
@@ -169,6 +171,7 @@ impl RaftNode {
             append_guard,
             repair: signals.repair.clone(),
             options: known_options,
+            buggify,
         }))
     }
 }
@@ -308,14 +311,23 @@ impl<'a> TaskSpawner<'a> {
         world::spawn_critical("compaction", task.run());
     }
 
-    fn transfer(&self, proposals: &ProposalQueue) -> LeaderTransfer {
+    fn fact_source(&self, log_health: &LogHealth) -> FactSource {
+        FactSource {
+            node: self.node.clone(),
+            detector: self.detector.clone(),
+            disk_space: self.disk_space.clone(),
+            log_health: log_health.clone(),
+            options: self.known_options.clone(),
+            preferred_zone: self.options.preferred_zone.as_str().into(),
+        }
+    }
+
+    fn transfer(&self, proposals: &ProposalQueue, source: &FactSource) -> LeaderTransfer {
         LeaderTransfer::new(LeaderTransferContext {
             node: self.node.clone(),
-            disk_space: self.disk_space.clone(),
-            detector: self.detector.clone(),
+            source: source.clone(),
             proposals: proposals.clone(),
             notice: Arc::clone(&self.transfer_notice),
-            options: self.known_options.clone(),
         })
     }
 
@@ -339,24 +351,19 @@ impl<'a> TaskSpawner<'a> {
         record
     }
 
-    /// Starts the task that requests elections. Returns the counter of its requests.
-    fn campaign(&self, transfer: &LeaderTransfer, log_health: &LogHealth) -> Arc<AtomicU64> {
-        let campaigns = Arc::new(AtomicU64::new(0));
-        let task = CampaignTask {
-            node: self.node.clone(),
-            local_health: LocalHealth::new(
-                self.node.clone(),
-                self.disk_space.clone(),
-                self.detector.clone(),
-            ),
-            detector: self.detector.clone(),
-            elections: self.elections.clone(),
+    /// Starts the task that requests elections and transfers. Returns the counter of its pre-votes.
+    fn leadership(&self, transfer: &LeaderTransfer, source: FactSource) -> Arc<AtomicU64> {
+        let (node, detector, campaigns) = (&self.node, &self.detector, Arc::new(AtomicU64::new(0)));
+        let task = LeadershipTask {
+            node: node.clone(),
+            source,
+            local_health: LocalHealth::new(node.clone(), detector.clone()),
+            recorder: ElectionRecorder::new(node.clone(), detector.clone(), self.elections.clone()),
             transfer: transfer.clone(),
-            log_health: log_health.clone(),
             campaigns: Arc::clone(&campaigns),
             leaving: self.signals.leaving.subscribe(),
         };
-        world::spawn_critical("campaign", task.run());
+        world::spawn_critical("leadership", task.run());
         campaigns
     }
 
@@ -375,27 +382,16 @@ impl<'a> TaskSpawner<'a> {
         apply_lag
     }
 
-    fn placement(&self, transfer: &LeaderTransfer) {
-        let task = PlacementTask {
-            node: self.node.clone(),
-            damage: self.node.store.damage().clone(),
-            detector: self.detector.clone(),
-            elections: self.elections.clone(),
-            transfer: transfer.clone(),
-            preferred_zone: self.options.preferred_zone.clone(),
-        };
-        world::spawn_critical("placement", task.run());
-    }
-
-    fn option_exchange(&self, transfer: &LeaderTransfer) {
-        let task = OptionExchangeTask {
-            options: self.known_options.clone(),
-            elections: self.elections.clone(),
-            leadership: self.node.leadership.clone(),
-            transfer: transfer.clone(),
-            changes: ClusterChanges::of(&self.node),
-        };
-        world::spawn_critical("options", task.run());
+    /// Starts the tasks by which the members learn each other's latencies and options.
+    fn exchanges(&self) {
+        let (node, zone) = (&self.node, self.options.preferred_zone.clone());
+        let reports = placement_exchange::run(node.clone(), self.detector.clone(), zone);
+        world::spawn_critical("placement", reports);
+        let options = self.known_options.clone();
+        world::spawn_critical(
+            "options",
+            options.learn(node.leadership.clone(), ClusterChanges::of(node)),
+        );
     }
 
     fn format(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {

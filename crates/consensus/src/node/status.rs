@@ -363,10 +363,12 @@ impl Consensus {
         let timeouts = running.peers.timeouts();
         let is_within = |age_ms, lease| Duration::from_millis(age_ms) <= lease;
         if leadership.leads {
+            // Until its first append is acknowledged, the votes of its election count.
+            let is_new = leadership.changed_within(timeouts.lease());
             return running
                 .pong()
                 .quorum_age_ms
-                .is_some_and(|age| is_within(age, timeouts.lease()));
+                .map_or(is_new, |age| is_within(age, timeouts.lease()));
         }
         let Some(leader) = responsive_leader(leadership, Some(running)) else { return false };
         let pong = running.peers.links.find(leader).and_then(|link| link.last_heartbeat().pong);
@@ -433,7 +435,8 @@ fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<Stri
 fn responsive_leader(leadership: KnownLeader, running: Option<&RaftNode>) -> Option<u64> {
     leadership.leader.filter(|leader| {
         let link = running.and_then(|running| running.peers.links.find(*leader));
-        leadership.leads || link.is_some_and(|link| link.may_lead(leadership.term))
+        leadership.leads
+            || link.is_some_and(|link| link.may_lead(leadership.term, leadership.changed_at))
     })
 }
 

@@ -36,6 +36,15 @@ pub struct FaultReport {
     pub unheard: u64,
 }
 
+/// Sent with a heartbeat if there is anything to report, from protocol 7 on.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkReport {
+    /// How many of the other voters respond to it over a link that has lost packets recently.
+    pub lossy: u64,
+    /// Whether the leader of its term has crashed, so that it has ended the leader lease.
+    pub has_seen_crash: bool,
+}
+
 /// What a node reports about its disk space.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DiskPressure {

@@ -2,10 +2,9 @@
 //!
 //! The winner reports it with its heartbeats, and every node stores it in its local history.
 
-use std::fmt;
-
+use mainstay_leadership::ElectionCause;
 use mainstay_replica::versions::{
-    COMPARISONS_SINCE, FAULT_REPORTS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE,
+    COMPARISONS_SINCE, FAULT_REPORTS_SINCE, LINK_REPORTS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE,
 };
 use serde::{Deserialize, Serialize};
 
@@ -26,66 +25,6 @@ pub struct Election {
     pub phases: ElectionPhases,
 }
 
-/// Why there was an election.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub enum ElectionCause {
-    /// No leader was known: a cluster's first election, or one after this node's restart.
-    NoLeader,
-    /// The leader was silent: phi passed the threshold in force, and the leader lease had expired.
-    Silence {
-        /// Phi of the silence when the campaign began.
-        phi: f64,
-        /// The threshold that it passed.
-        threshold: f64,
-    },
-    /// The leader sent nothing for the longest time that the detector may veto an election, or
-    /// until openraft's election timer fired.
-    LeaseExpired,
-    /// The leader's disk stalled and it handed over.
-    Stall {
-        /// Age of its oldest unfinished sync, in milliseconds.
-        oldest_sync_ms: u64,
-        /// The stall budget that it passed, in milliseconds.
-        budget_ms: u64,
-    },
-    /// The leader's storage failed and it handed over.
-    StorageFailed,
-    /// The leader's event loop lagged and it handed over.
-    Lag {
-        /// By how much its timers were late, in milliseconds.
-        lag_ms: u64,
-    },
-    /// No quorum responded to the leader in time, over links that were slow to it alone, and it
-    /// handed over.
-    NoQuorum {
-        /// The time since a quorum last confirmed it, in milliseconds.
-        quorum_age_ms: u64,
-    },
-    /// An operator asked for another leader.
-    Operator,
-    /// The leader shut down gracefully and handed over.
-    Shutdown,
-    /// Another node won, and has not reported the cause.
-    Untold,
-    /// The leader's disk was nearly full and it handed over to a voter with space.
-    DiskFull,
-    /// The leader did not hear voters that another one heard, and it handed over to that one.
-    Unheard {
-        /// How many voters did not respond to it.
-        voters: u64,
-    },
-    /// The leader's disk had become much slower than its peers', and it handed over.
-    SlowDisk,
-    /// The leader's links had become much slower than those among its peers, and it handed over.
-    SlowLinks,
-    /// The leader handed over to a voter of the preferred zone.
-    PreferredZone,
-    /// The leader's store was damaged and it handed over.
-    Damaged,
-    /// The leader's options did not suffice for the stored rules, and it handed over.
-    Options,
-}
-
 /// Durations in milliseconds; `None` for phases that the reporting node did not see.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ElectionPhases {
@@ -99,117 +38,16 @@ pub struct ElectionPhases {
     pub ready_ms: Option<u64>,
 }
 
-impl ElectionCause {
-    /// The cause in one word, as the API and the metrics show it.
-    #[must_use]
-    pub const fn as_str(&self) -> &'static str {
-        match self {
-            Self::NoLeader => "no_leader",
-            Self::Silence { .. } => "silence",
-            Self::LeaseExpired => "lease_expired",
-            Self::Stall { .. } => "stall",
-            Self::StorageFailed => "storage_failed",
-            Self::Lag { .. } => "lag",
-            Self::NoQuorum { .. } => "no_quorum",
-            Self::Operator => "operator",
-            Self::Shutdown => "shutdown",
-            Self::Untold => "untold",
-            Self::DiskFull => "disk_full",
-            Self::Unheard { .. } => "unheard",
-            Self::Damaged => "damaged",
-            Self::Options => "options",
-            Self::SlowDisk => "slow_disk",
-            Self::SlowLinks => "slow_links",
-            Self::PreferredZone => "preferred_zone",
-        }
-    }
-
-    /// The cause as reported to a peer with this protocol, which may be too old to know it.
-    pub const fn for_peer(self, protocol: u16) -> Self {
-        match self {
-            Self::DiskFull | Self::Unheard { .. } if protocol < FAULT_REPORTS_SINCE => Self::Untold,
-            Self::SlowDisk | Self::SlowLinks | Self::PreferredZone
-                if protocol < PLACEMENT_SINCE =>
-            {
-                Self::Untold
-            }
-            Self::Damaged if protocol < COMPARISONS_SINCE => Self::Untold,
-            Self::Options if protocol < OPTIONS_SINCE => Self::Untold,
-            cause => cause,
-        }
-    }
-
-    /// Whether a leader handed over because it could not write, or only slowly.
-    #[must_use]
-    pub const fn is_leader_fault(&self) -> bool {
-        matches!(
-            self,
-            Self::Stall { .. }
-                | Self::StorageFailed
-                | Self::Lag { .. }
-                | Self::NoQuorum { .. }
-                | Self::DiskFull
-                | Self::Unheard { .. }
-                | Self::Damaged
-                | Self::SlowDisk
-                | Self::SlowLinks
-        )
-    }
-
-    /// Every name that [`Self::as_str`] can return.
-    pub const WORDS: [&'static str; 17] = [
-        "no_leader",
-        "silence",
-        "lease_expired",
-        "stall",
-        "storage_failed",
-        "lag",
-        "no_quorum",
-        "operator",
-        "shutdown",
-        "untold",
-        "disk_full",
-        "unheard",
-        "slow_disk",
-        "slow_links",
-        "preferred_zone",
-        "damaged",
-        "options",
-    ];
-}
-
-impl fmt::Display for ElectionCause {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoLeader => formatter.write_str("no leader was known"),
-            Self::Silence { phi, threshold } => {
-                write!(
-                    formatter,
-                    "the leader was silent (suspicion level phi {phi:.1}, threshold {threshold:.1})"
-                )
-            }
-            Self::LeaseExpired => formatter.write_str("the leader's lease expired"),
-            Self::Stall { oldest_sync_ms, budget_ms } => write!(
-                formatter,
-                "the leader's disk stalled (a sync of {oldest_sync_ms} ms, budget {budget_ms} ms)"
-            ),
-            Self::StorageFailed => formatter.write_str("the leader's storage failed"),
-            Self::Lag { lag_ms } => write!(formatter, "the leader lagged by {lag_ms} ms"),
-            Self::NoQuorum { quorum_age_ms } => {
-                write!(formatter, "no quorum answered the leader for {quorum_age_ms} ms")
-            }
-            Self::Operator => formatter.write_str("an operator asked for it"),
-            Self::Shutdown => formatter.write_str("the leader shut down"),
-            Self::Untold => formatter.write_str("the new leader has not told why"),
-            Self::DiskFull => formatter.write_str("the leader's disk was nearly full"),
-            Self::Damaged => formatter.write_str("the leader's store was damaged"),
-            Self::Unheard { voters } => {
-                write!(formatter, "the leader did not hear {voters} voters that another one heard")
-            }
-            Self::Options => formatter.write_str("the leader's options did not suffice"),
-            Self::SlowDisk => formatter.write_str("the leader's disk had become slow"),
-            Self::SlowLinks => formatter.write_str("the leader's links had become slow"),
-            Self::PreferredZone => formatter.write_str("leadership returned to the preferred zone"),
-        }
-    }
+/// The `cause` as reported to a peer with this protocol, which may be too old to know it.
+pub const fn cause_for_peer(cause: ElectionCause, protocol: u16) -> ElectionCause {
+    use ElectionCause as Cause;
+    let known_since = match cause {
+        Cause::DiskFull | Cause::Unheard { .. } => FAULT_REPORTS_SINCE,
+        Cause::SlowDisk | Cause::SlowLinks | Cause::PreferredZone => PLACEMENT_SINCE,
+        Cause::Damaged => COMPARISONS_SINCE,
+        Cause::Options => OPTIONS_SINCE,
+        Cause::Crash => LINK_REPORTS_SINCE,
+        _ => 0,
+    };
+    if protocol < known_since { Cause::Untold } else { cause }
 }

@@ -172,6 +172,14 @@ fn the_other_calls_have_golden_bytes() {
         (PeerRequest::Confirm(following), &[15, 7, 2]),
         (PeerRequest::Secret(ClusterSecretRequest::Prepare { term: 7 }), &[17, 0, 7]),
         (
+            PeerRequest::HeartbeatWithLinks(
+                beat.clone(),
+                FaultReport::default(),
+                LinkReport { lossy: 2, has_seen_crash: true },
+            ),
+            &[28, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0, 0, 0, 0, 2, 1],
+        ),
+        (
             PeerRequest::HeartbeatWithFaults(beat, FaultReport { disk_pressure, unheard: 1 }),
             &[16, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0, 1, 0, 1],
         ),

@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 
 use mainstay_tests::{BackgroundWriter, Cluster, Signal, WriteHistory, until};
 
-use crate::{
-    PROGRAM,
-    cluster::failover::leader_changes::{SILENT, election_after},
-};
+use crate::{PROGRAM, cluster::failover::leader_changes::election_after};
 
 /// The number of logical clients.
 const LOAD: usize = 24;
@@ -87,7 +84,13 @@ async fn a_paused_leader_that_resumes_serves_no_stale_reads() {
     let successor = cluster.leader_of(&survivors).await;
     let written = cluster[successor].client().put("k", "after").until_available().await;
     let revision = written.expect_status(200).revision();
-    election_after(cluster[successor].client(), &cluster[leader].plan.name, SILENT).await;
+    let (name, causes) = (&cluster[leader].plan.name, ["silence", "lease_expired"]);
+    let election = election_after(cluster[successor].client(), name, &causes).await;
+    if election["cause"] == "silence" {
+        let number = |name: &str| election["numbers"][name].as_f64().expect("a number");
+        assert!(number("phi") >= number("threshold") && number("threshold") >= 8.0, "{election}");
+        assert!(election["why"].as_str().is_some_and(|why| why.contains("phi")), "{election}");
+    }
 
     cluster[leader].signal(Signal::Continue);
     let read = old.get("k").response().await;

@@ -6,9 +6,6 @@ use serde_json::{Value, json};
 
 use crate::PROGRAM;
 
-/// The causes of an election after a leader fell silent.
-pub(crate) const SILENT: &[&str] = &["silence", "lease_expired"];
-
 /// The response to `GET /v1/failure-detector`.
 async fn detector(client: &Client) -> Value {
     client.request("GET", "/v1/failure-detector").response().await.expect_status(200).json()
@@ -107,31 +104,27 @@ async fn a_killed_leader_leaves_an_election_that_says_why_and_survives_a_restart
     let name = cluster[leader].plan.name.clone();
     cluster[leader].kill().await;
     let mut survivors = cluster.others(leader);
-    let heard = election_after(cluster[survivors[0]].client(), &name, SILENT).await;
+    let heard = election_after(cluster[survivors[0]].client(), &name, &["crash"]).await;
     survivors.sort_by_key(|at| heard["leader_name"] != cluster[*at].plan.name);
     let [next, other] = survivors[..] else { panic!("three nodes") };
     let winner = cluster[next].client().clone();
 
-    let election = election_after(&winner, &name, SILENT).await;
+    let election = election_after(&winner, &name, &["crash"]).await;
     assert_eq!(election["leader_name"], cluster[next].plan.name, "{election}");
     assert!(election["phases"]["vote_ms"].is_u64(), "{election}");
-    if election["cause"] == "silence" {
-        let number = |name: &str| election["numbers"][name].as_f64().expect("a number");
-        assert!(number("phi") >= number("threshold") && number("threshold") >= 8.0, "{election}");
-        assert!(election["why"].as_str().is_some_and(|why| why.contains("phi")), "{election}");
-    }
-    let heard = election_after(cluster[other].client(), &name, SILENT).await;
+    assert!(election["why"].as_str().is_some_and(|why| why.contains("crashed")), "{election}");
+    let heard = election_after(cluster[other].client(), &name, &["crash"]).await;
     assert_eq!((&heard["cause"], &heard["numbers"]), (&election["cause"], &election["numbers"]));
     peer_is(&winner, &name, "failed").await;
 
     cluster.start(leader);
     cluster.serves().await;
     peer_is(&winner, &name, "alive").await;
-    let reported = election_after(&winner, &name, SILENT).await;
+    let reported = election_after(&winner, &name, &["crash"]).await;
     cluster[next].signal(Signal::Terminate);
     assert_eq!(cluster[next].ended().await, 0);
     cluster.start(next);
     cluster.serves().await;
-    let restored = election_after(&winner, &name, SILENT).await;
+    let restored = election_after(&winner, &name, &["crash"]).await;
     assert_eq!(restored, reported, "the restart changed the past");
 }

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use mainstay_kv::{Command, PAIR_FORMAT, Proposal, RecordedLoss, SiteCommand, outcome::Applied};
 use mainstay_peer::message::{
     AutopilotState, CompletedLeaderTransfer, DowntimeReport, ElectionCause, FaultReport,
-    FollowedLeader, ForwardOptions, HandOverError, HeartbeatRequest, HeartbeatResponse,
+    FollowedLeader, ForwardOptions, HandOverError, HeartbeatRequest, HeartbeatResponse, LinkReport,
     MemberChange, MemberRequest, MembershipError, PeerRequest, PeerResponse, ProposalFailure,
 };
 use mainstay_replica::proposed_options::ProposedOptions;
-use mainstay_world::{Instant, whole_ms, with_causes};
+use mainstay_world::{Instant, planted, whole_ms, with_causes};
 use openraft::{
     async_runtime::WatchReceiver as _, metrics::RaftDataMetrics, raft::AppendEntriesRequest,
 };
@@ -35,12 +35,15 @@ impl RaftNode {
             PeerRequest::Vote(request) => {
                 // So that the first writes for the winner need not wait for a connection.
                 if let Some(candidate) = self.peers.links.find(peer) {
-                    candidate.ping_forward();
+                    candidate.forward.notify(PeerRequest::Ping);
                 }
                 match self.raft.vote(for_voter(&request, self.vote())).await {
                     Ok(response) => PeerResponse::Vote(response.into_message()),
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
+            }
+            PeerRequest::PreVote(_) if self.hears_leader_after_false_alarm() => {
+                PeerResponse::Refused("this node hears its leader".to_owned())
             }
             PeerRequest::PreVote(request) => {
                 match self.raft.pre_vote(for_voter(&request, self.vote())).await {
@@ -58,12 +61,13 @@ impl RaftNode {
                 }
             }
             PeerRequest::Heartbeat(beat) => {
-                self.on_heartbeat(peer, beat, FaultReport::default());
-                PeerResponse::Heartbeat(self.pong())
+                self.on_heartbeat(peer, beat, FaultReport::default(), LinkReport::default())
             }
             PeerRequest::HeartbeatWithFaults(beat, faults) => {
-                self.on_heartbeat(peer, beat, faults);
-                PeerResponse::Heartbeat(self.pong())
+                self.on_heartbeat(peer, beat, faults, LinkReport::default())
+            }
+            PeerRequest::HeartbeatWithLinks(beat, faults, links) => {
+                self.on_heartbeat(peer, beat, faults, links)
             }
             PeerRequest::Ping => PeerResponse::Heartbeat(self.pong()),
             PeerRequest::Echo(bytes) => {
@@ -138,9 +142,25 @@ impl RaftNode {
         self.raft.server_metrics().borrow_watched().vote
     }
 
-    /// Processes a heartbeat from a peer.
-    fn on_heartbeat(&self, peer: u64, beat: HeartbeatRequest, faults: FaultReport) {
-        if self.detector.on_heartbeat(peer, &beat, faults) {
+    /// Whether this node has ended the lease of a leader that turned out to be alive. openraft does
+    /// not renew the lease in the same term, so without this check any voter could depose that leader.
+    fn hears_leader_after_false_alarm(&self) -> bool {
+        let (seen, lease) = (*self.leadership.borrow(), self.peers.timeouts().lease());
+        planted!(self.buggify, LeaseStaysEnded, return false);
+        *self.detector.ended_lease().borrow() == Some(seen.term)
+            && seen.leader.is_some_and(|leader| !self.peers.links.has_crashed(leader))
+            && self.detector.last_append().is_some_and(|at| at.elapsed() < lease)
+    }
+
+    /// Processes a heartbeat from a peer, and returns the response.
+    fn on_heartbeat(
+        &self,
+        peer: u64,
+        beat: HeartbeatRequest,
+        faults: FaultReport,
+        links: LinkReport,
+    ) -> PeerResponse {
+        if self.detector.on_heartbeat(peer, &beat, faults, links) {
             self.peers.links.note_peer_change();
         }
         if let Some(link) = self.peers.links.find(peer) {
@@ -149,6 +169,7 @@ impl RaftNode {
         if let Some(election) = beat.election {
             self.elections.reported(election);
         }
+        PeerResponse::Heartbeat(self.pong())
     }
 
     /// Processes a leader's report of members that do not respond, or a reminder to a new leader.

@@ -1,0 +1,203 @@
+//! Collects what [`mainstay_leadership`] decides on. Nothing here waits, or decides anything.
+
+use std::{sync::Arc, time::Duration};
+
+use mainstay_failure_detector::Level;
+use mainstay_leadership::{
+    Defect, Defects, ElectionCause, Facts, Following, Leading, Liveness, Role, Times, Voter,
+};
+use mainstay_peer::{
+    message::SlowPart,
+    timeouts::{STALL_BUDGET_MIN, Timeouts},
+};
+use mainstay_replica::versions::FAULT_REPORTS_SINCE;
+use mainstay_world::{Instant, planted};
+
+use crate::{
+    leader::KnownLeader,
+    leadership::{
+        failure_detection::{PeerHealth, PeerMonitor},
+        log_health::LogHealth,
+        option_exchange::KnownOptions,
+    },
+    log::disk_space::DiskSpace,
+    node_handle::NodeHandle,
+    status,
+};
+
+/// A node whose timers are delayed by more than this has the defect [`Defect::Lag`].
+const LAG_MAX: Duration = Duration::from_millis(100);
+
+/// The parts of a node that know the facts; cheap to clone.
+#[derive(Clone)]
+pub(crate) struct FactSource {
+    pub(crate) node: NodeHandle,
+    pub(crate) detector: PeerMonitor,
+    pub(crate) disk_space: DiskSpace,
+    pub(crate) log_health: LogHealth,
+    pub(crate) options: KnownOptions,
+    /// The zone in which this node wants the leader, or empty.
+    pub(crate) preferred_zone: Arc<str>,
+}
+
+impl FactSource {
+    pub(crate) fn facts(&self, seen: KnownLeader, role: Role) -> Facts {
+        let timeouts = self.node.peers.timeouts();
+        Facts {
+            term: seen.term,
+            leader: seen.leader,
+            is_leader_in_zone: seen.leader.and_then(|leader| self.is_in_zone(leader)),
+            role,
+            own: self.own(),
+            others: self.others(seen),
+            times: Times {
+                lease: timeouts.lease(),
+                candidacy: timeouts.candidacy(),
+                rank_delay: timeouts.rank_delay(),
+                leader_progress: timeouts.leader_progress(),
+                noticing: timeouts.noticing(),
+            },
+        }
+    }
+
+    pub(crate) fn leading(
+        &self,
+        seen: KnownLeader,
+        elected_for: ElectionCause,
+        mut faults: Vec<ElectionCause>,
+        is_transferring: bool,
+    ) -> Role {
+        let slow_part = self.detector.placement_reports().slow_part(self.node.peers.node_id);
+        faults.extend(slow_part.map(|part| match part {
+            SlowPart::Disk => ElectionCause::SlowDisk,
+            SlowPart::Links => ElectionCause::SlowLinks,
+        }));
+        let resignation = self.log_health.resignation(seen.term);
+        let mut silent_lossy_links = self.node.peers.silent_lossy_links();
+        planted!(self.node.buggify, IgnorePacketLoss, silent_lossy_links = 0);
+        Role::Leader(Leading {
+            elected_for,
+            faults,
+            resignation,
+            silent_lossy_links,
+            is_transferring,
+        })
+    }
+
+    /// Its times count from `origin`.
+    pub(crate) fn following(&self, seen: KnownLeader, origin: Instant) -> Role {
+        let of_leader = seen.leader.and_then(|leader| self.detector.peer_health(leader));
+        let denial = of_leader.filter(|health| !health.leads && health.term >= seen.term);
+        let vote = seen.leader.is_none().then(|| self.node.storage.vote()).flatten();
+        let open_vote = vote.filter(|vote| !vote.committed && vote.term == seen.term);
+        Role::Follower(Following {
+            is_candidate: seen.role == status::Role::Candidate,
+            leader: seen.leader.map_or(Liveness::Suspected, |leader| self.liveness(leader)),
+            last_append: self.detector.last_append().map(|at| at.since(origin)),
+            denied_at: denial.map(|health| health.at.since(origin)),
+            voted_for: open_vote.map(|vote| vote.node_id),
+        })
+    }
+
+    fn own(&self) -> Voter {
+        let (node, health) = (&self.node, self.detector.own_health());
+        let (id, peers) = (node.peers.node_id, &node.peers);
+        let is_damaged = node.has_failed_storage() || node.store.damage().of_store().is_some();
+        let is_stalled =
+            self.is_stalled(health.oldest_sync_age, || peers.links.own_times.timeouts());
+        let defects = self
+            .known_defects(id)
+            .with(Defect::Damaged, is_damaged)
+            .with(Defect::StalledDisk, is_stalled)
+            .with(Defect::Lag, health.scheduling_lag >= LAG_MAX)
+            .with(Defect::FullDisk, self.disk_space.is_nearly_full())
+            .with(Defect::UnheardVoters, peers.unheard_voters())
+            .with(Defect::LossyLinks, peers.lossy_links())
+            .with(Defect::OutsideZone, self.is_in_zone(id) == Some(false));
+        Voter { last_entry: node.last_entry(), ..Voter::new(id, defects) }
+    }
+
+    /// The other voters.
+    pub(crate) fn others(&self, seen: KnownLeader) -> Vec<Voter> {
+        let peers = &self.node.peers;
+        let membership = Arc::clone(&peers.membership.borrow());
+        let others = membership.voter_ids().filter(|id| *id != peers.node_id);
+        others.map(|id| self.other(id, seen)).collect()
+    }
+
+    fn other(&self, id: u64, seen: KnownLeader) -> Voter {
+        let (peers, health) = (&self.node.peers, self.detector.peer_health(id));
+        let defects =
+            self.known_defects(id).with(Defect::NoReport, !health.is_some_and(|it| it.is_recent()));
+        let mut voter = Voter { liveness: self.liveness(id), ..Voter::new(id, defects) };
+        let Some(health) = health else { return voter };
+        (voter.incarnation, voter.last_entry) = (health.incarnation, health.last);
+        voter.has_seen_crash = health.links.has_seen_crash && health.term == seen.term;
+        voter.defects = defects
+            .with(Defect::FullDisk, health.faults.disk_pressure.is_nearly_full)
+            .with(Defect::LossyLinks, health.links.lossy);
+        // The rest matters only for the choice of a successor.
+        if let Some(link) = peers.links.find(id).filter(|_link| seen.leads) {
+            let has_failing_link = !link.is_healthy() || self.log_health.has_failing_link(id);
+            let is_stalled = self.is_stalled(health.oldest_sync, || link.times().timeouts());
+            voter.behind = self.node.behind(id);
+            voter.usual_sync = link.times().sync();
+            voter.has_known_options = self.options.of(id).is_some();
+            voter.defects = (voter.defects)
+                .with(Defect::StalledDisk, is_stalled)
+                .with(Defect::FailingLink, has_failing_link)
+                .with(Defect::Lag, health.lag >= LAG_MAX)
+                .with(Defect::UnheardVoters, self.unheard_by(id, &health))
+                .with(Defect::OutsideZone, self.would_leave_zone(id));
+        }
+        voter
+    }
+
+    /// The defects that every voter learns in the same way, whether of itself or of another.
+    fn known_defects(&self, id: u64) -> Defects {
+        Defects::default()
+            .with(Defect::Options, self.options.obstacle(id).is_some())
+            .with(Defect::Slow, self.detector.placement_reports().slow_part(id).is_some())
+    }
+
+    fn liveness(&self, id: u64) -> Liveness {
+        match self.detector.level(id) {
+            _ if self.node.peers.links.has_crashed(id) => Liveness::Crashed,
+            Some(Level::Alive) => Liveness::Alive,
+            Some(Level::Unheard) => Liveness::Expected,
+            Some(Level::Suspect | Level::Failed) | None => Liveness::Suspected,
+        }
+    }
+
+    /// Whether a sync of this age has taken half of the stall budget.
+    pub(crate) fn is_stalled(&self, age: Duration, timeouts: impl FnOnce() -> Timeouts) -> bool {
+        // The minimum comes first, since the budget itself is costly to compute.
+        age >= STALL_BUDGET_MIN / 2 && age >= self.node.stall_budget(timeouts()) / 2
+    }
+
+    /// A release that does not report whom it hears counts as no better than this node.
+    fn unheard_by(&self, id: u64, health: &PeerHealth) -> u64 {
+        let peers = &self.node.peers;
+        let reports = peers.links.peer_versions().speaks(id, FAULT_REPORTS_SINCE);
+        if reports { health.faults.unheard } else { peers.unheard_voters() }
+    }
+
+    /// `None` without a preferred zone, and while a founder does not have the members yet.
+    fn is_in_zone(&self, id: u64) -> Option<bool> {
+        if self.preferred_zone.is_empty() {
+            return None;
+        }
+        Some(self.node.peers.membership.borrow().record(id)?.zone == *self.preferred_zone)
+    }
+
+    /// Whether leadership would not stay in the preferred zone if the voter had it.
+    fn would_leave_zone(&self, id: u64) -> bool {
+        self.is_in_zone(id).is_some_and(|is_in_zone| {
+            let report = self.detector.placement_reports().of([id].into_iter()).remove(&id);
+            let agrees = report.is_some_and(|report| {
+                report.preferred_zone == *self.preferred_zone && !report.is_damaged
+            });
+            !(is_in_zone && agrees)
+        })
+    }
+}

@@ -1,0 +1,75 @@
+//! Once per interval, passes this node's measurements to `slowness` and sends the result to all members.
+
+use std::sync::Arc;
+
+use mainstay_peer::message::{PeerRequest, PlacementReport, Slowness};
+use mainstay_replica::versions::PLACEMENT_SINCE;
+use mainstay_world as world;
+use tracing::{info, warn};
+
+use crate::{
+    leadership::{
+        failure_detection::PeerMonitor,
+        slowness::{INTERVAL, IntervalSamples, SlownessDetector},
+    },
+    node_handle::NodeHandle,
+};
+
+/// Runs until the node stops. `preferred_zone` is where this node wants the leader, or empty.
+pub(crate) async fn run(node: NodeHandle, detector: PeerMonitor, preferred_zone: String) {
+    let (links, mut slowness, mut slow) =
+        (&node.peers.links, SlownessDetector::default(), Vec::new());
+    loop {
+        world::sleep(INTERVAL).await;
+        let report = PlacementReport {
+            is_damaged: !node.store.damage().subscribe().borrow().is_empty(),
+            preferred_zone: preferred_zone.clone(),
+            ..end_interval(&node, &detector, &mut slowness)
+        };
+        log_changes(&slow, &report.slow);
+        slow.clone_from(&report.slow);
+        // The next report replaces one that is lost.
+        for link in links.all() {
+            if links.peer_versions().speaks(link.node_id, PLACEMENT_SINCE) {
+                link.control.notify(PeerRequest::Placement(report.clone()));
+            }
+        }
+        detector.placement_reports().insert(node.peers.node_id, report);
+    }
+}
+
+fn end_interval(
+    node: &NodeHandle,
+    detector: &PeerMonitor,
+    slowness: &mut SlownessDetector,
+) -> PlacementReport {
+    let membership = Arc::clone(&node.peers.membership.borrow());
+    let is_voter = |id| membership.voter_ids().any(|voter| voter == id);
+    let links = node.peers.links.all().into_iter().filter(|link| is_voter(link.node_id));
+    let samples = IntervalSamples {
+        syncs: node.storage.take_sync_times(),
+        round_trips: links.map(|link| (link.node_id, link.round_trip_samples.take())).collect(),
+        lags: detector.lag_samples().take(),
+    };
+    let (own, reports) = (node.peers.node_id, detector.placement_reports());
+    reports.age();
+    // A learner only learns its past: without peers to compare with, there is no verdict.
+    let others = reports.of(membership.voter_ids().filter(|id| *id != own && is_voter(own)));
+    slowness.end_interval(own, &samples, &others)
+}
+
+fn log_changes(before: &[Slowness], now: &[Slowness]) {
+    let lacks = |all: &[Slowness], one: &Slowness| all.iter().all(|it| it.part != one.part);
+    for new in now.iter().filter(|it| lacks(before, it)) {
+        warn!(
+            part = new.part.as_str(),
+            recent_us = new.recent_us,
+            usual_us = new.usual_us,
+            peers_us = new.peers_us,
+            "this node is much slower than its peers and than it was, and avoids leading"
+        );
+    }
+    for old in before.iter().filter(|it| lacks(now, it)) {
+        info!(part = old.part.as_str(), "this node no longer counts as slow");
+    }
+}

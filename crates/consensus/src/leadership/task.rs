@@ -1,0 +1,222 @@
+//! Gathers the facts, asks [`mainstay_leadership::next`] for the next step, and performs it.
+//!
+//! openraft's own election timer is off, because it knows nothing of disks. When this task ends, for
+//! whatever reason, that timer is switched on.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use mainstay_leadership::{ElectionCause, Facts, Memory, Role, Step, Transfer};
+use mainstay_peer::message::HandOverError;
+use mainstay_world::{self as world, ALIGNMENT, Instant, NodeEvent, aligned, planted};
+use openraft::raft::TransferLeaderRequest;
+use tokio::sync::{oneshot, watch};
+use tracing::warn;
+
+use crate::{
+    apply::RaftHandle,
+    leader::KnownLeader,
+    leadership::{
+        election_recorder::ElectionRecorder, facts::FactSource, local_health::LocalHealth,
+        transfer::LeaderTransfer,
+    },
+    node_handle::NodeHandle,
+    raft::type_config::Vote,
+};
+
+/// The longest time between two decisions, unless the node is at rest.
+const TICK: Duration = Duration::from_millis(25);
+
+pub(crate) struct LeadershipTask {
+    pub(crate) node: NodeHandle,
+    pub(crate) source: FactSource,
+    pub(crate) local_health: LocalHealth,
+    pub(crate) recorder: ElectionRecorder,
+    pub(crate) transfer: LeaderTransfer,
+    /// Counts the requests for a pre-vote.
+    pub(crate) campaigns: Arc<AtomicU64>,
+    /// Whether this node is stopping.
+    pub(crate) leaving: watch::Receiver<bool>,
+}
+
+/// openraft's election timer, which is switched on when this is dropped.
+struct ElectionTimer {
+    raft: RaftHandle,
+    is_on: Option<bool>,
+}
+
+impl ElectionTimer {
+    fn set(&mut self, is_on: bool) {
+        if self.is_on.replace(is_on) != Some(is_on) {
+            self.raft.runtime_config().elect(is_on);
+            self.raft.runtime_config().tick(is_on);
+        }
+    }
+}
+
+impl Drop for ElectionTimer {
+    fn drop(&mut self) {
+        self.set(true);
+    }
+}
+
+impl LeadershipTask {
+    /// Runs until the node stops.
+    pub(crate) async fn run(mut self) {
+        let mut timer = ElectionTimer { raft: self.node.raft.clone(), is_on: None };
+        let mut leadership = self.node.leadership.clone();
+        let mut applied = self.node.store.applied_index();
+        let mut failure = self.node.storage.failure();
+        let mut peers = self.node.peers.links.peer_changes();
+        let (origin, mut memory) = (Instant::now(), Memory::default());
+        let mut transfer: Option<world::JoinHandle<()>> = None;
+        loop {
+            let seen = *leadership.borrow_and_update();
+            self.recorder.follow(seen);
+            let detector_due_in = self.source.detector.check(self.local_health.own_health());
+            let is_transferring = transfer.as_ref().is_some_and(|job| !job.is_finished());
+            let facts = self.facts(seen, origin, is_transferring);
+            timer.set(self.needs_election_timer(seen));
+            planted!(
+                self.node.buggify,
+                CampaignInHaste,
+                self.campaign_in_haste(&facts, origin).await
+            );
+            let now = Instant::now();
+            let until = match mainstay_leadership::next(&facts, &mut memory, now.since(origin)) {
+                Step::Wait(until) => until,
+                Step::EndLease => {
+                    self.end_lease(seen).await;
+                    continue;
+                }
+                Step::PreVote { silence } => {
+                    self.request_pre_vote(seen, silence).await;
+                    continue;
+                }
+                Step::Transfer(wanted) => {
+                    transfer = self.start_transfer(wanted);
+                    continue;
+                }
+            };
+            let wait = (until - now.since(origin)).min(detector_due_in).min(self.tick(seen, now));
+            let planned = now + wait.max(Duration::from_millis(1));
+            let changed = tokio::select! {
+                biased;
+                changed = leadership.changed() => changed,
+                changed = failure.changed() => changed,
+                changed = peers.changed() => changed,
+                changed = applied.changed(), if self.recorder.is_taking_over() => changed,
+                () = world::sleep_until(planned) => {
+                    self.local_health.timer_fired(planned.elapsed());
+                    Ok(())
+                }
+            };
+            if changed.is_err() {
+                return;
+            }
+        }
+    }
+
+    fn facts(&self, seen: KnownLeader, origin: Instant, is_transferring: bool) -> Facts {
+        let role = if seen.leads {
+            let faults = self.local_health.faults(seen.alone);
+            self.source.leading(seen, self.recorder.elected_for(), faults, is_transferring)
+        } else if self.may_campaign(seen) {
+            self.source.following(seen, origin)
+        } else {
+            Role::Observer
+        };
+        self.source.facts(seen, role)
+    }
+
+    fn may_campaign(&self, seen: KnownLeader) -> bool {
+        let is_log_usable =
+            !self.node.has_failed_storage() && !self.node.store.damage().is_forked();
+        is_log_usable && self.has_other_voters(seen) && !*self.leaving.borrow()
+    }
+
+    /// Whether this node is one of several voters.
+    fn has_other_voters(&self, seen: KnownLeader) -> bool {
+        let peers = &self.node.peers;
+        !seen.alone && peers.membership.borrow().voter_ids().any(|id| id == peers.node_id)
+    }
+
+    /// A sole voter elects itself by that timer. A leader needs it for Raft's heartbeats once its
+    /// storage has failed, because until then `heartbeats` triggers them.
+    fn needs_election_timer(&self, seen: KnownLeader) -> bool {
+        if seen.leads {
+            return self.node.has_failed_storage();
+        }
+        !self.has_other_voters(seen) && !self.node.store.damage().is_forked()
+    }
+
+    /// A node at rest decides when it wakes for its heartbeats anyway.
+    fn tick(&self, seen: KnownLeader, now: Instant) -> Duration {
+        let is_at_rest = seen.leader.is_some() && self.local_health.is_at_rest();
+        if is_at_rest { aligned(now + ALIGNMENT / 2, ALIGNMENT).since(now) } else { TICK }
+    }
+
+    /// openraft ends the lease of a follower that is told of a transfer to another node.
+    async fn end_lease(&self, seen: KnownLeader) {
+        let Some(leader) = seen.leader else { return };
+        let notice =
+            TransferLeaderRequest::new(Vote::new_committed(seen.term, leader), leader, None);
+        // If openraft has stopped, that is reported elsewhere.
+        let _ = self.node.raft.handle_transfer_leader(notice).await;
+        // The report of the crash then has the end of the log after the leader's last append.
+        self.openraft_term().await;
+        self.source.detector.lease_ended(seen.term);
+    }
+
+    async fn request_pre_vote(&mut self, seen: KnownLeader, silence: Duration) {
+        // `seen` shows a vote only once it is saved. Before that, a pre-vote would be for the next
+        // term, and could depose the candidate that this node has just voted for.
+        if self.openraft_term().await.is_none_or(|term| term > seen.term) {
+            return;
+        }
+        self.recorder.requested(silence);
+        self.campaigns.fetch_add(1, Ordering::Relaxed);
+        let _ = self.node.raft.trigger().elect(true).await;
+    }
+
+    /// openraft's term after it has processed its queue; `None` if that takes long.
+    async fn openraft_term(&self) -> Option<u64> {
+        // `with_raft_state` would log an error for every request that is given up.
+        let (sender, term) = oneshot::channel();
+        let request = self.node.raft.external_request(|state| {
+            let _given_up = sender.send(state.vote_ref().leader_id.term);
+        });
+        world::timeout(TICK, async { request.await.ok().and(term.await.ok()) }).await.ok()?
+    }
+
+    fn start_transfer(&self, wanted: Transfer) -> Option<world::JoinHandle<()>> {
+        planted!(self.node.buggify, KeepTitle, return None);
+        let (transfer, cause) = (self.transfer.clone(), wanted.cause);
+        if cause == ElectionCause::PreferredZone {
+            self.node.buggify.note(|| NodeEvent::LeadershipReturns { to: wanted.to[0] });
+        }
+        Some(world::spawn_critical_job("hand-over", async move {
+            if let Err(error) = transfer.perform(wanted).await
+                && cause.is_leader_fault()
+                && !matches!(error, HandOverError::NoLeader | HandOverError::AlreadyLeads { .. })
+            {
+                warn!(%error, %cause, "this leader is in trouble and could not hand over");
+            }
+        }))
+    }
+
+    /// A planted bug: campaigns without a pre-vote as soon as an append is a little late.
+    async fn campaign_in_haste(&self, facts: &Facts, origin: Instant) {
+        if let Role::Follower(following) = facts.role
+            && following.last_append.is_some_and(|at| origin.elapsed() > at + TICK)
+            && facts.leader.is_some()
+        {
+            drop(self.node.raft.trigger().elect(false).await);
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! When a leader transfers leadership, and to whom.
+//!
+//! Each cause belongs to a [`Defect`], which is also its priority. The leader acts on the most
+//! serious cause for which another voter is better.
+
+use std::time::Duration;
+
+use crate::{
+    Defect, ElectionCause, Facts, Leading, Liveness, Memory, Step, Transfer, Voter,
+    resignation::Resignation,
+};
+
+/// A voter that lacks more entries than this is no successor.
+pub const BEHIND_MAX: u64 = 10_000;
+
+/// For how long a leader must have heard fewer voters than another one, if lost packets may explain
+/// the difference. A lossy link falls silent now and then by chance.
+const OUTDONE_BY_LOSSY_FOR: Duration = Duration::from_secs(30);
+
+/// When a leader acts on a cause.
+#[derive(Debug, Clone, Copy)]
+struct Rule {
+    defect: Defect,
+    /// For how long a leader stays if its predecessor had a fault. The work of leading may be what
+    /// causes the fault, and then no other voter shows it before it leads.
+    hold_after_fault: Duration,
+    /// For how long a leader stays if an operator chose it.
+    hold_after_operator: Duration,
+    /// The pause after an attempt, which may have delayed writes.
+    retry: Duration,
+}
+
+/// The table of causes, with times in seconds.
+const fn rule(cause: ElectionCause) -> Option<Rule> {
+    use ElectionCause as Cause;
+    let (defect, hold_after_fault, hold_after_operator, retry) = match cause {
+        Cause::Damaged | Cause::StorageFailed => (Defect::Damaged, 10, 0, 1),
+        Cause::Stall { .. } => (Defect::StalledDisk, 10, 0, 1),
+        Cause::NoQuorum { .. } => (Defect::NoQuorum, 10, 0, 1),
+        Cause::Options => (Defect::Options, 10, 0, 1),
+        Cause::DiskFull => (Defect::FullDisk, 10, 0, 1),
+        Cause::Lag { .. } => (Defect::Lag, 10, 0, 1),
+        Cause::Unheard { .. } => (Defect::UnheardVoters, 10, 0, 1),
+        Cause::SlowDisk | Cause::SlowLinks => (Defect::Slow, 300, 0, 15),
+        Cause::PreferredZone => (Defect::OutsideZone, 0, 900, 1),
+        _of_an_election_or_an_operator => return None,
+    };
+    Some(Rule {
+        defect,
+        hold_after_fault: Duration::from_secs(hold_after_fault),
+        hold_after_operator: Duration::from_secs(hold_after_operator),
+        retry: Duration::from_secs(retry),
+    })
+}
+
+/// What a leader remembers during one term.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Tenure {
+    last_attempt: Option<Duration>,
+    /// Whether the last attempt was a return to the preferred zone.
+    is_returning: bool,
+    /// Since when another voter has heard more voters than this leader.
+    outdone_since: Option<Duration>,
+}
+
+/// A transfer that would help, but may not be due yet.
+struct Wanted<'a> {
+    cause: ElectionCause,
+    rule: Rule,
+    to: Vec<&'a Voter>,
+    is_resignation: bool,
+}
+
+/// Those of the `others` that could take over from their leader, best first.
+#[must_use]
+pub fn successors(others: &[Voter]) -> Vec<&Voter> {
+    let is_fit = |voter: &&Voter| {
+        voter.liveness == Liveness::Alive
+            && !voter.defects.has_any(&[Defect::NoReport, Defect::StalledDisk])
+            && voter.behind <= BEHIND_MAX
+    };
+    let mut successors: Vec<_> = others.iter().filter(is_fit).collect();
+    successors.sort_by_key(|voter| (voter.defects, voter.behind, voter.usual_sync, voter.id));
+    successors
+}
+
+pub(crate) fn next(facts: &Facts, role: &Leading, memory: &mut Memory, now: Duration) -> Step {
+    follow_voters(facts, memory, now);
+    if role.is_transferring {
+        return Step::REST;
+    }
+    if std::mem::take(&mut memory.tenure.is_returning) {
+        memory.zone.back_off(now);
+    }
+    let mut until = Duration::MAX;
+    for wanted in wanted_transfers(facts, role) {
+        let allowed_at = allowed_at(facts, role, wanted.rule, memory);
+        let due_at = |voter: &Voter| allowed_at.max(proven_at(facts, role, &wanted, voter, memory));
+        let due = wanted.to.iter().filter(|voter| due_at(voter) <= now);
+        let to: Vec<u64> = due.map(|voter| voter.id).collect();
+        if !to.is_empty() {
+            let Wanted { cause, is_resignation, .. } = wanted;
+            memory.tenure.last_attempt = Some(now);
+            memory.tenure.is_returning = cause == ElectionCause::PreferredZone;
+            return Step::Transfer(Transfer { to, cause, is_resignation });
+        }
+        until = wanted.to.iter().map(|voter| due_at(voter)).fold(until, Duration::min);
+    }
+    Step::Wait(until)
+}
+
+/// Keeps the times since which other voters have been better.
+fn follow_voters(facts: &Facts, memory: &mut Memory, now: Duration) {
+    let is_heard =
+        |voter: &&Voter| voter.liveness == Liveness::Alive && voter.defects[Defect::NoReport] == 0;
+    let better_in = |defect| {
+        let is_better = move |voter: &&Voter| voter.defects[defect] < facts.own.defects[defect];
+        facts.others.iter().filter(is_heard).filter(is_better)
+    };
+    let since = &mut memory.tenure.outdone_since;
+    *since = better_in(Defect::UnheardVoters).next().map(|_voter| since.unwrap_or(now));
+    memory.zone.follow_voters(now, better_in(Defect::OutsideZone));
+}
+
+/// A transfer for each cause that applies, the most urgent first.
+fn wanted_transfers<'a>(facts: &'a Facts, role: &Leading) -> Vec<Wanted<'a>> {
+    let own = facts.own.defects;
+    let stated = [
+        (Defect::Options, ElectionCause::Options),
+        (Defect::FullDisk, ElectionCause::DiskFull),
+        (
+            Defect::UnheardVoters,
+            ElectionCause::Unheard { voters: own[Defect::UnheardVoters].into() },
+        ),
+        (Defect::OutsideZone, ElectionCause::PreferredZone),
+    ];
+    let stated = stated.into_iter().filter(|(defect, _cause)| own[*defect] > 0);
+    let causes = role.faults.iter().copied().chain(stated.map(|(_defect, cause)| cause));
+    let for_cause = |cause| {
+        let rule = rule(cause)?;
+        let own = own.with(rule.defect, true);
+        let mut to = successors(&facts.others);
+        to.retain(|voter| {
+            helps(facts, voter, cause) && voter.defects.improves_on(&own, rule.defect)
+        });
+        assert!(to.iter().all(|voter| voter.defects < own), "a successor is the better leader");
+        Some(Wanted { cause, rule, to, is_resignation: false })
+    };
+    let mut transfers: Vec<_> = causes.filter_map(for_cause).collect();
+    transfers.sort_by_key(|wanted| wanted.rule.defect);
+    // It comes first, because the other transfers need a link that carries the log.
+    let resignation = role.resignation.as_ref().and_then(|one| resign(facts, one));
+    resignation.into_iter().chain(transfers).collect()
+}
+
+/// The successors keep their order, because a voter with a shorter log might not be elected.
+fn resign<'a>(facts: &'a Facts, resignation: &Resignation) -> Option<Wanted<'a>> {
+    let cause = resignation.cause;
+    let to = resignation.successors.iter().filter_map(|id| facts.voter(*id)).collect();
+    Some(Wanted { cause, rule: rule(cause)?, to, is_resignation: true })
+}
+
+/// Whether `voter` could win, and is not likely to run into the same `cause`.
+fn helps(facts: &Facts, voter: &Voter, cause: ElectionCause) -> bool {
+    let voters = facts.others.len() + 1;
+    let hears_quorum = 2 * usize::from(voter.defects[Defect::UnheardVoters]) < voters;
+    hears_quorum
+        && match cause {
+            ElectionCause::Stall { oldest_sync_ms, .. } => {
+                voter.usual_sync < Duration::from_millis(oldest_sync_ms) / 2
+            }
+            ElectionCause::Options => voter.has_known_options,
+            _ => true,
+        }
+}
+
+/// The end of the hold and of the pause after the last attempt.
+fn allowed_at(facts: &Facts, role: &Leading, rule: Rule, memory: &Memory) -> Duration {
+    let hold = match role.elected_for {
+        // It serves nothing, and no damaged voter accepts leadership, so none is passed back.
+        _ if facts.own.defects[Defect::Damaged] > 0 => Duration::ZERO,
+        ElectionCause::Operator => rule.hold_after_operator,
+        cause if cause.is_leader_fault() => rule.hold_after_fault,
+        _ => Duration::ZERO,
+    };
+    let retry_at = memory.tenure.last_attempt.map(|at| at + rule.retry);
+    (memory.view_since + hold).max(retry_at.unwrap_or_default())
+}
+
+/// When `voter` will have been better for long enough.
+fn proven_at(
+    facts: &Facts,
+    role: &Leading,
+    wanted: &Wanted<'_>,
+    voter: &Voter,
+    memory: &Memory,
+) -> Duration {
+    match (wanted.cause, memory.tenure.outdone_since) {
+        // All nodes notice a dead voter, but not at the same time.
+        (ElectionCause::Unheard { .. }, Some(since)) if !wanted.is_resignation => {
+            let own = facts.own.defects.weak_links().saturating_sub(role.silent_lossy_links);
+            let has_better_links = voter.defects.weak_links() < own;
+            since + if has_better_links { facts.times.noticing } else { OUTDONE_BY_LOSSY_FOR }
+        }
+        (ElectionCause::PreferredZone, _) => memory.zone.ready_at(voter),
+        _ => Duration::ZERO,
+    }
+}
