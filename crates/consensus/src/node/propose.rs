@@ -2,7 +2,8 @@
 //!
 //! On the leader they go to `propose::batcher`, elsewhere to `propose::forwarding`. While a
 //! proposal has certainly not been appended anywhere, it waits for a leader and is retried; after
-//! that it is only waited for, and may end with an unknown outcome.
+//! that it is only waited for, and may end with an unknown outcome. A proposal with a session or an
+//! idempotency key is then sent once more, because the store applies it at most once.
 
 use std::{
     sync::{
@@ -15,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_codec::EncodeError;
 use mainstay_kv::{
-    COMPRESSION_FORMAT, Command, ENVELOPE_BYTES_MAX, Proposal, Refusal, outcome::Applied,
+    COMPRESSION_FORMAT, Command, ENVELOPE_BYTES_MAX, Origin, Proposal, Refusal, outcome::Applied,
 };
 use mainstay_peer::message::ProposalFailure;
 use mainstay_replica::values::load::{ValueError, load_values};
@@ -76,6 +77,12 @@ impl Consensus {
         let may_lock = self.gate().rules().guards_locks() && proposal.command.attaches_lease();
         let epoch = may_lock.then(|| self.primary_epoch()).transpose()?;
         let mut outcome = self.try_propose(proposal, handling, deadline).await;
+        if proposal.origin != Origin::Unnumbered
+            && outcome.as_ref().is_err_and(|error| *error == ProposalFailure::Unknown.into())
+        {
+            // Boxed: rare, and it keeps the futures of writes small.
+            outcome = Box::pin(self.retry(proposal, handling, deadline)).await.map_or(outcome, Ok);
+        }
         if let (Some(epoch), Ok(Applied { result: Ok(_), .. })) = (epoch, &outcome)
             && self.barrier(epoch, deadline).await.is_err()
         {
@@ -86,6 +93,21 @@ impl Consensus {
             Err(_error) => self.counters.failed.fetch_add(1, Relaxed),
         };
         outcome
+    }
+
+    /// Retries a proposal whose leader was lost; `None` if its outcome stays unknown. It waits no
+    /// longer than an election takes, since its client may be better off at another node.
+    async fn retry(
+        &self,
+        proposal: &Proposal,
+        handling: &ProposeOptions,
+        deadline: Instant,
+    ) -> Option<Applied> {
+        let deadline =
+            deadline.min(Instant::now() + self.core.running()?.peers.timeouts().election());
+        let applied = self.try_propose(proposal, handling, deadline).await.ok()?;
+        // A refusal of the retry alone does not show that the first attempt had no effect.
+        (applied.repeated || applied.result.is_ok()).then_some(applied)
     }
 
     /// Whether this node is the sole voter and has cold values. An entry that needs a damaged one
