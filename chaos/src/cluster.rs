@@ -317,6 +317,13 @@ impl Cluster {
         self.hosts[at(node)].consensus()?.elections(1).pop()
     }
 
+    /// Whether the node says that it knows a leader with a quorum.
+    #[must_use]
+    pub fn reports_leader(&self, node: u32) -> bool {
+        let status = self.hosts[at(node)].consensus().map(|consensus| consensus.status());
+        status.is_some_and(|status| status.leader.is_some() && status.has_quorum)
+    }
+
     /// The number of voters according to the leader; `None` without a leader.
     #[must_use]
     pub fn voters(&self) -> Option<usize> {

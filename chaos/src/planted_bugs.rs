@@ -206,6 +206,18 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::NeedlessElection],
     },
     PlantedBug {
+        name: "lease-stays-ended",
+        summary: "a follower that once took its leader for crashed grants every later pre-vote",
+        scenario: "rejecting-firewall",
+        rules: &[Rule::NeedlessElection],
+    },
+    PlantedBug {
+        name: "ignore-packet-loss",
+        summary: "a leader judges links by their present state, and gives way when one is silent by chance",
+        scenario: "lossy-follower",
+        rules: &[Rule::NeedlessElection],
+    },
+    PlantedBug {
         name: "keep-title",
         summary: "a leader that cannot write does not hand over",
         scenario: "stalled-leader",

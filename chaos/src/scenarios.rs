@@ -17,6 +17,7 @@ mod distances;
 mod divergence;
 mod etcd;
 mod falling_behind;
+mod false_alarms;
 mod file;
 mod idle;
 mod large_messages;
@@ -148,6 +149,8 @@ const SCENARIOS: &[Scenario] = &[
     passing_errors::SCENARIO,
     leader_disk::STALLED,
     leader_disk::FULL,
+    false_alarms::FIREWALL,
+    false_alarms::LOSSY_FOLLOWER,
     distances::SLOW_LEADER_LINKS,
     distances::ROUND_TRIP_JUMP,
     distances::CONTINENTS,

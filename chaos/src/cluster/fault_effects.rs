@@ -2,7 +2,7 @@
 //!
 //! Delays and slow syncs add up, a cut wins over a hold, and of two limits or wrong clock rates the
 //! worse one counts. Cutting a link drops the messages in transit. Connecting over a cut link fails at once;
-//! connecting to a machine without power hangs.
+//! connecting to a machine without power hangs, and to one whose process has ended is refused.
 
 use std::{ops::RangeInclusive, time::Duration};
 
@@ -157,8 +157,9 @@ impl Cluster {
                 Some(Fault::DropLarge) => lower(&mut faults.message_bytes_max),
                 Some(Fault::SlowConnect) => faults.connect_ms += amount,
                 Some(Fault::Undialable) => faults.is_undialable = true,
-                // It has had its effect when it began.
-                Some(Fault::StuckConnection) => {}
+                Some(Fault::Reject) => faults.is_refused = true,
+                // These have had their effect when they began.
+                Some(Fault::StuckConnection | Fault::ResetConnections) => {}
                 _ => link.is_cut = true,
             }
         }
@@ -171,6 +172,7 @@ impl Cluster {
         if let (LinkEnd::Node(one), LinkEnd::Node(other)) = (one, other) {
             self.connections.set_faults((one, other), there.of_connections);
             self.connections.set_faults((other, one), back.of_connections);
+            self.apply_round_trip(one, other);
         }
         let names = [one, other].map(|end| match end {
             LinkEnd::Node(node) => host_name(node),
@@ -199,13 +201,35 @@ impl Cluster {
         );
     }
 
-    /// Stops one connection between the two nodes of each link.
-    pub(super) fn stop_connections(&mut self, links: &[(LinkEnd, LinkEnd)]) {
+    fn apply_round_trip(&self, one: u32, other: u32) {
+        let link = self.link(LinkEnd::Node(one), LinkEnd::Node(other));
+        let round_trip = Duration::from_millis(2 * (self.spec.link_ms_max + link.delay_ms.end()));
+        for direction in [(one, other), (other, one)] {
+            self.connections.set_round_trip(direction, (!link.is_held).then_some(round_trip));
+        }
+    }
+
+    /// Sets whether the node's machine refuses the connections of the other nodes. Turmoil lets an
+    /// attempt hang if the host does not run.
+    pub(super) fn set_port_closed(&self, node: u32, is_closed: bool) {
+        for other in self.all_hosts().filter(|other| *other != node) {
+            self.apply_round_trip(other, node);
+            self.connections.set_port_closed((other, node), is_closed);
+        }
+    }
+
+    /// Does to the open connections what a fault does when it begins.
+    pub(super) fn break_connections(&mut self, kind: FaultKind, links: &[(LinkEnd, LinkEnd)]) {
         for link in links {
-            if let (LinkEnd::Node(one), LinkEnd::Node(other)) = *link
-                && one < other
-            {
-                self.connections.stop_one((one, other), |count| self.rng.index(count));
+            let (LinkEnd::Node(one), LinkEnd::Node(other)) = *link else { continue };
+            match kind.step() {
+                Some(Fault::StuckConnection) if one < other => {
+                    self.connections.stop_one((one, other), |count| self.rng.index(count));
+                }
+                Some(Fault::ResetConnections | Fault::Reject) => {
+                    self.connections.reset((one, other))
+                }
+                _ => {}
             }
         }
     }

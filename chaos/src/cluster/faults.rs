@@ -46,9 +46,6 @@ impl Cluster {
             ..ActiveFault::new(FaultKind::Step(fault), nodes)
         };
         let links = fault.links(nodes, &self.all_hosts().collect::<Vec<_>>());
-        if fault == Fault::StuckConnection {
-            self.stop_connections(&links);
-        }
         if !links.is_empty() {
             let _first = self.begin(ActiveFault { links, ..on(nodes) }, &detail);
         } else if !fault.is_between_nodes() {
@@ -116,10 +113,17 @@ impl Cluster {
 
     /// Drops all messages from some nodes to some others.
     pub fn cut_between(&mut self, from: &[u32], to: &[u32]) -> FaultId {
-        let mut links = Fault::DropOutgoing.links(from, &self.all_hosts().collect::<Vec<_>>());
-        links.retain(|(_from, other)| to.iter().any(|node| *other == LinkEnd::Node(*node)));
-        let fault = ActiveFault::new(FaultKind::Step(Fault::DropOutgoing), from);
-        self.begin(ActiveFault { links, ..fault }, &format!("only to {to:?}"))
+        self.inject_between(Fault::DropOutgoing, from, to)
+    }
+
+    /// Begins a fault without an amount on the links between `nodes` and `others` alone.
+    pub fn inject_between(&mut self, fault: Fault, nodes: &[u32], others: &[u32]) -> FaultId {
+        let mut links = fault.links(nodes, &self.all_hosts().collect::<Vec<_>>());
+        let is_in = |group: &[u32], end| group.iter().any(|node| end == LinkEnd::Node(*node));
+        let leads_out = |from, to| is_in(nodes, from) && is_in(others, to);
+        links.retain(|(from, to)| leads_out(*from, *to) || leads_out(*to, *from));
+        let fault = ActiveFault::new(FaultKind::Step(fault), nodes);
+        self.begin(ActiveFault { links, ..fault }, &format!("only to {others:?}"))
     }
 
     /// Changes the behaviour of the node's disk in a way that no step can.
@@ -277,6 +281,7 @@ impl Cluster {
             .iter()
             .for_each(|node| self.hosts[at(*node)].disk.set(|disk| fault.change_disk(disk)));
         let links = fault.links.clone();
+        self.break_connections(fault.kind, &links);
         self.next_fault += 1;
         self.active_faults.insert(id, fault);
         self.apply_effects(start.kind, &start.nodes, &links);

@@ -13,17 +13,19 @@ impl Cluster {
         }
         self.sim.bounce(host_name(node));
         self.up[at(node)] = true;
+        self.set_port_closed(node, false);
         let incarnation = self.hosts[at(node)].incarnation();
         self.record_event(Some(node), EventKind::Started { incarnation });
     }
 
-    /// Kills the process. Its page cache survives, and its peers see closed connections.
+    /// Kills the process. Its page cache survives, and its peers see closed connections and a closed port.
     pub fn kill(&mut self, node: u32) {
         if !self.up[at(node)] {
             return;
         }
         self.hosts[at(node)].disk.kill();
         self.end_process(node);
+        self.set_port_closed(node, true);
     }
 
     /// Cuts the power of the machine. Peers see no closed connections, and unsynced data may be
@@ -37,6 +39,7 @@ impl Cluster {
             self.sim.partition(host.as_str(), other);
         }
         self.hosts[at(node)].disk.lose_power();
+        self.set_port_closed(node, false);
         if self.up[at(node)] {
             self.end_process(node);
         }

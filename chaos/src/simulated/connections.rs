@@ -7,8 +7,11 @@ use std::{
         Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicBool, Ordering},
     },
+    task::Context,
     time::Duration,
 };
+
+use futures_util::task::AtomicWaker;
 
 /// The size of a packet, and so the least that a link with a limited bandwidth delivers at a time.
 const PACKET_BYTES: u64 = 1_500;
@@ -30,6 +33,8 @@ pub(crate) struct ConnectionFaults {
     pub(crate) connect_ms: u64,
     /// Whether the sender's attempts to connect hang.
     pub(crate) is_undialable: bool,
+    /// Whether the sender's attempts to connect are refused.
+    pub(crate) is_refused: bool,
 }
 
 /// The open connections between the hosts of a run, and their faults. Clones share them.
@@ -39,19 +44,42 @@ pub(crate) struct Connections(Arc<Mutex<BTreeMap<Direction, DirectionState>>>);
 #[derive(Debug, Default)]
 struct DirectionState {
     faults: ConnectionFaults,
+    /// Whether the receiver's machine runs, but not its process.
+    is_port_closed: bool,
+    /// The longest time from the sender to the receiver and back; `None` while the link holds messages.
+    round_trip: Option<Duration>,
     /// The simulated time at which all bytes that have their turn will have arrived.
     busy_until: Duration,
     /// The connections that the sender has opened.
-    dialled: Vec<Weak<AtomicBool>>,
+    dialled: Vec<Weak<Dialled>>,
 }
 
-/// Whether a connection has stopped delivering, for good.
+/// What has happened to a connection. Only the end that has dialled knows it, and applies it to both
+/// directions.
 #[derive(Debug, Default)]
-pub(crate) struct Stuck(Arc<AtomicBool>);
+pub(crate) struct Dialled {
+    is_stuck: AtomicBool,
+    is_reset: AtomicBool,
+    reader: AtomicWaker,
+}
 
-impl Stuck {
-    pub(crate) fn get(&self) -> bool {
-        self.0.load(Ordering::Relaxed)
+impl Dialled {
+    /// Whether it has stopped delivering, for good.
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.is_stuck.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn is_reset(&self) -> bool {
+        self.is_reset.load(Ordering::Relaxed)
+    }
+
+    /// Has the reading task woken when the connection is reset.
+    pub(crate) fn wake_on_reset(&self, context: &Context<'_>) {
+        self.reader.register(context.waker());
+    }
+
+    fn stop(&self) {
+        self.is_stuck.store(true, Ordering::Relaxed);
     }
 }
 
@@ -64,24 +92,50 @@ impl Connections {
     pub(crate) fn set_faults(&self, direction: Direction, faults: ConnectionFaults) {
         self.lock().entry(direction).or_default().faults = faults;
         if faults.is_undialable {
-            self.open(direction).iter().for_each(|stuck| stuck.store(true, Ordering::Relaxed));
+            self.open(direction).iter().for_each(|connection| connection.stop());
         }
     }
 
+    /// Sets whether the receiver's machine refuses connections, because no process listens.
+    pub(crate) fn set_port_closed(&self, direction: Direction, is_closed: bool) {
+        self.lock().entry(direction).or_default().is_port_closed = is_closed;
+    }
+
+    pub(crate) fn set_round_trip(&self, direction: Direction, round_trip: Option<Duration>) {
+        self.lock().entry(direction).or_default().round_trip = round_trip;
+    }
+
+    /// The time after which the sender's attempt to connect is refused, if it is.
+    pub(crate) fn refusal(&self, direction: Direction) -> Option<Duration> {
+        let all = self.lock();
+        let state = all.get(&direction)?;
+        let is_refused =
+            state.faults.is_refused || state.is_port_closed && !state.faults.is_undialable;
+        state.round_trip.filter(|_round_trip| is_refused)
+    }
+
     /// Registers a connection that the sender has just opened.
-    pub(crate) fn opened(&self, direction: Direction) -> Stuck {
-        let (stuck, mut all) = (Stuck::default(), self.lock());
+    pub(crate) fn opened(&self, direction: Direction) -> Arc<Dialled> {
+        let (connection, mut all) = (Arc::default(), self.lock());
         let dialled = &mut all.entry(direction).or_default().dialled;
         dialled.retain(|connection| connection.strong_count() > 0);
-        dialled.push(Arc::downgrade(&stuck.0));
-        stuck
+        dialled.push(Arc::downgrade(&connection));
+        connection
     }
 
     /// Stops one of the connections between two hosts. `choose` gets their number.
     pub(crate) fn stop_one(&self, (one, other): Direction, choose: impl FnOnce(usize) -> usize) {
         let open = [self.open((one, other)), self.open((other, one))].concat();
         if !open.is_empty() {
-            open[choose(open.len())].store(true, Ordering::Relaxed);
+            open[choose(open.len())].stop();
+        }
+    }
+
+    /// Resets the connections that the sender has opened.
+    pub(crate) fn reset(&self, direction: Direction) {
+        for connection in self.open(direction) {
+            connection.is_reset.store(true, Ordering::Relaxed);
+            connection.reader.wake();
         }
     }
 
@@ -105,7 +159,7 @@ impl Connections {
         state.busy_until.saturating_sub(now)
     }
 
-    fn open(&self, direction: Direction) -> Vec<Arc<AtomicBool>> {
+    fn open(&self, direction: Direction) -> Vec<Arc<Dialled>> {
         let all = self.lock();
         let dialled = all.get(&direction).into_iter().flat_map(|state| &state.dialled);
         dialled.filter_map(Weak::upgrade).collect()
@@ -135,6 +189,6 @@ mod tests {
         let (incoming, outgoing) = (connections.opened((0, 1)), connections.opened((1, 0)));
         let faults = ConnectionFaults { is_undialable: true, ..Default::default() };
         connections.set_faults((0, 1), faults);
-        assert_eq!((incoming.get(), outgoing.get()), (true, false));
+        assert_eq!((incoming.is_stuck(), outgoing.is_stuck()), (true, false));
     }
 }

@@ -8,6 +8,7 @@ use std::{
     io,
     net::SocketAddr,
     pin::Pin,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -21,7 +22,7 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use crate::simulated::{
     addresses::node_named,
-    connections::{Connections, Stuck},
+    connections::{Connections, Dialled},
     failing_calls::FailingCalls,
     trace::Trace,
 };
@@ -59,7 +60,7 @@ impl SimulatedNet {
             peer: turmoil::reverse_lookup(peer_address.ip()).and_then(|name| node_named(&name)),
             stream,
             may_break: false,
-            stuck: Stuck::default(),
+            dialled: Arc::default(),
             has_lost_message: false,
             arriving: None,
             net: self.clone(),
@@ -76,16 +77,23 @@ impl Net for SimulatedNet {
             if faults().connect_ms > 0 {
                 sleep(Duration::from_millis(faults().connect_ms)).await;
             }
+            if let Some(round_trip) = direction.and_then(|way| self.connections.refusal(way)) {
+                sleep(round_trip).await;
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
             let was_undialable = faults().is_undialable;
             let stream = TcpStream::connect(address).await;
             if was_undialable || faults().is_undialable {
                 drop(stream);
                 return std::future::pending().await;
             }
+            if faults().is_refused {
+                return Err(io::ErrorKind::ConnectionRefused.into());
+            }
             let mut stream = self.stream(stream?)?;
             self.trace.record("connected", self.host, &[], address.as_bytes());
             stream.may_break = self.failures.as_ref().is_some_and(|calls| calls.concerns(address));
-            stream.stuck = direction.map(|way| self.connections.opened(way)).unwrap_or_default();
+            stream.dialled = direction.map(|way| self.connections.opened(way)).unwrap_or_default();
             Ok(Box::new(stream) as Stream)
         })
     }
@@ -125,8 +133,7 @@ struct TracedStream {
     /// The node at the other end; `None` for the clients.
     peer: Option<u32>,
     may_break: bool,
-    /// Only the end that has dialled knows it, and applies it to both directions.
-    stuck: Stuck,
+    dialled: Arc<Dialled>,
     /// Whether a message was lost, so that nothing behind it is delivered.
     has_lost_message: bool,
     /// Bytes that are on their way over a link with a limited bandwidth, and when they arrive.
@@ -179,7 +186,7 @@ impl TracedStream {
         let faults = self.peer.map(|peer| self.net.connections.faults((self.net.host, peer)));
         let bytes_max = faults.and_then(|faults| faults.message_bytes_max);
         self.has_lost_message |= bytes_max.is_some_and(|bytes_max| bytes as u64 > bytes_max);
-        self.has_lost_message || self.stuck.get()
+        self.has_lost_message || self.dialled.is_stuck()
     }
 }
 
@@ -189,7 +196,11 @@ impl AsyncRead for TracedStream {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.stuck.get() {
+        self.dialled.wake_on_reset(context);
+        if self.dialled.is_reset() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        if self.dialled.is_stuck() {
             return Poll::Pending;
         }
         let before = buffer.filled().len();
@@ -212,7 +223,7 @@ impl AsyncWrite for TracedStream {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.breaks_now() {
+        if self.dialled.is_reset() || self.breaks_now() {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
         if self.loses(bytes.len()) {

@@ -90,6 +90,10 @@ faults! {
     StuckConnection => "stuck-connection",
     /// The other nodes cannot connect to these nodes, whose own connections work.
     Undialable => "undialable",
+    /// The connections with the other nodes are reset, and new ones work.
+    ResetConnections => "reset-connections",
+    /// The connections with the other nodes are reset, and new ones are refused, as by a firewall.
+    Reject => "reject",
 }
 
 /// One end of a link.
@@ -165,6 +169,7 @@ impl Fault {
     pub const fn is_between_nodes(self) -> bool {
         use Fault::{Bridge, Delay, DropIncoming, DropOutgoing, Hold, PacketLoss, Partition};
         matches!(self, Partition | DropIncoming | DropOutgoing | Bridge | Hold | Delay | PacketLoss)
+            || matches!(self, Self::ResetConnections | Self::Reject)
             || self.is_of_connections()
     }
 

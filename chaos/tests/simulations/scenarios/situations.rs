@@ -7,7 +7,7 @@ use mainstay_chaos::{
     checkers::Rule,
     cluster::{ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
-    history::{Call, Outcome},
+    history::{Call, Outcome, WriteIdentity},
     run::{self, RunPlan, RunReport},
     scenarios::{AnyScenario, Scenario},
     timeline::{FaultKind, Role},
@@ -46,10 +46,30 @@ fn begin(driver: &mut ScenarioDriver) -> Result<[u32; 3], WaitTimeout> {
 }
 
 #[test]
-fn the_successor_of_a_killed_leader_reports_the_silence_and_the_phases_of_its_election() {
+fn a_killed_leader_is_replaced_long_before_its_lease_ends() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        for _round in 0..10 {
+            let [old, ..] = begin(driver)?;
+            let term = driver.leadership()?.term;
+            driver.kill_process(old);
+            driver.wait("new leader", 100, |it| it.leader().is_some_and(|new| new != old))?;
+            driver.run_ms(500);
+            assert_eq!(driver.leadership()?.term, term + 1, "no vote is split");
+            driver.require_election_cause(old, "crash", Rule::TitleKept)?;
+            driver.restart(old);
+        }
+        Ok(())
+    }
+    play(Scenario { script, ..PLAIN });
+    let spec = |_rng: &mut _| ClusterSpec { nodes: 5, ..ClusterSpec::default() };
+    play(Scenario { spec, script, ..PLAIN });
+}
+
+#[test]
+fn the_successor_of_a_leader_without_power_reports_the_silence_and_the_phases_of_its_election() {
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let [old, ..] = begin(driver)?;
-        driver.kill_process(old);
+        driver.cut_power(old);
         driver.run_ms(2_000);
         let new = driver.wait_for_leader()?;
         let election = driver.newest_election(new).expect("it was elected");
@@ -62,6 +82,58 @@ fn the_successor_of_a_killed_leader_reports_the_silence_and_the_phases_of_its_el
         Ok(())
     }
     play(Scenario { script, ..PLAIN });
+}
+
+#[test]
+fn no_node_reports_a_missing_leader_after_it_has_heard_the_new_one() {
+    /// The longest time until the first append of a new leader has arrived.
+    const HEARD_WITHIN_MS: u64 = 20;
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        for _round in 0..5 {
+            let [old, new, other] = begin(driver)?;
+            let _outcome = driver.send(AdminOp::Transfer { through: old, to: Some(new) });
+            driver.wait("new leader", 2_000, |driver| driver.leader() == Some(new))?;
+            for ms in 0..150 {
+                let nodes = if ms < HEARD_WITHIN_MS { &[new][..] } else { &[new, old, other] };
+                assert!(nodes.iter().all(|node| driver.reports_leader(*node)), "after {ms} ms");
+                driver.run_ms(1);
+            }
+        }
+        Ok(())
+    }
+    play(Scenario { script, ..PLAIN });
+}
+
+#[test]
+fn a_write_with_a_key_that_was_forwarded_to_a_killed_leader_is_retried_by_the_follower() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        for _round in 0..3 {
+            let [old, followers @ ..] = begin(driver)?;
+            // The leader keeps the forwarded writes open, because no follower can confirm them.
+            let stalls = driver.inject(Fault::DiskStall, &followers);
+            driver.run_ms(100);
+            driver.kill_process(old);
+            driver.end(stalls);
+            driver.run_ms(1_000);
+            driver.restart(old);
+        }
+        Ok(())
+    }
+    let workload = |_rng: &mut _| Workload { local_writers: 4, ..Workload::default() };
+    let report = play(Scenario { script, workload, ..PLAIN });
+    let faults = report.timeline.faults();
+    let kills = faults.iter().filter(|window| window.fault.kind == FaultKind::Step(Fault::Kill));
+    let interrupted = kills.flat_map(|kill| {
+        report.history.operations.iter().filter(move |call| {
+            call.call.write().is_some()
+                && *call.call.origin() != WriteIdentity::Unnumbered
+                && !kill.fault.nodes.contains(&call.node)
+                && (call.invoked_us..call.settled_us()).contains(&kill.began_us)
+        })
+    });
+    let outcomes: Vec<_> = interrupted.map(|call| &call.outcome).collect();
+    assert!(!outcomes.is_empty(), "no write was under way");
+    assert!(!outcomes.contains(&&Outcome::Unknown), "{outcomes:?}");
 }
 
 #[test]
