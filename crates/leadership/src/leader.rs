@@ -17,6 +17,10 @@ pub const BEHIND_MAX: u64 = 10_000;
 /// the difference. A lossy link falls silent now and then by chance.
 const OUTDONE_BY_LOSSY_FOR: Duration = Duration::from_secs(30);
 
+/// For how long a leader must have had a cause before it gives way to a voter with worse links. A
+/// short stall is better than such a leader, and a better voter may only be busy for a moment.
+const WORSE_LINKS_AFTER: Duration = Duration::from_secs(3);
+
 /// When a leader acts on a cause.
 #[derive(Debug, Clone, Copy)]
 struct Rule {
@@ -61,6 +65,8 @@ pub(crate) struct Tenure {
     is_returning: bool,
     /// Since when another voter has heard more voters than this leader.
     outdone_since: Option<Duration>,
+    /// Since when a transfer has been wanted without a break.
+    wanted_since: Option<Duration>,
 }
 
 /// A transfer that would help, but may not be due yet.
@@ -93,7 +99,11 @@ pub(crate) fn next(facts: &Facts, role: &Leading, memory: &mut Memory, now: Dura
         memory.zone.back_off(now);
     }
     let mut until = Duration::MAX;
-    for wanted in wanted_transfers(facts, role) {
+    let transfers = wanted_transfers(facts, role);
+    let is_wanted = transfers.iter().any(|wanted| !wanted.to.is_empty());
+    let since = &mut memory.tenure.wanted_since;
+    *since = is_wanted.then(|| since.unwrap_or(now));
+    for wanted in transfers {
         let allowed_at = allowed_at(facts, role, wanted.rule, memory);
         let due_at = |voter: &Voter| allowed_at.max(proven_at(facts, role, &wanted, voter, memory));
         let due = wanted.to.iter().filter(|voter| due_at(voter) <= now);
@@ -203,6 +213,13 @@ fn proven_at(
             since + if has_better_links { facts.times.noticing } else { OUTDONE_BY_LOSSY_FOR }
         }
         (ElectionCause::PreferredZone, _) => memory.zone.ready_at(voter),
+        // These faults do not pass by themselves.
+        (ElectionCause::Damaged | ElectionCause::StorageFailed, _) => Duration::ZERO,
+        _ if !wanted.is_resignation
+            && voter.defects.weak_links() > facts.own.defects.weak_links() =>
+        {
+            memory.tenure.wanted_since.unwrap_or_default() + WORSE_LINKS_AFTER
+        }
         _ => Duration::ZERO,
     }
 }

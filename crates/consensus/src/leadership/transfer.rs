@@ -198,8 +198,14 @@ impl LeaderTransfer {
         if has_no_cause {
             return Err(HandOverError::AlreadyLeads { id: context.node.peers.node_id });
         }
-        // From here on no proposal is in flight; dropping `held` releases them.
         let held_max = self.time_limit(Some(wanted), Timeouts::catch_up);
+        // These causes may have passed meanwhile. If they have not, the next attempt follows soon.
+        let may_pass = matches!(cause, ElectionCause::Stall { .. } | ElectionCause::Lag { .. });
+        if may_pass && start.elapsed() > held_max {
+            let why = format!("it took {} ms to respond", start.elapsed().as_millis());
+            return Err(HandOverError::NotHealthy { id: wanted, why });
+        }
+        // From here on no proposal is in flight; dropping `held` releases them.
         let held_until = Instant::now() + held_max;
         let held = world::timeout(held_max, context.proposals.hold()).await;
         if held.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {

@@ -43,9 +43,20 @@ fn a_leader_stays_if_the_others_have_the_same_fault() {
 
 #[test]
 fn the_successor_has_the_fewest_defects_and_then_the_longest_log() {
-    let mut node = leader_of(&[&[FullDisk], &[LossyLinks, LossyLinks], &[Slow], &[], &[]]);
+    let mut node = leader_of(&[&[FullDisk, LossyLinks], &[LossyLinks], &[Slow], &[], &[]]);
     node.voter(4).behind = 7;
     assert_eq!(node.until(0), "0: disk_full to [5, 4, 3, 2]");
+}
+
+#[test]
+fn only_a_stall_that_lasts_moves_leadership_to_a_voter_with_worse_links() {
+    let mut node = leader_of(&[&[LossyLinks], &[StalledDisk], &[LossyLinks, LossyLinks]]);
+    node.leading().faults = vec![STALL];
+    assert_eq!(node.until(2_000), "");
+    node.leading().faults = Vec::new();
+    assert_eq!(node.until(10_000), "");
+    node.leading().faults = vec![STALL];
+    assert_eq!(node.until(13_000), "13000: stall to [3]");
 }
 
 #[test]
