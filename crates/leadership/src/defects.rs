@@ -7,7 +7,7 @@
 use std::ops::Index;
 
 /// The defects, the most serious first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Defect {
     /// Its store is damaged, or its storage has failed.
     Damaged,

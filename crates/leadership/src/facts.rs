@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::{Defects, ElectionCause, resignation::Resignation};
+use crate::{Defect, Defects, ElectionCause, resignation::Resignation};
 
 /// Everything that a decision depends on.
 #[derive(Debug, Clone, PartialEq)]
@@ -123,6 +123,11 @@ impl Voter {
             has_known_options: false,
             has_seen_crash: false,
         }
+    }
+
+    /// Whether it is alive, and has reported its state recently.
+    pub(crate) fn is_heard(&self) -> bool {
+        self.liveness == Liveness::Alive && self.defects[Defect::NoReport] == 0
     }
 }
 

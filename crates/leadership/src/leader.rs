@@ -3,11 +3,10 @@
 //! Each cause belongs to a [`Defect`], which is also its priority. The leader acts on the most
 //! serious cause for which another voter is better.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
-    Defect, ElectionCause, Facts, Leading, Liveness, Memory, Step, Transfer, Voter,
-    resignation::Resignation,
+    Defect, ElectionCause, Facts, Leading, Memory, Step, Transfer, Voter, resignation::Resignation,
 };
 
 /// A voter that lacks more entries than this is no successor.
@@ -20,6 +19,9 @@ const OUTDONE_BY_LOSSY_FOR: Duration = Duration::from_secs(30);
 /// For how long a leader must have had a cause before it gives way to a voter with worse links. A
 /// short stall is better than such a leader, and a better voter may only be busy for a moment.
 const WORSE_LINKS_AFTER: Duration = Duration::from_secs(3);
+
+/// For how long a voter of the preferred zone must have been heard.
+const ZONE_READY_AFTER: Duration = Duration::from_secs(30);
 
 /// When a leader acts on a cause.
 #[derive(Debug, Clone, Copy)]
@@ -63,10 +65,24 @@ pub(crate) struct Tenure {
     last_attempt: Option<Duration>,
     /// Whether the last attempt was a return to the preferred zone.
     is_returning: bool,
-    /// Since when another voter has heard more voters than this leader.
-    outdone_since: Option<Duration>,
-    /// Since when a transfer has been wanted without a break.
-    wanted_since: Option<Duration>,
+    /// Since when a voter, given by its id and incarnation, has been heard and better in the defect
+    /// of a cause that applies.
+    better_since: BTreeMap<(Defect, u64, u64), Duration>,
+}
+
+impl Tenure {
+    fn follow_voters(&mut self, facts: &Facts, transfers: &[Wanted<'_>], now: Duration) {
+        let before = std::mem::take(&mut self.better_since);
+        for defect in transfers.iter().map(|wanted| wanted.rule.defect) {
+            let is_better = |voter: &&Voter| {
+                voter.is_heard() && voter.defects[defect] < facts.own.defects[defect].max(1)
+            };
+            for voter in facts.others.iter().filter(is_better) {
+                let key = (defect, voter.id, voter.incarnation);
+                self.better_since.insert(key, before.get(&key).copied().unwrap_or(now));
+            }
+        }
+    }
 }
 
 /// A transfer that would help, but may not be due yet.
@@ -81,9 +97,7 @@ struct Wanted<'a> {
 #[must_use]
 pub fn successors(others: &[Voter]) -> Vec<&Voter> {
     let is_fit = |voter: &&Voter| {
-        voter.liveness == Liveness::Alive
-            && !voter.defects.has_any(&[Defect::NoReport, Defect::StalledDisk])
-            && voter.behind <= BEHIND_MAX
+        voter.is_heard() && voter.defects[Defect::StalledDisk] == 0 && voter.behind <= BEHIND_MAX
     };
     let mut successors: Vec<_> = others.iter().filter(is_fit).collect();
     successors.sort_by_key(|voter| (voter.defects, voter.behind, voter.usual_sync, voter.id));
@@ -91,7 +105,8 @@ pub fn successors(others: &[Voter]) -> Vec<&Voter> {
 }
 
 pub(crate) fn next(facts: &Facts, role: &Leading, memory: &mut Memory, now: Duration) -> Step {
-    follow_voters(facts, memory, now);
+    let transfers = wanted_transfers(facts, role);
+    memory.tenure.follow_voters(facts, &transfers, now);
     if role.is_transferring {
         return Step::REST;
     }
@@ -99,13 +114,13 @@ pub(crate) fn next(facts: &Facts, role: &Leading, memory: &mut Memory, now: Dura
         memory.zone.back_off(now);
     }
     let mut until = Duration::MAX;
-    let transfers = wanted_transfers(facts, role);
-    let is_wanted = transfers.iter().any(|wanted| !wanted.to.is_empty());
-    let since = &mut memory.tenure.wanted_since;
-    *since = is_wanted.then(|| since.unwrap_or(now));
     for wanted in transfers {
         let allowed_at = allowed_at(facts, role, wanted.rule, memory);
-        let due_at = |voter: &Voter| allowed_at.max(proven_at(facts, role, &wanted, voter, memory));
+        let due_at = |voter: &Voter| {
+            let key = (wanted.rule.defect, voter.id, voter.incarnation);
+            let better_since = memory.tenure.better_since.get(&key).copied().unwrap_or(now);
+            allowed_at.max(better_since + probation(facts, role, &wanted, voter))
+        };
         let due = wanted.to.iter().filter(|voter| due_at(voter) <= now);
         let to: Vec<u64> = due.map(|voter| voter.id).collect();
         if !to.is_empty() {
@@ -117,19 +132,6 @@ pub(crate) fn next(facts: &Facts, role: &Leading, memory: &mut Memory, now: Dura
         until = wanted.to.iter().map(|voter| due_at(voter)).fold(until, Duration::min);
     }
     Step::Wait(until)
-}
-
-/// Keeps the times since which other voters have been better.
-fn follow_voters(facts: &Facts, memory: &mut Memory, now: Duration) {
-    let is_heard =
-        |voter: &&Voter| voter.liveness == Liveness::Alive && voter.defects[Defect::NoReport] == 0;
-    let better_in = |defect| {
-        let is_better = move |voter: &&Voter| voter.defects[defect] < facts.own.defects[defect];
-        facts.others.iter().filter(is_heard).filter(is_better)
-    };
-    let since = &mut memory.tenure.outdone_since;
-    *since = better_in(Defect::UnheardVoters).next().map(|_voter| since.unwrap_or(now));
-    memory.zone.follow_voters(now, better_in(Defect::OutsideZone));
 }
 
 /// A transfer for each cause that applies, the most urgent first.
@@ -184,7 +186,7 @@ fn helps(facts: &Facts, voter: &Voter, cause: ElectionCause) -> bool {
         }
 }
 
-/// The end of the hold and of the pause after the last attempt.
+/// The end of the hold, and of the pauses after earlier attempts.
 fn allowed_at(facts: &Facts, role: &Leading, rule: Rule, memory: &Memory) -> Duration {
     let hold = match role.elected_for {
         // It serves nothing, and no damaged voter accepts leadership, so none is passed back.
@@ -194,32 +196,24 @@ fn allowed_at(facts: &Facts, role: &Leading, rule: Rule, memory: &Memory) -> Dur
         _ => Duration::ZERO,
     };
     let retry_at = memory.tenure.last_attempt.map(|at| at + rule.retry);
-    (memory.view_since + hold).max(retry_at.unwrap_or_default())
+    let return_at = (rule.defect == Defect::OutsideZone).then_some(memory.zone.not_before);
+    (memory.view_since + hold).max(retry_at.max(return_at).unwrap_or_default())
 }
 
-/// When `voter` will have been better for long enough.
-fn proven_at(
-    facts: &Facts,
-    role: &Leading,
-    wanted: &Wanted<'_>,
-    voter: &Voter,
-    memory: &Memory,
-) -> Duration {
-    match (wanted.cause, memory.tenure.outdone_since) {
+/// For how long `voter` must have been the better one before it takes over.
+fn probation(facts: &Facts, role: &Leading, wanted: &Wanted<'_>, voter: &Voter) -> Duration {
+    let (own_weak_links, weak_links) = (facts.own.defects.weak_links(), voter.defects.weak_links());
+    match wanted.rule.defect {
+        _ if wanted.is_resignation => Duration::ZERO,
+        // Damage does not pass by itself.
+        Defect::Damaged => Duration::ZERO,
         // All nodes notice a dead voter, but not at the same time.
-        (ElectionCause::Unheard { .. }, Some(since)) if !wanted.is_resignation => {
-            let own = facts.own.defects.weak_links().saturating_sub(role.silent_lossy_links);
-            let has_better_links = voter.defects.weak_links() < own;
-            since + if has_better_links { facts.times.noticing } else { OUTDONE_BY_LOSSY_FOR }
+        Defect::UnheardVoters if weak_links + role.silent_lossy_links < own_weak_links => {
+            facts.times.noticing
         }
-        (ElectionCause::PreferredZone, _) => memory.zone.ready_at(voter),
-        // These faults do not pass by themselves.
-        (ElectionCause::Damaged | ElectionCause::StorageFailed, _) => Duration::ZERO,
-        _ if !wanted.is_resignation
-            && voter.defects.weak_links() > facts.own.defects.weak_links() =>
-        {
-            memory.tenure.wanted_since.unwrap_or_default() + WORSE_LINKS_AFTER
-        }
+        Defect::UnheardVoters => OUTDONE_BY_LOSSY_FOR,
+        Defect::OutsideZone => ZONE_READY_AFTER,
+        _ if weak_links > own_weak_links => WORSE_LINKS_AFTER,
         _ => Duration::ZERO,
     }
 }

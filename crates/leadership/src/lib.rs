@@ -94,7 +94,6 @@ impl Memory {
         (self.view, self.view_since) = (view, now);
         self.campaign.pause(facts);
         self.tenure = leader::Tenure::default();
-        self.zone.forget_voters();
     }
 }
 

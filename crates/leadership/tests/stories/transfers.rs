@@ -60,6 +60,18 @@ fn only_a_stall_that_lasts_moves_leadership_to_a_voter_with_worse_links() {
 }
 
 #[test]
+fn a_stall_must_last_even_if_another_cause_has_waited_for_long() {
+    let mut node = Node::leader(3, ElectionCause::Operator);
+    node.set(1, &[OutsideZone, LossyLinks]);
+    node.set(2, &[LossyLinks]);
+    node.set(3, &[LossyLinks, LossyLinks]);
+    assert_eq!(node.until(60_000), "", "the return to the zone is held");
+    node.leading().faults = vec![STALL];
+    node.set(2, &[LossyLinks, StalledDisk]);
+    assert_eq!(node.until(63_000), "63000: stall to [3]");
+}
+
+#[test]
 fn a_voter_that_could_not_take_over_is_no_successor() {
     let mut node = leader_of(&[&[FullDisk], &[NoReport], &[UnheardVoters; 3], &[], &[]]);
     (node.voter(4).behind, node.voter(5).liveness) = (BEHIND_MAX + 1, Liveness::Crashed);
