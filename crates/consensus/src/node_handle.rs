@@ -53,9 +53,15 @@ impl NodeHandle {
 
     /// The last entry that a member has acknowledged to this node as its leader.
     pub(crate) fn matched(&self, id: u64) -> Option<u64> {
+        self.matched_entry(id).map(|(_term, index)| index)
+    }
+
+    /// The term and the index of that entry.
+    pub(crate) fn matched_entry(&self, id: u64) -> Option<(u64, u64)> {
         let metrics = self.raft.data_metrics();
         let metrics = metrics.borrow_watched();
-        Some(metrics.replication.as_ref()?.get(&id)?.as_ref()?.index)
+        let matched = metrics.replication.as_ref()?.get(&id)?.as_ref()?;
+        Some((matched.leader_id.term, matched.index))
     }
 
     /// The time since a quorum last acknowledged this leader, if that is too long for it to lead.

@@ -1,8 +1,8 @@
 //! What a node knows of itself and of the other voters.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
-use crate::{Defect, Defects, ElectionCause, resignation::Resignation};
+use crate::{Defect, Defects, ElectionCause};
 
 /// Everything that a decision depends on.
 #[derive(Debug, Clone, PartialEq)]
@@ -49,8 +49,8 @@ pub struct Leading {
     pub elected_for: ElectionCause,
     /// The faults that it has measured in itself, apart from those that its defects state.
     pub faults: Vec<ElectionCause>,
-    /// Set if its links leave it no quorum, and the other voters have one.
-    pub resignation: Option<Resignation>,
+    /// The voters. A joint configuration has two sets, and a quorum needs a majority of each.
+    pub voter_sets: Vec<BTreeSet<u64>>,
     /// How many of the voters that it does not hear had a lossy link before they fell silent.
     pub silent_lossy_links: u64,
     /// Whether the transfer of an earlier step has not ended yet.
@@ -85,6 +85,28 @@ pub enum Liveness {
     Crashed,
 }
 
+/// The state of the link between a leader and a voter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LinkState {
+    /// The link carries the log and the calls.
+    Works,
+    /// The voter does not respond to heartbeats. In all other states it does.
+    Silent,
+    /// Nothing of the log has reached the voter for this long.
+    Stalled(Duration),
+    /// The link loses large messages.
+    LosesLarge {
+        /// For how long.
+        time: Duration,
+        /// How many of the leader's links do that.
+        links_of_leader: u64,
+        /// How many of the voter's links do that.
+        links_of_voter: u64,
+    },
+    /// The voter cannot dial the leader, and so cannot forward its clients' requests.
+    OneWay,
+}
+
 /// A voter, as far as this node knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Voter {
@@ -98,6 +120,8 @@ pub struct Voter {
     pub defects: Defects,
     /// The term and the index of the last entry in its log.
     pub last_entry: (u64, u64),
+    /// Its link to this node as its leader.
+    pub link: LinkState,
     /// The number of entries that it has not acknowledged to this node as its leader.
     pub behind: u64,
     /// The usual time of its syncs.
@@ -118,6 +142,7 @@ impl Voter {
             liveness: Liveness::Alive,
             defects,
             last_entry: (0, 0),
+            link: LinkState::Works,
             behind: 0,
             usual_sync: Duration::ZERO,
             has_known_options: false,

@@ -5,9 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{
-    Defect, ElectionCause, Facts, Leading, Memory, Step, Transfer, Voter, resignation::Resignation,
-};
+use crate::{Defect, ElectionCause, Facts, Leading, Memory, Step, Transfer, Voter, resignation};
 
 /// A voter that lacks more entries than this is no successor.
 pub const BEHIND_MAX: u64 = 10_000;
@@ -161,15 +159,10 @@ fn wanted_transfers<'a>(facts: &'a Facts, role: &Leading) -> Vec<Wanted<'a>> {
     let mut transfers: Vec<_> = causes.filter_map(for_cause).collect();
     transfers.sort_by_key(|wanted| wanted.rule.defect);
     // It comes first, because the other transfers need a link that carries the log.
-    let resignation = role.resignation.as_ref().and_then(|one| resign(facts, one));
+    let resignation = resignation::decide(facts, role).and_then(|(cause, to)| {
+        Some(Wanted { cause, rule: rule(cause)?, to, is_resignation: true })
+    });
     resignation.into_iter().chain(transfers).collect()
-}
-
-/// The successors keep their order, because a voter with a shorter log might not be elected.
-fn resign<'a>(facts: &'a Facts, resignation: &Resignation) -> Option<Wanted<'a>> {
-    let cause = resignation.cause;
-    let to = resignation.successors.iter().filter_map(|id| facts.voter(*id)).collect();
-    Some(Wanted { cause, rule: rule(cause)?, to, is_resignation: true })
 }
 
 /// Whether `voter` could win, and is not likely to run into the same `cause`.

@@ -22,13 +22,13 @@ mod facts;
 mod follower;
 mod leader;
 mod preferred_zone;
-pub mod resignation;
+mod resignation;
 
 use std::time::Duration;
 
 pub use cause::ElectionCause;
 pub use defects::{Defect, Defects};
-pub use facts::{Facts, Following, Leading, Liveness, Role, Times, Voter};
+pub use facts::{Facts, Following, Leading, LinkState, Liveness, Role, Times, Voter};
 pub use leader::{BEHIND_MAX, successors};
 
 /// What a node does next. Times count from any fixed moment, such as the node's start.

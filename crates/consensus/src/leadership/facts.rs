@@ -4,9 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_failure_detector::Level;
 use mainstay_leadership::{
-    Defect, Defects, ElectionCause, Facts, Following, Leading, Liveness, Role, Times, Voter,
+    Defect, Defects, ElectionCause, Facts, Following, Leading, LinkState, Liveness, Role, Times,
+    Voter,
 };
 use mainstay_peer::{
+    link::PeerLink,
     message::SlowPart,
     timeouts::{STALL_BUDGET_MIN, Timeouts},
 };
@@ -62,7 +64,6 @@ impl FactSource {
 
     pub(crate) fn leading(
         &self,
-        seen: KnownLeader,
         elected_for: ElectionCause,
         mut faults: Vec<ElectionCause>,
         is_transferring: bool,
@@ -72,13 +73,12 @@ impl FactSource {
             SlowPart::Disk => ElectionCause::SlowDisk,
             SlowPart::Links => ElectionCause::SlowLinks,
         }));
-        let resignation = self.log_health.resignation(seen.term);
         let mut silent_lossy_links = self.node.peers.silent_lossy_links();
         planted!(self.node.buggify, IgnorePacketLoss, silent_lossy_links = 0);
         Role::Leader(Leading {
             elected_for,
             faults,
-            resignation,
+            voter_sets: self.node.peers.membership.borrow().voter_sets().to_vec(),
             silent_lossy_links,
             is_transferring,
         })
@@ -126,31 +126,46 @@ impl FactSource {
     }
 
     fn other(&self, id: u64, seen: KnownLeader) -> Voter {
-        let (peers, health) = (&self.node.peers, self.detector.peer_health(id));
-        let defects =
-            self.known_defects(id).with(Defect::NoReport, !health.is_some_and(|it| it.is_recent()));
+        let (health, link) = (self.detector.peer_health(id), self.node.peers.links.find(id));
+        let recent = health.filter(PeerHealth::is_recent);
+        let is_stalled = link.as_ref().is_some_and(|link| {
+            // A voter that cannot dial this node reports its disk only in its responses.
+            let responded =
+                || link.last_heartbeat().pong?.oldest_sync_ms.map(Duration::from_millis);
+            let age = recent.map(|health| health.oldest_sync).or_else(responded);
+            self.is_stalled(age.unwrap_or_default(), || link.times().timeouts())
+        });
+        let defects = self
+            .known_defects(id)
+            .with(Defect::NoReport, recent.is_none())
+            .with(Defect::StalledDisk, is_stalled);
         let mut voter = Voter { liveness: self.liveness(id), ..Voter::new(id, defects) };
-        let Some(health) = health else { return voter };
-        (voter.incarnation, voter.last_entry) = (health.incarnation, health.last);
-        voter.has_seen_crash = health.links.has_seen_crash && health.term == seen.term;
-        voter.defects = defects
-            .with(Defect::FullDisk, health.faults.disk_pressure.is_nearly_full)
-            .with(Defect::LossyLinks, health.links.lossy);
-        // The rest matters only for the choice of a successor.
-        if let Some(link) = peers.links.find(id).filter(|_link| seen.leads) {
-            let has_failing_link = !link.is_healthy() || self.log_health.has_failing_link(id);
-            let is_stalled = self.is_stalled(health.oldest_sync, || link.times().timeouts());
-            voter.behind = self.node.behind(id);
-            voter.usual_sync = link.times().sync();
-            voter.has_known_options = self.options.of(id).is_some();
-            voter.defects = (voter.defects)
-                .with(Defect::StalledDisk, is_stalled)
-                .with(Defect::FailingLink, has_failing_link)
+        if let Some(health) = health {
+            (voter.incarnation, voter.last_entry) = (health.incarnation, health.last);
+            voter.has_seen_crash = health.links.has_seen_crash && health.term == seen.term;
+            voter.defects = defects
+                .with(Defect::FullDisk, health.faults.disk_pressure.is_nearly_full)
                 .with(Defect::Lag, health.lag >= LAG_MAX)
                 .with(Defect::UnheardVoters, self.unheard_by(id, &health))
-                .with(Defect::OutsideZone, self.would_leave_zone(id));
+                .with(Defect::LossyLinks, health.links.lossy);
         }
-        voter
+        if seen.leads { self.as_successor(voter, link.as_ref(), seen.term) } else { voter }
+    }
+
+    /// Adds what only the leader of `term` knows of a voter.
+    fn as_successor(&self, voter: Voter, link: Option<&PeerLink>, term: u64) -> Voter {
+        let state = link.map_or(LinkState::Silent, |link| self.log_health.link_state(link, term));
+        Voter {
+            defects: (voter.defects)
+                .with(Defect::FailingLink, state != LinkState::Works)
+                .with(Defect::OutsideZone, self.would_leave_zone(voter.id)),
+            last_entry: voter.last_entry.max(self.node.matched_entry(voter.id).unwrap_or_default()),
+            link: state,
+            behind: self.node.behind(voter.id),
+            usual_sync: link.map_or(Duration::ZERO, |link| link.times().sync()),
+            has_known_options: self.options.of(voter.id).is_some(),
+            ..voter
+        }
     }
 
     /// The defects that every voter learns in the same way, whether of itself or of another.

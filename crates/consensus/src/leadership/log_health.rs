@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_leadership::resignation::Resignation;
+use mainstay_leadership::LinkState;
 use mainstay_peer::{
     channel::RpcChannel, link::PeerLink, message::PeerRequest, quorum::has_quorum,
 };
@@ -147,15 +147,14 @@ impl LogHealth {
         self.lock().replication.failures.clone()
     }
 
-    /// Whether the link between this leader and a responding voter passes no more than heartbeats.
-    pub(crate) fn has_failing_link(&self, id: u64) -> bool {
-        self.lock().replication.failing_links.contains(&id)
-    }
-
-    /// Whether this leader should give way, as of the last sample in `term`.
-    pub(crate) fn resignation(&self, term: u64) -> Option<Resignation> {
+    /// The state of the link between this node, as the leader of `term`, and a member.
+    pub(crate) fn link_state(&self, link: &PeerLink, term: u64) -> LinkState {
+        if !link.is_healthy() {
+            return LinkState::Silent;
+        }
         let state = self.lock();
-        state.replication.resignation.clone().filter(|_resignation| state.leads_in == Some(term))
+        let sampled = state.replication.links.get(&link.node_id);
+        *sampled.filter(|_sample| state.leads_in == Some(term)).unwrap_or(&LinkState::Works)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

@@ -1,15 +1,15 @@
 //! Follows the replication to each member while this node leads, and logs when it fails.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use mainstay_leadership::resignation::{self, LinkState, Resignation, RespondingVoter};
-use mainstay_peer::{link::PeerLink, quorum::has_quorum};
+use mainstay_leadership::LinkState;
+use mainstay_peer::link::PeerLink;
 use mainstay_world::{Instant, planted};
 use tracing::{info, warn};
 
 use crate::{
     leadership::{
-        failure_detection::{PeerHealth, PeerMonitor},
+        failure_detection::PeerMonitor,
         log_progress::{FollowerProgress, FollowerSample},
     },
     node_handle::NodeHandle,
@@ -23,9 +23,8 @@ pub(crate) struct ReplicationWatch {
     followers: BTreeMap<u64, FollowerProgress>,
     /// The running members to which the log cannot be sent.
     pub(crate) failures: Vec<ReplicationFailure>,
-    /// The responding voters whose links pass no more than heartbeats.
-    pub(crate) failing_links: Vec<u64>,
-    pub(crate) resignation: Option<Resignation>,
+    /// The state of the link to each member that responds to heartbeats.
+    pub(crate) links: BTreeMap<u64, LinkState>,
 }
 
 impl ReplicationWatch {
@@ -34,7 +33,8 @@ impl ReplicationWatch {
         let (links, end) = (node.peers.links.all(), node.log_end());
         self.followers.retain(|id, _progress| links.iter().any(|link| link.node_id == *id));
         let failing_links = node.peers.links.losing_large_messages();
-        let (mut failures, mut responding) = (Vec::new(), Vec::new());
+        let mut failures = Vec::new();
+        self.links.clear();
         for link in &links {
             let (id, limit) = (link.node_id, link.times().timeouts().replication_stall());
             let (matched, reported) = (node.matched(id), detector.peer_health(id));
@@ -60,24 +60,17 @@ impl ReplicationWatch {
             let silence_max = link.times().timeouts().append();
             let is_one_way = progress.has_responded_for(now, silence_max)
                 && reported.is_none_or(|health| health.at.elapsed() >= silence_max);
-            let is_nearly_full = reported.is_some_and(|it| it.faults.disk_pressure.is_nearly_full);
-            responding.push(RespondingVoter {
-                id,
-                link: match (stalled_since, loss) {
-                    (Some(since), _) => LinkState::Stalled(now.since(since)),
-                    (None, Some(loss)) => LinkState::LosesLarge {
-                        time: now.since(loss.since),
-                        links_of_leader: failing_links,
-                        links_of_voter: loss.failing_links_of_peer,
-                    },
-                    (None, None) if is_one_way => LinkState::OneWay,
-                    (None, None) => LinkState::Works,
+            let state = match (stalled_since, loss) {
+                (Some(since), _) => LinkState::Stalled(now.since(since)),
+                (None, Some(loss)) => LinkState::LosesLarge {
+                    time: now.since(loss.since),
+                    links_of_leader: failing_links,
+                    links_of_voter: loss.failing_links_of_peer,
                 },
-                has_working_disk: !is_nearly_full && !has_stalled_disk(node, link),
-                log_end: reported.map(|health| health.last.1).max(matched).unwrap_or(0),
-                unheard: reported.filter(PeerHealth::is_recent).map(|it| it.faults.unheard),
-                lossy: reported.map_or(0, |it| it.links.lossy),
-            });
+                (None, None) if is_one_way => LinkState::OneWay,
+                (None, None) => LinkState::Works,
+            };
+            self.links.insert(id, state);
         }
         planted!(
             node.buggify,
@@ -86,15 +79,6 @@ impl ReplicationWatch {
         );
         log_changes(&self.failures, &failures);
         self.failures = failures;
-        let membership = node.peers.membership.borrow();
-        responding.retain(|member| membership.voter_ids().any(|id| id == member.id));
-        let failing = responding.iter().filter(|voter| voter.link != LinkState::Works);
-        self.failing_links = failing.map(|voter| voter.id).collect();
-        let is_quorum = |ids: &[u64]| has_quorum(membership.voter_sets(), |id| ids.contains(&id));
-        let own = node.peers.node_id;
-        let is_unheard = |id: &u64| *id != own && responding.iter().all(|voter| voter.id != *id);
-        let unheard: Vec<u64> = membership.voter_ids().filter(is_unheard).collect();
-        self.resignation = resignation::decide(own, responding, &unheard, is_quorum);
     }
 }
 
@@ -106,14 +90,6 @@ fn failure(link: &PeerLink, since: Instant, now: Instant) -> ReplicationFailure 
         loses_large_messages: link.large_messages.loss().is_some(),
         error: link.replication_failures.last_error(since),
     }
-}
-
-/// Judged by the member's response, because its own heartbeats may not arrive.
-fn has_stalled_disk(node: &NodeHandle, link: &PeerLink) -> bool {
-    let oldest_sync_ms = link.last_heartbeat().pong.and_then(|pong| pong.oldest_sync_ms);
-    oldest_sync_ms.is_some_and(|ms| {
-        2 * Duration::from_millis(ms) >= node.stall_budget(link.times().timeouts())
-    })
 }
 
 fn log_changes(before: &[ReplicationFailure], now: &[ReplicationFailure]) {

@@ -125,7 +125,7 @@ impl LeadershipTask {
     fn facts(&self, seen: KnownLeader, origin: Instant, is_transferring: bool) -> Facts {
         let role = if seen.leads {
             let faults = self.local_health.faults(seen.alone);
-            self.source.leading(seen, self.recorder.elected_for(), faults, is_transferring)
+            self.source.leading(self.recorder.elected_for(), faults, is_transferring)
         } else if self.may_campaign(seen) {
             self.source.following(seen, origin)
         } else {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mainstay_leadership::{
-    Defect, Defects, ElectionCause, Facts, Following, Leading, Liveness, Role, Times, Voter,
-    resignation::{self, LinkState, Resignation, RespondingVoter},
+    Defect, Defects, ElectionCause, Facts, Following, Leading, LinkState, Liveness, Role, Times,
+    Voter,
 };
 
 use crate::{
@@ -60,43 +60,28 @@ impl Cluster {
                 .into_iter()
                 .filter_map(|(applies, cause)| applies.then_some(cause))
                 .collect(),
-            resignation: self.resignation(node).filter(|_| bug != Some(Bug::TrustsHeartbeats)),
+            voter_sets: vec![self.all().map(|voter| voter as u64).collect()],
             // The worst case: the link was not seen to lose packets before it fell silent.
             silent_lossy_links: 0,
             is_transferring: false,
         })
     }
 
-    fn resignation(&self, leader: usize) -> Option<Resignation> {
-        let responds = |node: &usize| *node != leader && self.faults.connects(leader, *node);
+    fn link(&self, leader: usize, node: usize, bug: Option<Bug>) -> LinkState {
         let failing_links = |node| {
             let fails = |other: &usize| {
                 self.faults.connects(node, *other) && !self.faults.carries_log(node, *other)
             };
             self.all().filter(fails).count() as u64
         };
-        let voter = |node: usize| RespondingVoter {
-            id: node as u64,
-            link: if self.faults.carries_log(leader, node) {
-                LinkState::Works
-            } else {
-                let (links_of_leader, links_of_voter) =
-                    (failing_links(leader), failing_links(node));
-                LinkState::LosesLarge {
-                    time: TIMES.leader_progress,
-                    links_of_leader,
-                    links_of_voter,
-                }
-            },
-            has_working_disk: !self.faults.has_any(node, &[Trouble::Stalled, Trouble::Full]),
-            log_end: self.nodes[node].log_term,
-            unheard: Some(self.unheard(node)),
-            lossy: self.lossy(node),
-        };
-        let voters = self.all().filter(responds).map(voter).collect();
-        let unheard = self.all().filter(|node| !self.faults.connects(leader, *node));
-        let unheard: Vec<u64> = unheard.map(|node| node as u64).collect();
-        resignation::decide(leader as u64, voters, &unheard, |ids| 2 * ids.len() > self.nodes.len())
+        if !self.faults.connects(leader, node) {
+            LinkState::Silent
+        } else if self.faults.carries_log(leader, node) || bug == Some(Bug::TrustsHeartbeats) {
+            LinkState::Works
+        } else {
+            let (links_of_leader, links_of_voter) = (failing_links(leader), failing_links(node));
+            LinkState::LosesLarge { time: TIMES.leader_progress, links_of_leader, links_of_voter }
+        }
     }
 
     fn following(&self, node: usize, leader: Option<usize>) -> Role {
@@ -148,6 +133,7 @@ impl Cluster {
         Voter {
             liveness: self.liveness(observer, node),
             last_entry: (self.nodes[node].log_term, 0),
+            link: self.link(observer, node, bug),
             has_known_options: true,
             has_seen_crash: self.nodes[node].has_ended_lease,
             ..Voter::new(node as u64, defects)

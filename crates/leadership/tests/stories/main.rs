@@ -1,6 +1,7 @@
 //! One rule in each test: facts and times go in, and steps come out.
 
 mod elections;
+mod resignations;
 mod transfers;
 
 use std::time::Duration;
@@ -63,7 +64,7 @@ impl Node {
         let role = Leading {
             elected_for,
             faults: Vec::new(),
-            resignation: None,
+            voter_sets: vec![(1..=voters).collect()],
             silent_lossy_links: 0,
             is_transferring: false,
         };

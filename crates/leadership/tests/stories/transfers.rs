@@ -4,7 +4,6 @@ use mainstay_leadership::{
     BEHIND_MAX,
     Defect::{self, *},
     ElectionCause, Liveness, Role, Step, next,
-    resignation::Resignation,
 };
 
 use crate::{Node, ms};
@@ -155,11 +154,7 @@ fn a_link_that_was_lossy_before_it_fell_silent_gets_30_seconds_to_come_back() {
 }
 
 #[test]
-fn a_leader_whose_links_cannot_carry_the_log_resigns_and_does_not_get_leadership_back() {
-    let mut node = leader_of(&[&[], &[FailingLink], &[FailingLink, FullDisk]]);
-    let cause = ElectionCause::NoQuorum { quorum_age_ms: 2_000 };
-    node.leading().resignation = Some(Resignation { cause, successors: vec![3, 2] });
-    assert_eq!(node.until(0), "0: no_quorum to [3, 2]");
+fn leadership_does_not_move_over_a_link_that_cannot_carry_the_log() {
     assert_eq!(leader_of(&[&[FullDisk], &[FailingLink], &[FullDisk]]).until(HOUR_MS), "");
 }
 
