@@ -44,7 +44,7 @@ pub(super) const OBSERVED: Scenario = Scenario {
 pub(super) const IN_TURN: Scenario = Scenario {
     name: "repairs-in-turn",
     summary: "bits flip in the memory of several or all nodes, with a kill or a partition meanwhile",
-    spec: three_or_five_nodes,
+    spec: usually_three_nodes,
     workload: default_workload,
     script: in_turn,
 };
@@ -71,7 +71,7 @@ const REPAIRED_WITHIN_MS: u64 = 15_000;
 /// Where the first slot begins in a vote file.
 const VOTE_SLOTS_AT: u64 = 4_096;
 
-fn three_or_five_nodes(rng: &mut Rng) -> ClusterSpec {
+fn usually_three_nodes(rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { nodes: *rng.pick(&[3, 3, 5]), ..ClusterSpec::default() }
 }
 
