@@ -5,10 +5,10 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use crate::{Defect, ElectionCause, Facts, Leading, Memory, Step, Transfer, Voter, resignation};
-
-/// A voter that lacks more entries than this is no successor.
-pub const BEHIND_MAX: u64 = 10_000;
+use crate::{
+    Defect, ElectionCause, Facts, Leading, Memory, Role, Step, Transfer, Voter, resignation,
+    successors,
+};
 
 /// For how long a leader must have heard fewer voters than another one, if lost packets may explain
 /// the difference. A lossy link falls silent now and then by chance.
@@ -91,17 +91,6 @@ struct Wanted<'a> {
     is_resignation: bool,
 }
 
-/// Those of the `others` that could take over from their leader, best first.
-#[must_use]
-pub fn successors(others: &[Voter]) -> Vec<&Voter> {
-    let is_fit = |voter: &&Voter| {
-        voter.is_heard() && voter.defects[Defect::StalledDisk] == 0 && voter.behind <= BEHIND_MAX
-    };
-    let mut successors: Vec<_> = others.iter().filter(is_fit).collect();
-    successors.sort_by_key(|voter| (voter.defects, voter.behind, voter.usual_sync, voter.id));
-    successors
-}
-
 pub(crate) fn next(facts: &Facts, role: &Leading, memory: &mut Memory, now: Duration) -> Step {
     let transfers = wanted_transfers(facts, role);
     memory.tenure.follow_voters(facts, &transfers, now);
@@ -130,6 +119,20 @@ pub(crate) fn next(facts: &Facts, role: &Leading, memory: &mut Memory, now: Dura
         until = wanted.to.iter().map(|voter| due_at(voter)).fold(until, Duration::min);
     }
     Step::Wait(until)
+}
+
+impl Transfer {
+    /// Whether the leader with these `facts` still has the cause, and `successor` is still better.
+    /// The leader asks when the successor has responded, which may take longer than the cause lasts.
+    #[must_use]
+    pub fn is_still_wanted(&self, successor: u64, facts: &Facts) -> bool {
+        let Role::Leader(role) = &facts.role else { return false };
+        wanted_transfers(facts, role).iter().any(|wanted| {
+            wanted.cause.as_str() == self.cause.as_str()
+                && wanted.is_resignation == self.is_resignation
+                && wanted.to.iter().any(|voter| voter.id == successor)
+        })
+    }
 }
 
 /// A transfer for each cause that applies, the most urgent first.

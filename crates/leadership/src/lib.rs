@@ -9,6 +9,7 @@
 //! defects         what makes one voter a worse leader than another
 //! follower        when to request an election
 //! leader          when to transfer leadership, with the table of causes
+//! successor       which voters could take over
 //! resignation     whether a leader's links leave it a quorum
 //! preferred_zone  when leadership may return to that zone
 //! cause           the explanation of an election
@@ -23,13 +24,14 @@ mod follower;
 mod leader;
 mod preferred_zone;
 mod resignation;
+mod successor;
 
 use std::time::Duration;
 
 pub use cause::ElectionCause;
 pub use defects::{Defect, Defects};
 pub use facts::{Facts, Following, Leading, LinkState, Liveness, Role, Times, Voter};
-pub use leader::{BEHIND_MAX, successors};
+pub use successor::{BEHIND_MAX, objection, successors};
 
 /// What a node does next. Times count from any fixed moment, such as the node's start.
 #[derive(Debug, Clone, PartialEq)]

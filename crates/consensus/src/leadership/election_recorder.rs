@@ -154,8 +154,8 @@ impl ElectionRecorder {
 
     /// The cause of a campaign that begins now, and would replace `leader`.
     fn cause_against(&self, leader: u64) -> ElectionCause {
-        let (reading, health) = (self.detector.reading(leader), self.detector.peer_health(leader));
-        let has_denied = health.is_some_and(|it| !it.leads && it.term >= self.seen.term);
+        let reading = self.detector.reading(leader);
+        let has_denied = self.detector.denied_at(leader, self.seen.term).is_some();
         match reading.and_then(|reading| Some((reading.phi?, reading.suspect_threshold))) {
             _ if self.node.peers.links.has_crashed(leader) => ElectionCause::Crash,
             Some((phi, threshold)) if phi >= threshold => ElectionCause::Silence { phi, threshold },

@@ -9,16 +9,17 @@ use mainstay_leadership::{
 };
 use mainstay_peer::{
     link::PeerLink,
-    message::SlowPart,
     timeouts::{STALL_BUDGET_MIN, Timeouts},
 };
 use mainstay_replica::versions::FAULT_REPORTS_SINCE;
 use mainstay_world::{Instant, planted};
+use tokio::sync::watch;
 
 use crate::{
     leader::KnownLeader,
     leadership::{
         failure_detection::{PeerHealth, PeerMonitor},
+        local_health::LocalHealth,
         log_health::LogHealth,
         option_exchange::KnownOptions,
     },
@@ -36,14 +37,32 @@ pub(crate) struct FactSource {
     pub(crate) node: NodeHandle,
     pub(crate) detector: PeerMonitor,
     pub(crate) disk_space: DiskSpace,
+    pub(crate) local_health: LocalHealth,
     pub(crate) log_health: LogHealth,
     pub(crate) options: KnownOptions,
     /// The zone in which this node wants the leader, or empty.
     pub(crate) preferred_zone: Arc<str>,
+    /// Whether this node is stopping.
+    pub(crate) leaving: watch::Receiver<bool>,
+    /// The moment from which the times in the facts count.
+    pub(crate) origin: Instant,
 }
 
 impl FactSource {
-    pub(crate) fn facts(&self, seen: KnownLeader, role: Role) -> Facts {
+    /// The arguments after `seen` matter only for a leader; see [`Leading`].
+    pub(crate) fn facts(
+        &self,
+        seen: KnownLeader,
+        elected_for: ElectionCause,
+        is_transferring: bool,
+    ) -> Facts {
+        let role = if seen.leads {
+            Role::Leader(self.leading(seen, elected_for, is_transferring))
+        } else if self.may_campaign(seen) {
+            Role::Follower(self.following(seen))
+        } else {
+            Role::Observer
+        };
         let timeouts = self.node.peers.timeouts();
         Facts {
             term: seen.term,
@@ -51,7 +70,7 @@ impl FactSource {
             is_leader_in_zone: seen.leader.and_then(|leader| self.is_in_zone(leader)),
             role,
             own: self.own(),
-            others: self.others(seen),
+            others: self.voters_except(self.node.peers.node_id, seen),
             times: Times {
                 lease: timeouts.lease(),
                 candidacy: timeouts.candidacy(),
@@ -62,41 +81,50 @@ impl FactSource {
         }
     }
 
-    pub(crate) fn leading(
-        &self,
-        elected_for: ElectionCause,
-        mut faults: Vec<ElectionCause>,
-        is_transferring: bool,
-    ) -> Role {
-        let slow_part = self.detector.placement_reports().slow_part(self.node.peers.node_id);
-        faults.extend(slow_part.map(|part| match part {
-            SlowPart::Disk => ElectionCause::SlowDisk,
-            SlowPart::Links => ElectionCause::SlowLinks,
-        }));
-        let mut silent_lossy_links = self.node.peers.silent_lossy_links();
-        planted!(self.node.buggify, IgnorePacketLoss, silent_lossy_links = 0);
-        Role::Leader(Leading {
-            elected_for,
-            faults,
-            voter_sets: self.node.peers.membership.borrow().voter_sets().to_vec(),
-            silent_lossy_links,
-            is_transferring,
-        })
+    /// Whether this node is one of several voters.
+    pub(crate) fn has_other_voters(&self, seen: KnownLeader) -> bool {
+        !seen.alone && self.node.peers.membership.borrow().is_voter(self.node.peers.node_id)
     }
 
-    /// Its times count from `origin`.
-    pub(crate) fn following(&self, seen: KnownLeader, origin: Instant) -> Role {
-        let of_leader = seen.leader.and_then(|leader| self.detector.peer_health(leader));
-        let denial = of_leader.filter(|health| !health.leads && health.term >= seen.term);
+    fn may_campaign(&self, seen: KnownLeader) -> bool {
+        let is_log_usable =
+            !self.node.has_failed_storage() && !self.node.store.damage().is_forked();
+        is_log_usable && self.has_other_voters(seen) && !*self.leaving.borrow()
+    }
+
+    fn leading(
+        &self,
+        seen: KnownLeader,
+        elected_for: ElectionCause,
+        is_transferring: bool,
+    ) -> Leading {
+        let (faults, peers) = (self.local_health.faults(seen.alone), &self.node.peers);
+        let voter_sets = peers.membership.borrow().voter_sets().to_vec();
+        let mut silent_lossy_links = peers.silent_lossy_links();
+        planted!(self.node.buggify, IgnorePacketLoss, silent_lossy_links = 0);
+        Leading { elected_for, faults, voter_sets, silent_lossy_links, is_transferring }
+    }
+
+    fn following(&self, seen: KnownLeader) -> Following {
+        let denied_at = seen.leader.and_then(|leader| self.detector.denied_at(leader, seen.term));
         let vote = seen.leader.is_none().then(|| self.node.storage.vote()).flatten();
         let open_vote = vote.filter(|vote| !vote.committed && vote.term == seen.term);
-        Role::Follower(Following {
+        Following {
             is_candidate: seen.role == status::Role::Candidate,
             leader: seen.leader.map_or(Liveness::Suspected, |leader| self.liveness(leader)),
-            last_append: self.detector.last_append().map(|at| at.since(origin)),
-            denied_at: denial.map(|health| health.at.since(origin)),
+            last_append: self.detector.last_append().map(|at| at.since(self.origin)),
+            denied_at: denied_at.map(|at| at.since(self.origin)),
             voted_for: open_vote.map(|vote| vote.node_id),
-        })
+        }
+    }
+
+    pub(crate) fn voters_except(&self, except: u64, seen: KnownLeader) -> Vec<Voter> {
+        let membership = Arc::clone(&self.node.peers.membership.borrow());
+        membership.voter_ids().filter(|id| *id != except).map(|id| self.voter(id, seen)).collect()
+    }
+
+    pub(crate) fn voter(&self, id: u64, seen: KnownLeader) -> Voter {
+        if id == self.node.peers.node_id { self.own() } else { self.other(id, seen) }
     }
 
     fn own(&self) -> Voter {
@@ -115,14 +143,6 @@ impl FactSource {
             .with(Defect::LossyLinks, peers.lossy_links())
             .with(Defect::OutsideZone, self.is_in_zone(id) == Some(false));
         Voter { last_entry: node.last_entry(), ..Voter::new(id, defects) }
-    }
-
-    /// The other voters.
-    pub(crate) fn others(&self, seen: KnownLeader) -> Vec<Voter> {
-        let peers = &self.node.peers;
-        let membership = Arc::clone(&peers.membership.borrow());
-        let others = membership.voter_ids().filter(|id| *id != peers.node_id);
-        others.map(|id| self.other(id, seen)).collect()
     }
 
     fn other(&self, id: u64, seen: KnownLeader) -> Voter {
@@ -185,7 +205,7 @@ impl FactSource {
     }
 
     /// Whether a sync of this age has taken half of the stall budget.
-    pub(crate) fn is_stalled(&self, age: Duration, timeouts: impl FnOnce() -> Timeouts) -> bool {
+    fn is_stalled(&self, age: Duration, timeouts: impl FnOnce() -> Timeouts) -> bool {
         // The minimum comes first, since the budget itself is costly to compute.
         age >= STALL_BUDGET_MIN / 2 && age >= self.node.stall_budget(timeouts()) / 2
     }
@@ -208,11 +228,7 @@ impl FactSource {
     /// Whether leadership would not stay in the preferred zone if the voter had it.
     fn would_leave_zone(&self, id: u64) -> bool {
         self.is_in_zone(id).is_some_and(|is_in_zone| {
-            let report = self.detector.placement_reports().of([id].into_iter()).remove(&id);
-            let agrees = report.is_some_and(|report| {
-                report.preferred_zone == *self.preferred_zone && !report.is_damaged
-            });
-            !(is_in_zone && agrees)
+            !is_in_zone || !self.detector.placement_reports().would_stay(id, &self.preferred_zone)
         })
     }
 }

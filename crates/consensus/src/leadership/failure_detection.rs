@@ -283,6 +283,12 @@ impl PeerMonitor {
         self.lock().peer_health.get(&peer).copied()
     }
 
+    /// When the newest heartbeat of `leader` arrived, if it says that it no longer leads `term`.
+    pub(crate) fn denied_at(&self, leader: u64, term: u64) -> Option<Instant> {
+        let health = self.peer_health(leader)?;
+        (!health.leads && health.term >= term).then_some(health.at)
+    }
+
     /// The health of this node.
     pub(crate) fn own_health(&self) -> OwnHealth {
         self.lock().own

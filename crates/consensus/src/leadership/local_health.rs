@@ -1,9 +1,15 @@
 //! Measures this node's timers and disk, and finds the faults that keep it from leading.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use mainstay_failure_detector::{Level, OwnHealth};
-use mainstay_peer::{message::ElectionCause, timeouts::STALL_BUDGET_MIN};
+use mainstay_peer::{
+    message::{ElectionCause, SlowPart},
+    timeouts::STALL_BUDGET_MIN,
+};
 use mainstay_world::{planted, whole_ms};
 
 use crate::{leadership::failure_detection::PeerMonitor, node_handle::NodeHandle};
@@ -14,48 +20,54 @@ const LAG_MEAN_MAX: Duration = Duration::from_millis(150);
 /// A node whose timers are delayed by less than this may be at rest.
 const LAG_AT_REST: Duration = Duration::from_millis(10);
 
-/// The facts about this node's own state.
+/// The facts about this node's own state; clones share them.
+#[derive(Clone)]
 pub(crate) struct LocalHealth {
     node: NodeHandle,
     detector: PeerMonitor,
-    lag: TimerLag,
+    lag: Arc<Mutex<TimerLag>>,
 }
 
 impl LocalHealth {
     pub(crate) fn new(node: NodeHandle, detector: PeerMonitor) -> Self {
-        Self { node, detector, lag: TimerLag::default() }
+        Self { node, detector, lag: Arc::default() }
     }
 
     /// Records the delay of a timer.
-    pub(crate) fn timer_fired(&mut self, late: Duration) {
-        self.lag.record(late);
+    pub(crate) fn timer_fired(&self, late: Duration) {
+        self.lag().record(late);
         self.detector.lag_samples().record(late);
     }
 
     /// The health of this node, for the detector.
     pub(crate) fn own_health(&self) -> OwnHealth {
-        OwnHealth { scheduling_lag: self.lag.recent, oldest_sync_age: self.oldest_sync() }
+        OwnHealth { scheduling_lag: self.lag().recent, oldest_sync_age: self.oldest_sync() }
     }
 
     /// Whether no write waits for the disk, and timers fire on time.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.lag.recent < LAG_AT_REST && self.node.storage.progress().oldest_unfinished.is_none()
+        self.lag().recent < LAG_AT_REST && self.node.storage.progress().oldest_unfinished.is_none()
     }
 
-    /// The reasons why this leader cannot write, or cannot do so for long.
+    /// The reasons why this leader cannot write, or only slowly.
     pub(crate) fn faults(&self, is_alone: bool) -> Vec<ElectionCause> {
         let node = &self.node;
         let is_damaged = node.store.damage().of_store().is_some() || self.prolongs_dispute();
         // Followers may still hear it and not replace it, while their responses arrive too late for
         // it to commit anything.
         let quorum_age = node.overdue_quorum().filter(|_age| !is_alone);
+        let lag = self.lag().mean;
+        let slow_part = self.detector.placement_reports().slow_part(node.peers.node_id);
         let faults = [
             node.has_failed_storage().then_some(ElectionCause::StorageFailed),
             is_damaged.then_some(ElectionCause::Damaged),
             self.stall(),
-            (self.lag.mean >= LAG_MEAN_MAX)
-                .then(|| ElectionCause::Lag { lag_ms: whole_ms(self.lag.mean) }),
+            (lag >= LAG_MEAN_MAX).then(|| ElectionCause::Lag { lag_ms: whole_ms(lag) }),
             quorum_age.map(|age| ElectionCause::NoQuorum { quorum_age_ms: whole_ms(age) }),
+            slow_part.map(|part| match part {
+                SlowPart::Disk => ElectionCause::SlowDisk,
+                SlowPart::Links => ElectionCause::SlowLinks,
+            }),
         ];
         faults.into_iter().flatten().collect()
     }
@@ -86,6 +98,10 @@ impl LocalHealth {
 
     fn oldest_sync(&self) -> Duration {
         self.node.storage.progress().oldest_unfinished.unwrap_or_default()
+    }
+
+    fn lag(&self) -> MutexGuard<'_, TimerLag> {
+        self.lag.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -40,6 +40,12 @@ impl PlacementReports {
         Some(self.lock().get(&id)?.1.slow.first()?.part)
     }
 
+    /// Whether the member would keep leadership in `zone`: it prefers that zone, and is not damaged.
+    pub(crate) fn would_stay(&self, id: u64, zone: &str) -> bool {
+        let stays = |report: &PlacementReport| report.preferred_zone == zone && !report.is_damaged;
+        self.lock().get(&id).is_some_and(|(_age, report)| stays(report))
+    }
+
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (u32, PlacementReport)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

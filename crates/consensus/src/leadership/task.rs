@@ -12,18 +12,15 @@ use std::{
 };
 
 use mainstay_leadership::{ElectionCause, Facts, Memory, Role, Step, Transfer};
-use mainstay_peer::message::HandOverError;
 use mainstay_world::{self as world, ALIGNMENT, Instant, NodeEvent, aligned, planted};
 use openraft::raft::TransferLeaderRequest;
-use tokio::sync::{oneshot, watch};
-use tracing::warn;
+use tokio::sync::oneshot;
 
 use crate::{
     apply::RaftHandle,
     leader::KnownLeader,
     leadership::{
-        election_recorder::ElectionRecorder, facts::FactSource, local_health::LocalHealth,
-        transfer::LeaderTransfer,
+        election_recorder::ElectionRecorder, facts::FactSource, transfer::LeaderTransfer,
     },
     node_handle::NodeHandle,
     raft::type_config::Vote,
@@ -35,13 +32,10 @@ const TICK: Duration = Duration::from_millis(25);
 pub(crate) struct LeadershipTask {
     pub(crate) node: NodeHandle,
     pub(crate) source: FactSource,
-    pub(crate) local_health: LocalHealth,
     pub(crate) recorder: ElectionRecorder,
-    pub(crate) transfer: LeaderTransfer,
+    pub(crate) transfer: Arc<LeaderTransfer>,
     /// Counts the requests for a pre-vote.
     pub(crate) campaigns: Arc<AtomicU64>,
-    /// Whether this node is stopping.
-    pub(crate) leaving: watch::Receiver<bool>,
 }
 
 /// openraft's election timer, which is switched on when this is dropped.
@@ -73,20 +67,16 @@ impl LeadershipTask {
         let mut applied = self.node.store.applied_index();
         let mut failure = self.node.storage.failure();
         let mut peers = self.node.peers.links.peer_changes();
-        let (origin, mut memory) = (Instant::now(), Memory::default());
+        let (origin, mut memory) = (self.source.origin, Memory::default());
         let mut transfer: Option<world::JoinHandle<()>> = None;
         loop {
             let seen = *leadership.borrow_and_update();
             self.recorder.follow(seen);
-            let detector_due_in = self.source.detector.check(self.local_health.own_health());
+            let detector_due_in = self.source.detector.check(self.source.local_health.own_health());
             let is_transferring = transfer.as_ref().is_some_and(|job| !job.is_finished());
-            let facts = self.facts(seen, origin, is_transferring);
+            let facts = self.source.facts(seen, self.recorder.elected_for(), is_transferring);
             timer.set(self.needs_election_timer(seen));
-            planted!(
-                self.node.buggify,
-                CampaignInHaste,
-                self.campaign_in_haste(&facts, origin).await
-            );
+            planted!(self.node.buggify, CampaignInHaste, self.campaign_in_haste(&facts).await);
             let now = Instant::now();
             let until = match mainstay_leadership::next(&facts, &mut memory, now.since(origin)) {
                 Step::Wait(until) => until,
@@ -112,7 +102,7 @@ impl LeadershipTask {
                 changed = peers.changed() => changed,
                 changed = applied.changed(), if self.recorder.is_taking_over() => changed,
                 () = world::sleep_until(planned) => {
-                    self.local_health.timer_fired(planned.elapsed());
+                    self.source.local_health.timer_fired(planned.elapsed());
                     Ok(())
                 }
             };
@@ -122,42 +112,18 @@ impl LeadershipTask {
         }
     }
 
-    fn facts(&self, seen: KnownLeader, origin: Instant, is_transferring: bool) -> Facts {
-        let role = if seen.leads {
-            let faults = self.local_health.faults(seen.alone);
-            self.source.leading(self.recorder.elected_for(), faults, is_transferring)
-        } else if self.may_campaign(seen) {
-            self.source.following(seen, origin)
-        } else {
-            Role::Observer
-        };
-        self.source.facts(seen, role)
-    }
-
-    fn may_campaign(&self, seen: KnownLeader) -> bool {
-        let is_log_usable =
-            !self.node.has_failed_storage() && !self.node.store.damage().is_forked();
-        is_log_usable && self.has_other_voters(seen) && !*self.leaving.borrow()
-    }
-
-    /// Whether this node is one of several voters.
-    fn has_other_voters(&self, seen: KnownLeader) -> bool {
-        let peers = &self.node.peers;
-        !seen.alone && peers.membership.borrow().voter_ids().any(|id| id == peers.node_id)
-    }
-
     /// A sole voter elects itself by that timer. A leader needs it for Raft's heartbeats once its
     /// storage has failed, because until then `heartbeats` triggers them.
     fn needs_election_timer(&self, seen: KnownLeader) -> bool {
         if seen.leads {
             return self.node.has_failed_storage();
         }
-        !self.has_other_voters(seen) && !self.node.store.damage().is_forked()
+        !self.source.has_other_voters(seen) && !self.node.store.damage().is_forked()
     }
 
     /// A node at rest decides when it wakes for its heartbeats anyway.
     fn tick(&self, seen: KnownLeader, now: Instant) -> Duration {
-        let is_at_rest = seen.leader.is_some() && self.local_health.is_at_rest();
+        let is_at_rest = seen.leader.is_some() && self.source.local_health.is_at_rest();
         if is_at_rest { aligned(now + ALIGNMENT / 2, ALIGNMENT).since(now) } else { TICK }
     }
 
@@ -196,24 +162,16 @@ impl LeadershipTask {
 
     fn start_transfer(&self, wanted: Transfer) -> Option<world::JoinHandle<()>> {
         planted!(self.node.buggify, KeepTitle, return None);
-        let (transfer, cause) = (self.transfer.clone(), wanted.cause);
-        if cause == ElectionCause::PreferredZone {
+        if wanted.cause == ElectionCause::PreferredZone {
             self.node.buggify.note(|| NodeEvent::LeadershipReturns { to: wanted.to[0] });
         }
-        Some(world::spawn_critical_job("hand-over", async move {
-            if let Err(error) = transfer.perform(wanted).await
-                && cause.is_leader_fault()
-                && !matches!(error, HandOverError::NoLeader | HandOverError::AlreadyLeads { .. })
-            {
-                warn!(%error, %cause, "this leader is in trouble and could not hand over");
-            }
-        }))
+        Some(world::spawn_critical_job("hand-over", Arc::clone(&self.transfer).perform(wanted)))
     }
 
     /// A planted bug: campaigns without a pre-vote as soon as an append is a little late.
-    async fn campaign_in_haste(&self, facts: &Facts, origin: Instant) {
+    async fn campaign_in_haste(&self, facts: &Facts) {
         if let Role::Follower(following) = facts.role
-            && following.last_append.is_some_and(|at| origin.elapsed() > at + TICK)
+            && following.last_append.is_some_and(|at| self.source.origin.elapsed() > at + TICK)
             && facts.leader.is_some()
         {
             drop(self.node.raft.trigger().elect(false).await);

@@ -18,8 +18,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_failure_detector::Level;
-use mainstay_leadership::{BEHIND_MAX, Defect, Transfer, successors};
+use mainstay_leadership::{BEHIND_MAX, Defect, Transfer, objection, successors};
 use mainstay_peer::{
     message::{CompletedLeaderTransfer, ElectionCause, HandOverError, PeerRequest, PeerResponse},
     timeouts::Timeouts,
@@ -30,55 +29,31 @@ use tokio::sync::Mutex as AsyncMutex;
 use tracing::{info, warn};
 
 use crate::{
-    leadership::{facts::FactSource, failure_detection::PeerHealth},
+    leader::KnownLeader,
+    leadership::facts::FactSource,
     network::{SharedTransferNotice, TransferNotice},
     node_handle::NodeHandle,
     propose::batcher::ProposalQueue,
 };
 
-/// Why a voter is not fit to lead.
-#[derive(Debug, thiserror::Error)]
-enum Unfit {
-    #[error("it is not heard")]
-    NotHeard,
-    #[error("it has not said how it is")]
-    NoReport,
-    #[error("its disk is slow, its oldest sync is {ms} ms old")]
-    SlowDisk { ms: u128 },
-}
-
-/// Who is to take over.
-enum Target {
-    Named(u64),
-    /// The first of these that responds.
-    FirstOf {
-        voters: Vec<u64>,
-        may_lag: bool,
-    },
-}
-
 /// Transfers leadership; shared by all tasks that may need to.
-#[derive(Clone)]
-pub(crate) struct LeaderTransfer(Arc<LeaderTransferState>);
-
-/// The dependencies of a hand-over.
-pub(crate) struct LeaderTransferContext {
-    pub(crate) node: NodeHandle,
-    pub(crate) source: FactSource,
-    pub(crate) proposals: ProposalQueue,
-    pub(crate) notice: SharedTransferNotice,
-}
-
-struct LeaderTransferState {
-    context: LeaderTransferContext,
+pub(crate) struct LeaderTransfer {
+    node: NodeHandle,
+    source: FactSource,
+    proposals: ProposalQueue,
+    notice: SharedTransferNotice,
     lock: AsyncMutex<()>,
     refused: AtomicU64,
 }
 
 impl LeaderTransfer {
-    pub(crate) fn new(context: LeaderTransferContext) -> Self {
-        let (lock, refused) = (AsyncMutex::default(), AtomicU64::new(0));
-        Self(Arc::new(LeaderTransferState { context, lock, refused }))
+    pub(crate) fn new(
+        source: FactSource,
+        proposals: ProposalQueue,
+        notice: SharedTransferNotice,
+    ) -> Arc<Self> {
+        let (node, lock, refused) = (source.node.clone(), AsyncMutex::default(), AtomicU64::new(0));
+        Arc::new(Self { node, source, proposals, notice, lock, refused })
     }
 
     /// Hands over from this node to `to`, or to the most suitable voter.
@@ -97,27 +72,119 @@ impl LeaderTransfer {
         cause: ElectionCause,
         deadline: Instant,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        let best = || Target::FirstOf { voters: self.candidates(cause), may_lag: false };
-        self.run_and_log(to.map_or_else(best, Target::Named), cause, deadline).await
+        let target = self.choose(to, self.node.peers.node_id, cause);
+        self.log(cause, self.hand_over(target, cause, false, deadline).await)
     }
 
-    /// Performs a transfer that this leader has decided on.
-    pub(crate) async fn perform(
-        &self,
-        Transfer { to, cause, is_resignation }: Transfer,
-    ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        let deadline = Instant::now() + self.time_limit(to.first().copied(), Timeouts::hand_over);
-        self.run_and_log(Target::FirstOf { voters: to, may_lag: is_resignation }, cause, deadline)
-            .await
+    /// Performs a transfer that this leader has decided on, unless its cause passes meanwhile.
+    pub(crate) async fn perform(self: Arc<Self>, transfer: Transfer) {
+        let Transfer { cause, is_resignation, ref to } = transfer;
+        let target = self.first_responsive(to).await;
+        if let Ok(id) = target
+            && !transfer.is_still_wanted(id, &self.source.facts(self.seen(), cause, true))
+        {
+            return info!(%cause, "the leadership transfer is no longer needed");
+        }
+        let deadline = Instant::now() + self.time_limit(target.clone().ok(), Timeouts::hand_over);
+        let outcome = self.hand_over(async { target }, cause, is_resignation, deadline).await;
+        if let Err(error) = self.log(cause, outcome)
+            && cause.is_leader_fault()
+            && error != HandOverError::NoLeader
+        {
+            warn!(%error, %cause, "this leader is in trouble and could not hand over");
+        }
     }
 
-    async fn run_and_log(
+    /// The number of refused hand-overs.
+    pub(crate) fn refused(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
+    }
+
+    /// The voter that would take over from `leader` now: `to`, or else the most suitable one.
+    /// A follower can ask, too, but only the leader knows how far the voters lag.
+    pub(crate) async fn choose(
         &self,
-        target: Target,
+        to: Option<u64>,
+        leader: u64,
         cause: ElectionCause,
+    ) -> Result<u64, HandOverError> {
+        let mut voters = self.source.voters_except(leader, self.seen());
+        let Some(id) = to else {
+            // An operator gets no successor that would give way again.
+            voters.retain(|voter| {
+                cause != ElectionCause::Operator || voter.defects[Defect::Options] == 0
+            });
+            let ids: Vec<u64> = successors(&voters).iter().map(|voter| voter.id).collect();
+            return self.first_responsive(&ids).await;
+        };
+        let is_member = self.node.peers.membership.borrow().record(id).is_some();
+        let voter = match voters.iter().find(|voter| voter.id == id) {
+            Some(voter) => voter,
+            None if id == leader => return Err(HandOverError::AlreadyLeads { id }),
+            None if is_member => return Err(HandOverError::NotAVoter { id }),
+            None => return Err(HandOverError::UnknownMember { id }),
+        };
+        if let Some(why) = objection(voter, &self.source.voter(leader, self.seen())) {
+            return Err(HandOverError::NotHealthy { id, why: why.to_owned() });
+        }
+        if voter.behind > BEHIND_MAX {
+            return Err(HandOverError::Lagging { id, behind: voter.behind });
+        }
+        self.ping(id).await.map(|()| id)
+    }
+
+    /// Hands over to the voter that `target` returns. It need not have the whole log if it `may_lag`.
+    async fn hand_over(
+        &self,
+        target: impl Future<Output = Result<u64, HandOverError>>,
+        cause: ElectionCause,
+        may_lag: bool,
         deadline: Instant,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        let outcome = self.try_run(target, cause, deadline).await;
+        let _guard = self.lock.try_lock().map_err(|_taken| HandOverError::Busy)?;
+        let (start, before) = (Instant::now(), self.seen());
+        if !before.leads {
+            return Err(HandOverError::NoLeader);
+        }
+        let wanted = target.await?;
+        let lagging = || HandOverError::Lagging { id: wanted, behind: self.node.behind(wanted) };
+        // From here on no proposal is in flight; dropping `held` releases them.
+        let held_max = self.time_limit(Some(wanted), Timeouts::catch_up);
+        let held_until = Instant::now() + held_max;
+        let held = world::timeout(held_max, self.proposals.hold()).await;
+        if held.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
+            return Err(lagging());
+        }
+        let caught_up = world::timeout(held_until.since(Instant::now()), self.caught_up(wanted));
+        let has_caught_up = caught_up.await.ok().transpose()?.is_some();
+        if !has_caught_up && !may_lag {
+            return Err(lagging());
+        }
+        *self.notice.lock().unwrap_or_else(PoisonError::into_inner) =
+            TransferNotice { cause, has_caught_up };
+        if self.node.raft.trigger().transfer_leader(wanted).await.is_err() {
+            return Err(HandOverError::ShuttingDown);
+        }
+        let mut leadership = self.node.leadership.clone();
+        let next = leadership.wait_for(|now| now.term > before.term && now.leader.is_some());
+        let next = world::timeout(deadline.since(Instant::now()), next).await;
+        drop(held);
+        let Ok(Ok(next)) = next else { return Err(HandOverError::OutcomeUnknown) };
+        Ok(CompletedLeaderTransfer {
+            from: self.node.peers.node_id,
+            wanted,
+            leader: next.leader.unwrap_or(wanted),
+            term: next.term,
+            took: start.elapsed(),
+        })
+    }
+
+    /// Logs and counts an outcome, and returns it.
+    fn log(
+        &self,
+        cause: ElectionCause,
+        outcome: Result<CompletedLeaderTransfer, HandOverError>,
+    ) -> Result<CompletedLeaderTransfer, HandOverError> {
         match &outcome {
             Ok(done) => {
                 info!(%cause, leader = done.leader, term = done.term,
@@ -127,220 +194,47 @@ impl LeaderTransfer {
                 warn!(%cause, "leadership was given away and no new leader was seen in time");
             }
             Err(refusal) => {
-                self.0.refused.fetch_add(1, Ordering::Relaxed);
+                self.refused.fetch_add(1, Ordering::Relaxed);
                 info!(%cause, %refusal, "leadership was not handed over");
             }
         }
         outcome
     }
 
-    /// The number of refused hand-overs.
-    pub(crate) fn refused(&self) -> u64 {
-        self.0.refused.load(Ordering::Relaxed)
-    }
-
-    /// The voter that would take over now. Only the leader knows how far the others lag, so a
-    /// follower checks the rest.
-    pub(crate) async fn dry_run(&self, to: Option<u64>, leader: u64) -> Result<u64, HandOverError> {
-        let peers = &self.0.context.node.peers;
-        let voters: Vec<_> = peers.membership.borrow().voter_ids().collect();
-        let check = |id| async move {
-            self.check_stays(id)?;
-            if id != peers.node_id {
-                self.health(id)
-                    .map_err(|why| HandOverError::NotHealthy { id, why: why.to_string() })?;
-                self.ping(id).await?;
-            }
-            Ok(id)
-        };
-        match (to, leader == peers.node_id) {
-            (Some(id), true) => check(self.check(id)?).await,
-            (None, true) => self.first_responsive(self.candidates(ElectionCause::Operator)).await,
-            (Some(id), false) if voters.contains(&id) => check(id).await,
-            (Some(id), false) => Err(HandOverError::NotAVoter { id }),
-            (None, false) => {
-                for id in voters.into_iter().filter(|id| *id != leader) {
-                    if check(id).await.is_ok() {
-                        return Ok(id);
-                    }
-                }
-                Err(HandOverError::NoCandidate)
-            }
-        }
-    }
-
-    async fn try_run(
-        &self,
-        target: Target,
-        cause: ElectionCause,
-        deadline: Instant,
-    ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        let context = &self.0.context;
-        let _guard = self.0.lock.try_lock().map_err(|_taken| HandOverError::Busy)?;
-        let start = Instant::now();
-        let before = *context.node.leadership.borrow();
-        if !before.leads {
-            return Err(HandOverError::NoLeader);
-        }
-        let may_lag = matches!(target, Target::FirstOf { may_lag: true, .. });
-        let wanted = match target {
-            Target::Named(id) => {
-                let id = self.check(id)?;
-                self.ping(id).await?;
-                id
-            }
-            Target::FirstOf { voters, .. } => self.first_responsive(voters).await?,
-        };
-        // If the round trips have only become longer, the quorum has responded along with the target.
-        let has_no_cause = !may_lag
-            && matches!(cause, ElectionCause::NoQuorum { .. })
-            && context.node.overdue_quorum().is_none();
-        if has_no_cause {
-            return Err(HandOverError::AlreadyLeads { id: context.node.peers.node_id });
-        }
-        let held_max = self.time_limit(Some(wanted), Timeouts::catch_up);
-        // These causes may have passed meanwhile. If they have not, the next attempt follows soon.
-        let may_pass = matches!(cause, ElectionCause::Stall { .. } | ElectionCause::Lag { .. });
-        if may_pass && start.elapsed() > held_max {
-            let why = format!("it took {} ms to respond", start.elapsed().as_millis());
-            return Err(HandOverError::NotHealthy { id: wanted, why });
-        }
-        // From here on no proposal is in flight; dropping `held` releases them.
-        let held_until = Instant::now() + held_max;
-        let held = world::timeout(held_max, context.proposals.hold()).await;
-        if held.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
-            return Err(HandOverError::Lagging {
-                id: wanted,
-                behind: self.0.context.node.behind(wanted),
-            });
-        }
-        let has_caught_up = match self.caught_up(wanted, held_until).await {
-            Ok(()) => true,
-            Err(HandOverError::Lagging { .. }) if may_lag => false,
-            Err(error) => return Err(error),
-        };
-        *context.notice.lock().unwrap_or_else(PoisonError::into_inner) =
-            TransferNotice { cause, has_caught_up };
-        if context.node.raft.trigger().transfer_leader(wanted).await.is_err() {
-            return Err(HandOverError::ShuttingDown);
-        }
-        let mut leadership = context.node.leadership.clone();
-        let left = deadline.since(Instant::now());
-        let next = leadership.wait_for(|now| now.term > before.term && now.leader.is_some());
-        let next = world::timeout(left, next).await;
-        drop(held);
-        match next {
-            Ok(Ok(next)) => Ok(CompletedLeaderTransfer {
-                from: context.node.peers.node_id,
-                wanted,
-                leader: next.leader.unwrap_or(wanted),
-                term: next.term,
-                took: start.elapsed(),
-            }),
-            Ok(Err(_)) | Err(_) => Err(HandOverError::OutcomeUnknown),
-        }
-    }
-
     /// Whether the writes under way can be committed only by the target. They need not be held then:
     /// without a quorum, openraft takes no new ones.
     fn has_no_quorum_but_target_hears_more(&self, id: u64) -> bool {
-        let peers = &self.0.context.node.peers;
+        let (peers, target) = (&self.node.peers, self.source.voter(id, self.seen()));
         !peers.hears_quorum()
-            && self.health(id).is_ok_and(|target| target.faults.unheard < peers.unheard_voters())
+            && !successors(&[target]).is_empty()
+            && u64::from(target.defects[Defect::UnheardVoters]) < peers.unheard_voters()
     }
 
     /// The time for a step that needs both a quorum and the target.
     fn time_limit(&self, target: Option<u64>, step: fn(&Timeouts) -> Duration) -> Duration {
-        let peers = &self.0.context.node.peers;
+        let peers = &self.node.peers;
         let of_target = target.map_or(Duration::ZERO, |id| step(&peers.timeouts_with(id)));
         step(&peers.timeouts()).max(of_target)
     }
 
-    /// Checks the target that an operator requested.
-    fn check(&self, id: u64) -> Result<u64, HandOverError> {
-        let context = &self.0.context;
-        let membership = Arc::clone(&context.node.peers.membership.borrow());
-        if id == context.node.peers.node_id {
-            return Err(HandOverError::AlreadyLeads { id });
-        }
-        if membership.record(id).is_none() {
-            return Err(HandOverError::UnknownMember { id });
-        }
-        if !membership.voter_ids().any(|voter| voter == id) {
-            return Err(HandOverError::NotAVoter { id });
-        }
-        let peer_health = self
-            .health(id)
-            .map_err(|why| HandOverError::NotHealthy { id, why: why.to_string() })?;
-        if peer_health.faults.disk_pressure.is_nearly_full
-            && !context.source.disk_space.is_nearly_full()
-        {
-            let why = "its disk is nearly full".to_owned();
-            return Err(HandOverError::NotHealthy { id, why });
-        }
-        self.check_stays(id)?;
-        match self.0.context.node.behind(id) {
-            behind if behind > BEHIND_MAX => Err(HandOverError::Lagging { id, behind }),
-            _ => Ok(id),
-        }
-    }
-
-    /// Refuses a target that would hand over again.
-    fn check_stays(&self, id: u64) -> Result<(), HandOverError> {
-        let source = &self.0.context.source;
-        let why = if source.detector.placement_reports().slow_part(id).is_some() {
-            "its disk or its links have become much slower than its peers'"
-        } else if source.options.obstacle(id).is_some() {
-            "its options do not suffice for the archive in use, see mainstay dr pair"
-        } else {
-            return Ok(());
-        };
-        Err(HandOverError::NotHealthy { id, why: why.to_owned() })
-    }
-
     /// The first of the voters that responds now; one that is stopping does not.
-    async fn first_responsive(&self, voters: Vec<u64>) -> Result<u64, HandOverError> {
+    async fn first_responsive(&self, voters: &[u64]) -> Result<u64, HandOverError> {
         for id in voters {
-            if self.ping(id).await.is_ok() {
-                return Ok(id);
+            if self.ping(*id).await.is_ok() {
+                return Ok(*id);
             }
         }
         Err(HandOverError::NoCandidate)
     }
 
-    /// The successors of a leader that is told to give way, best first. An operator gets none that
-    /// would hand over again.
-    fn candidates(&self, cause: ElectionCause) -> Vec<u64> {
-        let context = &self.0.context;
-        let seen = *context.node.leadership.borrow();
-        let mut others = context.source.others(seen);
-        others.retain(|voter| {
-            cause != ElectionCause::Operator || voter.defects[Defect::Options] == 0
-        });
-        successors(&others).iter().map(|voter| voter.id).collect()
-    }
-
-    /// The newest heartbeat of a healthy peer, or why it is not healthy.
-    fn health(&self, id: u64) -> Result<PeerHealth, Unfit> {
-        let context = &self.0.context;
-        if context.source.detector.level(id) != Some(Level::Alive) {
-            return Err(Unfit::NotHeard);
-        }
-        let peer_health = context.source.detector.peer_health(id).filter(PeerHealth::is_recent);
-        let peer_health = peer_health.ok_or(Unfit::NoReport)?;
-        let timeouts = || context.node.peers.timeouts_with(id);
-        if context.source.is_stalled(peer_health.oldest_sync, timeouts) {
-            let ms = peer_health.oldest_sync.as_millis();
-            return Err(Unfit::SlowDisk { ms });
-        }
-        Ok(peer_health)
-    }
-
     /// Checks that the target responds now: its last heartbeat may be 200 ms old.
     async fn ping(&self, id: u64) -> Result<(), HandOverError> {
-        planted!(self.0.context.node.buggify, TransferUnchecked, return Ok(()));
+        planted!(self.node.buggify, TransferUnchecked, return Ok(()));
+        if id == self.node.peers.node_id {
+            return Ok(());
+        }
         let silent = |why: String| HandOverError::NotHealthy { id, why };
-        let link = self.0.context.node.peers.links.find(id);
+        let link = self.node.peers.links.find(id);
         let link = link.ok_or_else(|| silent("there is no connection to it".to_owned()))?;
         match link.control.call(&PeerRequest::Ping).await {
             Ok(PeerResponse::Heartbeat(_pong)) => Ok(()),
@@ -350,22 +244,16 @@ impl LeaderTransfer {
     }
 
     /// Waits until the target has the whole log.
-    async fn caught_up(&self, id: u64, until: Instant) -> Result<(), HandOverError> {
-        planted!(self.0.context.node.buggify, TransferUnchecked, return Ok(()));
-        let mut metrics = self.0.context.node.raft.data_metrics();
-        let caught_up = async {
-            while self.0.context.node.behind(id) > 0 {
-                if metrics.changed().await.is_err() {
-                    return Err(HandOverError::ShuttingDown);
-                }
-            }
-            Ok(())
-        };
-        match world::timeout(until.since(Instant::now()), caught_up).await {
-            Ok(outcome) => outcome,
-            Err(_elapsed) => {
-                Err(HandOverError::Lagging { id, behind: self.0.context.node.behind(id) })
-            }
+    async fn caught_up(&self, id: u64) -> Result<(), HandOverError> {
+        planted!(self.node.buggify, TransferUnchecked, return Ok(()));
+        let mut metrics = self.node.raft.data_metrics();
+        while self.node.behind(id) > 0 {
+            metrics.changed().await.map_err(|_stopped| HandOverError::ShuttingDown)?;
         }
+        Ok(())
+    }
+
+    fn seen(&self) -> KnownLeader {
+        *self.node.leadership.borrow()
     }
 }

@@ -66,7 +66,7 @@ pub(crate) struct MembershipChanger(Arc<MembershipChangerState>);
 /// The dependencies of a membership change.
 pub(crate) struct MembershipChangeContext {
     pub(crate) node: NodeHandle,
-    pub(crate) transfer: LeaderTransfer,
+    pub(crate) transfer: Arc<LeaderTransfer>,
     pub(crate) local_identity: Arc<LocalIdentity>,
 }
 

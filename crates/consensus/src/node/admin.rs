@@ -72,10 +72,7 @@ impl Consensus {
             let running = self.core.running().ok_or(HandOverError::NotReady)?;
             let KnownLeader { leader, term, .. } = *self.core.signals.leadership.borrow();
             let from = leader.ok_or(HandOverError::NoLeader)?;
-            if to == Some(from) {
-                return Err(HandOverError::AlreadyLeads { id: from });
-            }
-            let wanted = running.transfer.dry_run(to, from).await?;
+            let wanted = running.transfer.choose(to, from, ElectionCause::Operator).await?;
             Ok(CompletedLeaderTransfer { from, wanted, leader: wanted, term, took: Duration::ZERO })
         })
     }

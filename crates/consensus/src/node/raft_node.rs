@@ -28,17 +28,10 @@ use crate::{
     error::StartError,
     leader::KnownLeader,
     leadership::{
-        election_history::ElectionHistory,
-        election_recorder::ElectionRecorder,
-        facts::FactSource,
-        failure_detection::PeerMonitor,
-        heartbeats::HeartbeatTask,
-        local_health::LocalHealth,
-        log_health::LogHealth,
-        option_exchange::KnownOptions,
-        placement_exchange, raft_observer,
-        task::LeadershipTask,
-        transfer::{LeaderTransfer, LeaderTransferContext},
+        election_history::ElectionHistory, election_recorder::ElectionRecorder, facts::FactSource,
+        failure_detection::PeerMonitor, heartbeats::HeartbeatTask, local_health::LocalHealth,
+        log_health::LogHealth, option_exchange::KnownOptions, placement_exchange, raft_observer,
+        task::LeadershipTask, transfer::LeaderTransfer,
     },
     log::{
         disk_space::DiskSpace,
@@ -84,7 +77,7 @@ pub(crate) struct RaftNode {
     pub(crate) snapshot_slot: SnapshotSlot,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
-    pub(crate) transfer: LeaderTransfer,
+    pub(crate) transfer: Arc<LeaderTransfer>,
     pub(crate) member_changes: MembershipChanger,
     pub(crate) autopilot: AutopilotHistory,
     pub(crate) campaigns: Arc<AtomicU64>,
@@ -132,7 +125,8 @@ impl RaftNode {
         wiring.compact(&proposals);
         let log_health = LogHealth::new(wiring.node.clone(), wiring.detector.clone());
         let source = wiring.fact_source(&log_health);
-        let transfer = wiring.transfer(&proposals, &source);
+        let notice = Arc::clone(&wiring.transfer_notice);
+        let transfer = LeaderTransfer::new(source.clone(), proposals.clone(), notice);
         let member_changes = wiring.member_changes(&transfer);
         let autopilot = wiring.autopilot(&member_changes);
         let campaigns = wiring.leadership(&transfer, source);
@@ -318,23 +312,17 @@ impl<'a> TaskSpawner<'a> {
             disk_space: self.disk_space.clone(),
             log_health: log_health.clone(),
             options: self.known_options.clone(),
+            local_health: LocalHealth::new(self.node.clone(), self.detector.clone()),
             preferred_zone: self.options.preferred_zone.as_str().into(),
+            leaving: self.signals.leaving.subscribe(),
+            origin: world::Instant::now(),
         }
     }
 
-    fn transfer(&self, proposals: &ProposalQueue, source: &FactSource) -> LeaderTransfer {
-        LeaderTransfer::new(LeaderTransferContext {
-            node: self.node.clone(),
-            source: source.clone(),
-            proposals: proposals.clone(),
-            notice: Arc::clone(&self.transfer_notice),
-        })
-    }
-
-    fn member_changes(&self, transfer: &LeaderTransfer) -> MembershipChanger {
+    fn member_changes(&self, transfer: &Arc<LeaderTransfer>) -> MembershipChanger {
         MembershipChanger::new(MembershipChangeContext {
             node: self.node.clone(),
-            transfer: transfer.clone(),
+            transfer: Arc::clone(transfer),
             local_identity: Arc::clone(&self.local_identity),
         })
     }
@@ -352,16 +340,14 @@ impl<'a> TaskSpawner<'a> {
     }
 
     /// Starts the task that requests elections and transfers. Returns the counter of its pre-votes.
-    fn leadership(&self, transfer: &LeaderTransfer, source: FactSource) -> Arc<AtomicU64> {
+    fn leadership(&self, transfer: &Arc<LeaderTransfer>, source: FactSource) -> Arc<AtomicU64> {
         let (node, detector, campaigns) = (&self.node, &self.detector, Arc::new(AtomicU64::new(0)));
         let task = LeadershipTask {
             node: node.clone(),
             source,
-            local_health: LocalHealth::new(node.clone(), detector.clone()),
             recorder: ElectionRecorder::new(node.clone(), detector.clone(), self.elections.clone()),
-            transfer: transfer.clone(),
+            transfer: Arc::clone(transfer),
             campaigns: Arc::clone(&campaigns),
-            leaving: self.signals.leaving.subscribe(),
         };
         world::spawn_critical("leadership", task.run());
         campaigns

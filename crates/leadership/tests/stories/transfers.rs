@@ -3,7 +3,7 @@
 use mainstay_leadership::{
     BEHIND_MAX,
     Defect::{self, *},
-    ElectionCause, Liveness, Role, Step, next,
+    ElectionCause, Liveness, Role, Step, next, objection,
 };
 
 use crate::{Node, ms};
@@ -68,6 +68,34 @@ fn a_stall_must_last_even_if_another_cause_has_waited_for_long() {
     node.leading().faults = vec![STALL];
     node.set(2, &[LossyLinks, StalledDisk]);
     assert_eq!(node.until(63_000), "63000: stall to [3]");
+}
+
+#[test]
+fn a_transfer_is_given_up_if_its_cause_passes_or_its_successor_gets_worse() {
+    let mut node = leader_of(&[&[], &[], &[]]);
+    node.leading().faults = vec![STALL];
+    let Step::Transfer(transfer) = next(&node.facts, &mut node.memory, node.now) else {
+        panic!("the leader gives way");
+    };
+    node.leading().faults = vec![ElectionCause::Stall { oldest_sync_ms: 900, budget_ms: 300 }];
+    node.set(2, &[StalledDisk]);
+    assert_eq!([2, 3].map(|id| transfer.is_still_wanted(id, &node.facts)), [false, true]);
+    node.leading().faults = vec![ElectionCause::SlowDisk];
+    assert!(!transfer.is_still_wanted(3, &node.facts), "another cause has its own hold");
+}
+
+#[test]
+fn an_operator_may_choose_a_worse_voter_unless_it_would_give_way_again() {
+    let objection_to = |of_leader: &[Defect], of_voter: &[Defect]| {
+        let facts = leader_of(&[of_leader, of_voter]).facts;
+        objection(&facts.others[0], &facts.own)
+    };
+    assert_eq!(objection_to(&[], &[LossyLinks, OutsideZone]), None);
+    assert_eq!(objection_to(&[], &[FullDisk]), Some("its disk is nearly full"));
+    assert_eq!(objection_to(&[FullDisk], &[FullDisk]), None);
+    for defect in [Damaged, NoReport, StalledDisk, Slow, Options] {
+        assert!(objection_to(&[], &[defect]).is_some(), "{defect:?}");
+    }
 }
 
 #[test]
