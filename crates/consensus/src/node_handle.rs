@@ -2,7 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_peer::{membership::StoredMembership, peers::Peers, timeouts::Timeouts};
+use mainstay_peer::{
+    membership::StoredMembership,
+    peers::Peers,
+    timeouts::{STALL_BUDGET_MIN, Timeouts},
+};
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::Buggify;
@@ -27,6 +31,12 @@ impl NodeHandle {
     /// The age of an unfinished sync from which on a disk with these `timeouts` counts as stalled.
     pub(crate) fn stall_budget(&self, timeouts: Timeouts) -> Duration {
         timeouts.stall_budget(self.storage.sync_stats().recent_p99)
+    }
+
+    /// Whether a sync of this age has taken half of that budget.
+    pub(crate) fn is_stalled(&self, age: Duration, timeouts: impl FnOnce() -> Timeouts) -> bool {
+        // The minimum comes first, since the budget itself is costly to compute.
+        age >= STALL_BUDGET_MIN / 2 && age >= self.stall_budget(timeouts()) / 2
     }
 
     /// The last entry of this node's log, synced or not; 0 if it is empty.

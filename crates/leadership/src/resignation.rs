@@ -17,7 +17,7 @@ pub(crate) fn decide<'a>(
     }
     let stalled_for = facts.others.iter().filter_map(|voter| match voter.link {
         LinkState::Stalled(time) | LinkState::LosesLarge { time, .. } => Some(time.as_millis()),
-        LinkState::Works | LinkState::Silent | LinkState::OneWay => None,
+        LinkState::Works | LinkState::Silent | LinkState::BlockedByDisk | LinkState::OneWay => None,
     });
     let cause = match (stalled_for.max(), with_link(LinkState::OneWay).count() as u64) {
         (Some(ms), _) => {
@@ -35,7 +35,7 @@ pub(crate) fn decide<'a>(
     let can_help = |voter: &&Voter| match voter.link {
         // Such a disk acknowledges nothing either.
         _ if voter.defects.has_any(&[Defect::StalledDisk, Defect::FullDisk]) => false,
-        LinkState::Silent => false,
+        LinkState::Silent | LinkState::BlockedByDisk => false,
         // While only large messages are lost, small writes commit, so a change has to gain something.
         LinkState::LosesLarge { links_of_leader, links_of_voter, .. } => {
             links_of_voter.saturating_add(unheard_by(voter) as u64)

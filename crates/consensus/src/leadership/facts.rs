@@ -7,10 +7,6 @@ use mainstay_leadership::{
     Defect, Defects, ElectionCause, Facts, Following, Leading, LinkState, Liveness, Role, Times,
     Voter,
 };
-use mainstay_peer::{
-    link::PeerLink,
-    timeouts::{STALL_BUDGET_MIN, Timeouts},
-};
 use mainstay_replica::versions::FAULT_REPORTS_SINCE;
 use mainstay_world::{Instant, planted};
 use tokio::sync::watch;
@@ -132,7 +128,7 @@ impl FactSource {
         let (id, peers) = (node.peers.node_id, &node.peers);
         let is_damaged = node.has_failed_storage() || node.store.damage().of_store().is_some();
         let is_stalled =
-            self.is_stalled(health.oldest_sync_age, || peers.links.own_times.timeouts());
+            node.is_stalled(health.oldest_sync_age, || peers.links.own_times.timeouts());
         let defects = self
             .known_defects(id)
             .with(Defect::Damaged, is_damaged)
@@ -146,14 +142,10 @@ impl FactSource {
     }
 
     fn other(&self, id: u64, seen: KnownLeader) -> Voter {
-        let (health, link) = (self.detector.peer_health(id), self.node.peers.links.find(id));
+        let health = self.detector.peer_health(id);
         let recent = health.filter(PeerHealth::is_recent);
-        let is_stalled = link.as_ref().is_some_and(|link| {
-            // A voter that cannot dial this node reports its disk only in its responses.
-            let responded =
-                || link.last_heartbeat().pong?.oldest_sync_ms.map(Duration::from_millis);
-            let age = recent.map(|health| health.oldest_sync).or_else(responded);
-            self.is_stalled(age.unwrap_or_default(), || link.times().timeouts())
+        let is_stalled = recent.is_some_and(|health| {
+            self.node.is_stalled(health.oldest_sync, || self.node.peers.timeouts_with(id))
         });
         let defects = self
             .known_defects(id)
@@ -169,12 +161,14 @@ impl FactSource {
                 .with(Defect::UnheardVoters, self.unheard_by(id, &health))
                 .with(Defect::LossyLinks, health.links.lossy);
         }
-        if seen.leads { self.as_successor(voter, link.as_ref(), seen.term) } else { voter }
+        if seen.leads { self.as_successor(voter, seen.term) } else { voter }
     }
 
     /// Adds what only the leader of `term` knows of a voter.
-    fn as_successor(&self, voter: Voter, link: Option<&PeerLink>, term: u64) -> Voter {
-        let state = link.map_or(LinkState::Silent, |link| self.log_health.link_state(link, term));
+    fn as_successor(&self, voter: Voter, term: u64) -> Voter {
+        let link = self.node.peers.links.find(voter.id);
+        let state =
+            link.as_ref().map_or(LinkState::Silent, |link| self.log_health.link_state(link, term));
         Voter {
             defects: (voter.defects)
                 .with(Defect::FailingLink, state != LinkState::Works)
@@ -202,12 +196,6 @@ impl FactSource {
             Some(Level::Unheard) => Liveness::Expected,
             Some(Level::Suspect | Level::Failed) | None => Liveness::Suspected,
         }
-    }
-
-    /// Whether a sync of this age has taken half of the stall budget.
-    fn is_stalled(&self, age: Duration, timeouts: impl FnOnce() -> Timeouts) -> bool {
-        // The minimum comes first, since the budget itself is costly to compute.
-        age >= STALL_BUDGET_MIN / 2 && age >= self.node.stall_budget(timeouts()) / 2
     }
 
     /// A release that does not report whom it hears counts as no better than this node.

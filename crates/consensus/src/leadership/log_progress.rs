@@ -47,6 +47,8 @@ pub(crate) struct FollowerSample {
     pub(crate) is_waited_for: bool,
     /// Whether it responds to heartbeats.
     pub(crate) responds: bool,
+    /// Whether its disk is stalled or nearly full.
+    pub(crate) has_disk_fault: bool,
 }
 
 /// The progress of one follower.
@@ -55,6 +57,7 @@ pub(crate) struct FollowerProgress {
     last: FollowerSample,
     stalled_since: Option<Instant>,
     responding_since: Option<Instant>,
+    last_disk_fault: Option<Instant>,
 }
 
 impl FollowerProgress {
@@ -66,12 +69,18 @@ impl FollowerProgress {
         let since = self.stalled_since.filter(|_since| !has_moved && !is_back).unwrap_or(now);
         self.stalled_since = sample.is_waited_for.then_some(since);
         self.responding_since = sample.responds.then(|| self.responding_since.unwrap_or(now));
+        self.last_disk_fault = sample.has_disk_fault.then_some(now).or(self.last_disk_fault);
         self.last = sample;
     }
 
     /// Since when it has been waited for without any progress, if that is `limit` or longer.
     pub(crate) fn stalled_since(&self, now: Instant, limit: Duration) -> Option<Instant> {
         self.stalled_since.filter(|since| now.since(*since) >= limit)
+    }
+
+    /// Whether its disk has had a fault within the last `time`.
+    pub(crate) fn has_had_disk_fault(&self, now: Instant, time: Duration) -> bool {
+        self.last_disk_fault.is_some_and(|at| now.since(at) < time)
     }
 
     /// Whether it has responded to heartbeats for all of `time`.
@@ -107,7 +116,8 @@ mod tests {
     }
 
     /// Whether the follower is stalled after each second: `.` without progress, `a` with an
-    /// acknowledgement, `p` with a part of an append, `i` while idle, and `x` while it is away.
+    /// acknowledgement, `p` with a part of an append, `i` while idle, `x` while it is away, and `d`
+    /// with a disk fault. A stall is `S`, or `D` if the disk may explain it.
     fn stalled(seconds: &str) -> String {
         let (mut progress, mut now) = (FollowerProgress::default(), Instant::now());
         let mut sample = FollowerSample::default();
@@ -116,8 +126,13 @@ mod tests {
             sample.matched = Some(sample.matched.unwrap_or(0) + u64::from(second == 'a'));
             sample.progress_reports += u64::from(second == 'p');
             (sample.is_waited_for, sample.responds) = (second != 'i', second != 'x');
+            sample.has_disk_fault = second == 'd';
             progress.observe(now, sample);
-            if progress.stalled_since(now, LIMIT).is_some() { 'S' } else { '.' }
+            match progress.stalled_since(now, LIMIT) {
+                Some(_since) if progress.has_had_disk_fault(now, LIMIT) => 'D',
+                Some(_since) => 'S',
+                None => '.',
+            }
         };
         seconds.chars().map(&mut observe).collect()
     }
@@ -126,6 +141,11 @@ mod tests {
     fn a_follower_is_stalled_only_while_nothing_moves() {
         assert_eq!(stalled("iiii.....a...."), ".......SS...SS");
         assert_eq!(stalled("..pppppp..a..i"), "..............");
+    }
+
+    #[test]
+    fn a_link_gets_the_whole_time_again_after_a_disk_fault() {
+        assert_eq!(stalled("ddddd...."), "...DDDDSS");
     }
 
     #[test]

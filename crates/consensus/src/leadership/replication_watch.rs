@@ -1,6 +1,6 @@
 //! Follows the replication to each member while this node leads, and logs when it fails.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use mainstay_leadership::LinkState;
 use mainstay_peer::link::PeerLink;
@@ -44,6 +44,8 @@ impl ReplicationWatch {
                 progress_reports: link.progress_reports(),
                 is_waited_for: matched < Some(end) || has_failed,
                 responds: link.is_healthy(),
+                has_disk_fault: has_stalled_disk(node, link)
+                    || reported.is_some_and(|health| health.faults.disk_pressure.is_nearly_full),
             };
             let progress = self.followers.entry(id).or_default();
             progress.observe(now, sample);
@@ -61,6 +63,12 @@ impl ReplicationWatch {
             let is_one_way = progress.has_responded_for(now, silence_max)
                 && reported.is_none_or(|health| health.at.elapsed() >= silence_max);
             let state = match (stalled_since, loss) {
+                (_, None)
+                    if (stalled_since.is_some() || is_one_way)
+                        && progress.has_had_disk_fault(now, limit) =>
+                {
+                    LinkState::BlockedByDisk
+                }
                 (Some(since), _) => LinkState::Stalled(now.since(since)),
                 (None, Some(loss)) => LinkState::LosesLarge {
                     time: now.since(loss.since),
@@ -90,6 +98,12 @@ fn failure(link: &PeerLink, since: Instant, now: Instant) -> ReplicationFailure 
         loses_large_messages: link.large_messages.loss().is_some(),
         error: link.replication_failures.last_error(since),
     }
+}
+
+/// Judged by the member's response, because its own heartbeats may not arrive.
+fn has_stalled_disk(node: &NodeHandle, link: &PeerLink) -> bool {
+    let oldest_sync_ms = link.last_heartbeat().pong.and_then(|pong| pong.oldest_sync_ms);
+    node.is_stalled(Duration::from_millis(oldest_sync_ms.unwrap_or(0)), || link.times().timeouts())
 }
 
 fn log_changes(before: &[ReplicationFailure], now: &[ReplicationFailure]) {

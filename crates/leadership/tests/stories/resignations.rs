@@ -10,7 +10,7 @@ use crate::{Node, ms};
 /// A leader with a voter for each character, from id 2 on. A higher id has a longer log.
 ///
 /// - `.` works, `x` is down, and `c` is cut off from the leader only.
-/// - The log does not reach `s` and `d`, and `d` has a stalled disk.
+/// - The log does not reach `s`, `d` and `r`. The disk of `d` is stalled, and that of `r` just was.
 /// - `o` cannot dial the leader.
 /// - The leader's link to `l` loses large messages, and so do all links of `L`.
 fn leader_of(others: &str) -> Node {
@@ -27,7 +27,8 @@ fn leader_of(others: &str) -> Node {
         voter.link = match state {
             '.' => LinkState::Works,
             'x' | 'c' => LinkState::Silent,
-            's' | 'd' => LinkState::Stalled(ms(2_000)),
+            's' => LinkState::Stalled(ms(2_000)),
+            'd' | 'r' => LinkState::BlockedByDisk,
             'o' => LinkState::OneWay,
             'l' => loses_large(1),
             'L' => loses_large(2),
@@ -69,6 +70,13 @@ fn a_leader_resigns_to_the_voter_with_the_longest_log() {
     assert_eq!(leader_of("ll").until(0), "0: no_quorum to [3]");
     assert_eq!(leader_of("oo").until(0), "0: unheard to [3]");
     assert_eq!(leader_of(".osd").until(0), "0: no_quorum to [4]");
+}
+
+#[test]
+fn a_leader_does_not_blame_its_links_when_the_disks_of_its_followers_recover() {
+    for others in ["dd", "rd", "rr", "rs"] {
+        assert_eq!(leader_of(others).until(0), "", "{others}");
+    }
 }
 
 #[test]
