@@ -94,8 +94,8 @@ pub enum LinkState {
     Silent,
     /// Nothing of the log has reached the voter for this long.
     Stalled(Duration),
-    /// The voter does not serve, but its disk may be the reason: it is stalled or nearly full, or
-    /// was so until recently. This says nothing about the link.
+    /// The link seems stalled or one-way, but the voter's disk may be the reason: it is stalled or
+    /// nearly full, or was until recently.
     BlockedByDisk,
     /// The link loses large messages.
     LosesLarge {

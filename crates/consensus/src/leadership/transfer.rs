@@ -80,9 +80,9 @@ impl LeaderTransfer {
     pub(crate) async fn perform(self: Arc<Self>, transfer: Transfer) {
         let Transfer { cause, is_resignation, ref to } = transfer;
         let target = self.first_responsive(to).await;
-        if let Ok(id) = target
-            && !transfer.is_still_wanted(id, &self.source.facts(self.seen(), cause, true))
-        {
+        // The hold has ended already, so the cause of this leader's own election does not matter.
+        let facts = self.source.facts(self.seen(), ElectionCause::Untold, true);
+        if target.as_ref().is_ok_and(|id| !transfer.is_still_wanted(*id, &facts)) {
             return info!(%cause, "the leadership transfer is no longer needed");
         }
         let deadline = Instant::now() + self.time_limit(target.clone().ok(), Timeouts::hand_over);
