@@ -79,6 +79,15 @@ fn firewall(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn lossy_follower(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let followers = begin(driver)?;
     let (leadership, lossy) = (driver.leadership()?, followers[0]);
+    // The others share a disk that stalls briefly, so only the lossy follower could take over.
+    let others: Vec<u32> = driver.nodes().filter(|node| *node != lossy).collect();
+    stall(driver, lossy, &others);
+    driver.run_ms(500);
+    let disk_stall = driver.inject(Fault::DiskStall, &others);
+    driver.run_ms(1_500);
+    driver.end(disk_stall);
+    driver.run_ms(4_000);
+    driver.require_same_leader(leadership, "its disk stalled briefly beside a lossy follower");
     for round in 0..8 {
         // Either end's links may be the ones on which the loss shows first.
         let others = if round % 2 == 0 { &followers[1..] } else { &[leadership.leader][..] };
