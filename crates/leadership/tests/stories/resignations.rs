@@ -1,7 +1,7 @@
 //! When a leader resigns because its links cannot carry the log.
 
 use mainstay_leadership::{
-    Defect::{FailingLink, NoReport, StalledDisk, UnheardVoters},
+    Defect::{FailingLink, FullDisk, NoReport, StalledDisk, UnheardVoters},
     ElectionCause, LinkState,
 };
 
@@ -54,6 +54,15 @@ fn a_leader_does_not_resign_while_it_has_a_quorum_or_only_silent_links() {
 fn a_leader_stays_if_the_others_could_not_do_without_it() {
     for others in ["s", "sx", "xx", "sd", "LL", "ssxx", ".sdd"] {
         assert_eq!(leader_of(others).until(0), "", "{others}");
+    }
+}
+
+#[test]
+fn a_voter_with_a_stalled_or_full_disk_is_no_part_of_the_next_quorum() {
+    for defect in [StalledDisk, FullDisk] {
+        let mut node = leader_of("ss");
+        node.set(2, &[FailingLink, defect]);
+        assert_eq!(node.until(0), "", "{defect:?}");
     }
 }
 
