@@ -13,6 +13,7 @@
 pub(crate) mod data_dir_lock;
 mod directory;
 pub(crate) mod interposed;
+pub(crate) mod ownership;
 mod paced_removal;
 pub(crate) mod read_only;
 pub(crate) mod real;

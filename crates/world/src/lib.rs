@@ -46,6 +46,7 @@ pub use clock::{
 };
 pub use disk::data_dir_lock::{DataDirError, DataDirLock};
 pub use disk::interposed::{DiskCall, DiskInterposer, DiskIntervention, InterposedDisk};
+pub use disk::ownership::{DirectoryForOwner, Owner, check_access};
 pub use disk::read_only::{OnRead, ReadOnlyDisk};
 pub use disk::real::{RealDisk, capacity_bytes, free_bytes};
 pub use disk::tracked::TrackedDisk;

@@ -26,7 +26,8 @@ use crate::data_dir::{
     steps::{self, Step, exists},
 };
 
-pub(super) const NODE_DIR: &str = "member/mainstay";
+/// Where a node keeps its files in a data directory of etcd's layout.
+pub const NODE_DIR: &str = "member/mainstay";
 
 /// Its name until it has all files, so that no copy of `member` has a part of them under the other.
 const UNFINISHED: &str = "member/mainstay.moving";
