@@ -124,6 +124,12 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Whether a node has refused the request because its site is a standby, or is closed.
+    pub(crate) fn is_of_closed_site(&self) -> bool {
+        let is_closed = Some(mainstay_api::ReadOnly::DisasterRecovery);
+        matches!(self, Self::Refused(problem) if problem.read_only() == is_closed)
+    }
+
     /// Whether the attempt may have taken effect, assuming that the request is a write.
     pub(crate) fn took_effect(&self) -> TookEffect {
         match self {

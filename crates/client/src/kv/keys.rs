@@ -140,6 +140,18 @@ impl Client {
         self.read_key(request.into(), Some(staleness_max)).await
     }
 
+    /// The present revision, by a linearizable read of `key`. It fails immediately if no endpoint is one
+    /// of the primary site.
+    pub(super) async fn revision_at_primary(&self, key: &Bytes) -> Result<u64, CallError> {
+        let call = Call::read(key_path(key)?).without_awaiting_primary();
+        let response = self.call(&call.clone().accepting(StatusCode::NOT_FOUND)).await?;
+        let revision = ResponseMetadata::from_headers(&response.headers).revision;
+        if response.status == StatusCode::NOT_FOUND {
+            absent(&call, response)?;
+        }
+        Ok(revision)
+    }
+
     async fn read_key(
         &self,
         request: GetRequest,

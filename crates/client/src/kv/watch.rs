@@ -148,7 +148,8 @@ impl WatchRequest {
 
 impl Client {
     /// Starts a watch; it connects with the first call of [`Watch::next`]. Without a start
-    /// revision, it reports every write made after this call has returned.
+    /// revision, it reports every write made after this call has returned. If the endpoints are those of
+    /// a standby, it also reports the earlier writes that have not arrived there yet.
     ///
     /// # Errors
     /// [`CallError`] if the present revision cannot be read.
@@ -183,11 +184,18 @@ impl Client {
         }
     }
 
-    /// A revision that includes every write acknowledged so far.
+    /// A revision that includes every write acknowledged so far; at a standby, the newest that it has.
     async fn present_revision(&self, request: &WatchRequest) -> Result<u64, CallError> {
         let any_key =
             if request.key.is_empty() { Bytes::from_static(b"/") } else { request.key.clone() };
-        Ok(self.get(GetRequest::new(any_key)).await?.header.revision)
+        match self.revision_at_primary(&any_key).await {
+            Err(error) if error.failure.is_of_closed_site() => {
+                let stale =
+                    GetRequest { consistency: Consistency::Stale, ..GetRequest::new(any_key) };
+                Ok(self.get(stale).await?.header.revision)
+            }
+            read => read,
+        }
     }
 }
 

@@ -44,6 +44,8 @@ pub(crate) struct Call {
     pub(super) accepted_status: Option<StatusCode>,
     /// For how long the node may wait before it responds.
     pub(super) long_poll: Duration,
+    /// Whether it waits for a primary when every endpoint is one of a standby or a closed site.
+    pub(super) awaits_primary: bool,
 }
 
 /// The effect of sending the request again.
@@ -75,7 +77,14 @@ impl Call {
             idempotency,
             accepted_status: None,
             long_poll: Duration::ZERO,
+            awaits_primary: true,
         }
+    }
+
+    /// Makes it fail as soon as every endpoint has been tried, if the last one is no primary.
+    pub(crate) const fn without_awaiting_primary(mut self) -> Self {
+        self.awaits_primary = false;
+        self
     }
 
     /// Marks an idempotent write.

@@ -31,6 +31,9 @@ pub(super) enum RetryDecision {
 pub(super) fn decide(call: &Call, failure: &Failure) -> RetryDecision {
     let repeatable = call.idempotency != Idempotency::NotIdempotent;
     match failure {
+        _ if failure.is_of_closed_site() && !call.awaits_primary => {
+            RetryDecision::NextEndpointOrFail
+        }
         Failure::Refused(problem) => decide_on_refusal(problem, repeatable, call.is_read()),
         // Certificates do not become valid within the time of a call.
         Failure::Unreachable { source, .. } if source.kind() == ErrorKind::PermissionDenied => {
