@@ -59,6 +59,8 @@ fn archive(archive: Option<&Archive>, now_ms: u64) -> Markup {
     let window = status.oldest.as_ref().zip(status.newest.as_ref());
     let title = match window {
         Some((oldest, newest)) => {
+            // The points from before a change of roles can be restored, too.
+            let oldest = status.earlier.first().map_or(oldest, |range| &range.oldest);
             format!("Restorable window: {}", age(newest.time_ms, oldest.time_ms))
         }
         None => "Nothing can be restored yet".to_owned(),
@@ -177,6 +179,8 @@ fn without_archive((oldest, newest): (u64, u64)) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_api::BackupRange;
+
     use super::*;
 
     #[test]
@@ -187,6 +191,8 @@ mod tests {
         (known.status.oldest, known.status.newest) = (Some(point(398_000)), Some(point(998_000)));
         let text = archive(Some(&known), 1_000_000).into_string();
         assert!(text.contains("Restorable window: 10 min") && text.contains("2 s ago"), "{text}");
+        known.status.earlier = vec![BackupRange { oldest: point(98_000), newest: point(398_000) }];
+        assert!(archive(Some(&known), 1_000_000).into_string().contains("window: 15 min"));
 
         let drill = Drill { restore_ms: 2_100, ..Drill::default() };
         let failed = Drill { error: Some("<gone>".to_owned()), ..drill.clone() };
