@@ -97,6 +97,11 @@ pub(crate) async fn run(
         }
         UserCommand::Passwd { account } => {
             let password = new_password(&account)?;
+            if client.user(&account.name).await.is_ok_and(|user| !user.value.has_password) {
+                let text = "this user was added without a password, and so cannot log in with \
+                            this one; add another user for that";
+                note(text, output);
+            }
             AuthChange::ChangePassword { name: account.name, password }
         }
         UserCommand::Delete { name } => AuthChange::DeleteUser { name },
