@@ -67,6 +67,9 @@ pub struct Site {
     pub reported_endpoint: Option<String>,
     /// Whether none of its nodes responded, and its reports have stopped.
     pub is_lost: bool,
+    /// The cluster that has replaced it as the primary, if it does not know that yet. Its role is then
+    /// [`SiteRole::Closed`].
+    pub replaced_by: Option<u64>,
     /// The times of each member that reported them, by its id.
     pub times: BTreeMap<u64, Times>,
     /// The warnings of each member that reported them, by its id.

@@ -31,6 +31,7 @@ impl Deployment {
         }
         let sites = clusters.values().filter_map(|views| site(views, unanswered));
         let mut sites: Vec<Site> = sites.collect();
+        mark_replaced(&mut sites);
         let witness = witness(&sites);
         let is_witness_away = witness.as_ref().is_some_and(|witness| witness.error.is_some());
         pair_up(&mut sites, unanswered, is_witness_away);
@@ -43,7 +44,7 @@ impl Deployment {
         Self {
             now_ms,
             witness,
-            archive: archive(views),
+            archive: archive(views, &sites),
             outsiders: outsiders.map(outsider).collect(),
             unanswered: unknown.cloned().collect(),
             failed_checks: Vec::new(),
@@ -261,8 +262,26 @@ fn links(from: u64, views: &[&NodeView]) -> Vec<Link> {
     view.cluster.members.iter().filter(|to| to.id != from).map(link).collect()
 }
 
+/// Finds a site that takes itself for the primary, although the other one is the primary of a later epoch.
+fn mark_replaced(sites: &mut [Site]) {
+    let epoch_as_primary = |site: &Site| {
+        let status = site.status.as_ref().filter(|status| status.role == "primary")?;
+        Some((site.pair_id?, status.epoch))
+    };
+    let primaries: Vec<_> =
+        sites.iter().filter_map(|site| Some((epoch_as_primary(site)?, site.cluster_id))).collect();
+    for site in sites {
+        let Some((pair, epoch)) = epoch_as_primary(site) else { continue };
+        let successor = primaries.iter().find(|((of, later), _id)| *of == pair && *later > epoch);
+        if let Some((_epoch, cluster_id)) = successor {
+            (site.replaced_by, site.role) = (Some(*cluster_id), SiteRole::Closed);
+        }
+    }
+}
+
 fn witness(sites: &[Site]) -> Option<Witness> {
-    let mut facts = sites.iter().flat_map(|site| &site.alarm_facts);
+    let current = sites.iter().filter(|site| site.replaced_by.is_none());
+    let mut facts = current.flat_map(|site| &site.alarm_facts);
     let detail = facts.find(|fact| FactKind::WitnessAway.is(fact)).map(|fact| &fact.detail);
     let error = detail.map(|detail| detail.trim_start_matches(alarms::WITNESS_AWAY));
     let mut statuses = sites.iter().flat_map(|site| &site.status);
@@ -309,8 +328,11 @@ fn pair_up(sites: &mut Vec<Site>, unanswered: &[Unanswered], is_witness_away: bo
     }
 }
 
-fn archive(views: &[NodeView]) -> Option<Archive> {
-    let backups = views.iter().flat_map(|view| &view.backup);
+fn archive(views: &[NodeView], sites: &[Site]) -> Option<Archive> {
+    let is_replaced = |view: &NodeView| {
+        sites.iter().any(|it| it.cluster_id == view.cluster.cluster_id && it.replaced_by.is_some())
+    };
+    let backups = views.iter().filter(|view| !is_replaced(view)).flat_map(|view| &view.backup);
     let backups = backups.filter(|backup| backup.archive.is_some());
     let backup = backups.max_by_key(|backup| (backup.archives, backup.trouble.is_some()))?;
     Some(Archive {

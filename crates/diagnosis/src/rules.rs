@@ -5,7 +5,8 @@
 //! members, `integrity` those about damage, `warnings` those about what has not failed yet,
 //! `ceilings` those about links and disks that are too slow, `replication` those about a log that does
 //! not flow, `facts` those that are rows of the table, `options` those about options that differ, and
-//! `sites` those about two sites, the witness and the archive.
+//! `sites` those about two sites, the witness and the archive. When no site takes writes, `way_out` puts
+//! the command that ends the outage at the head of the advice.
 
 mod ceilings;
 mod cluster;
@@ -18,6 +19,7 @@ mod sites;
 #[cfg(test)]
 mod tests;
 mod warnings;
+mod way_out;
 
 use std::{
     cmp::Reverse,
@@ -61,6 +63,7 @@ pub fn diagnose(deployment: &Deployment) -> Diagnosis {
     conditions.sort_by_key(|condition| (Reverse(condition.severity), condition.state));
     let mut conditions = conditions.into_iter();
     let main = conditions.next().unwrap_or_else(|| sound(deployment));
+    let main = way_out::add(deployment, main);
     let main = main.with_all(deployment.sites.iter().flat_map(repairs::kept_files));
     Diagnosis { main, others: conditions.collect() }
 }
@@ -117,6 +120,8 @@ fn several_clusters(deployment: &Deployment) -> Option<Condition> {
     match sites[..] {
         [] | [_] => return None,
         [one, other] if is_new(one) || is_new(other) => return None,
+        // The condition of the replaced site says more.
+        [one, other] if one.replaced_by.or(other.replaced_by).is_some() => return None,
         [one, other]
             if one.pair_id.is_some()
                 && one.pair_id == other.pair_id

@@ -5,6 +5,7 @@
 
 use mainstay_api::{Fact, ReadOnly, SiteHistoryEvent};
 
+use super::way_out::primary_yields;
 use crate::{
     condition::Condition,
     deployment::{Deployment, Site, SiteRole},
@@ -56,7 +57,7 @@ fn reported((site, alarm): (&Site, &Fact)) -> String {
 }
 
 /// Whether a site that should take writes refuses them.
-fn is_closed_primary(site: &Site) -> bool {
+pub(super) fn is_closed_primary(site: &Site) -> bool {
     matches!(site.role, SiteRole::Primary | SiteRole::Single)
         && site.read_only == Some(ReadOnly::DisasterRecovery)
 }
@@ -92,6 +93,7 @@ impl<'a> SiteRules<'a> {
         };
         let wait = "The sites finish this by themselves; follow their progress.";
         let condition = match site.role {
+            SiteRole::Closed if site.replaced_by.is_some() => self.replaced(site),
             SiteRole::Fenced => {
                 let alarms = self.take(|of, _alarm| of.cluster_id == site.cluster_id);
                 let headline = format!("{label} is fenced: another cluster holds its name");
@@ -131,6 +133,29 @@ impl<'a> SiteRules<'a> {
             SiteRole::Single | SiteRole::Primary | SiteRole::Standby => return None,
         };
         Some(condition.at(site))
+    }
+
+    /// A primary that has not found out that the other site has taken over.
+    fn replaced(&mut self, site: &Site) -> Condition {
+        let alarms = self.take(|of, _alarm| of.cluster_id == site.cluster_id);
+        let successor =
+            self.deployment.sites.iter().find(|it| Some(it.cluster_id) == site.replaced_by);
+        let (old, new) = (site.label(), successor.map(Site::label).unwrap_or_default());
+        let headline =
+            format!("The primary is {new}, but {old} does not know yet that it was replaced");
+        let (severity, effect, advice) = if site.read_only == Some(ReadOnly::DisasterRecovery) {
+            let advice = format!(
+                "Let {old} reach the archive again: it then becomes the standby by itself."
+            );
+            (Severity::Warning, "refuses writes, so no data is in danger", advice)
+        } else {
+            let advice = format!("Stop the nodes of {old}, and move its clients to {new}.");
+            (Severity::Critical, "still accepts writes, which will be lost", advice)
+        };
+        Condition::new(State::FailedOver, severity, headline)
+            .with(format!("{} {effect}.", capitalised(&old)))
+            .with_all(alarms.into_iter().map(reported))
+            .advise(advice, SITE_STATUS, "runbook/lost-site.md")
     }
 
     fn forked(&mut self) -> Option<Condition> {
@@ -232,6 +257,11 @@ impl<'a> SiteRules<'a> {
         let mut primaries = self.deployment.sites.iter().filter(|it| it.role == SiteRole::Primary);
         let (primary, event) = primaries.find_map(|site| Some((site, last_failover(site)?)))?;
         let age_ms = self.deployment.now_ms.saturating_sub(event.time_ms);
+        if self.deployment.sites.iter().any(|site| site.replaced_by.is_some()) {
+            // The condition of the replaced site says more.
+            self.take_kind(FactKind::NoStandby);
+            return None;
+        }
         let has_standby = self.with_role(SiteRole::Standby).is_some_and(|site| !site.is_lost);
         let is_recent = age_ms < FAILOVER_SHOWN_MS;
         // A standby that has followed since, and is lost now, is another incident.
@@ -293,7 +323,13 @@ impl<'a> SiteRules<'a> {
             });
         let mut page = "runbook/archive-unreachable.md";
         if sites.iter().any(|site| site.role != SiteRole::Single) {
-            condition = condition.with("The standby falls behind; do not force a failover.");
+            condition = condition.with(if primary_yields(self.deployment) {
+                "The standby can use the archive, and has every acknowledged write."
+            } else if is_closed {
+                "The sites cannot change roles without the archive."
+            } else {
+                "The standby falls behind; do not force a failover."
+            });
             page = "runbook/sites-without-archive.md";
         }
         let advice = format!("Bring {} back: the nodes catch up by themselves.", archive.location);

@@ -410,6 +410,49 @@ fn an_archive_that_is_away_explains_the_alarms_of_both_sites() {
     assert_says(&found, &["do not force a failover", "sites-without-archive.md"]);
 }
 
+/// The views of a site that cannot use the archive, and refuses writes for that.
+fn without_archive(views: Vec<NodeView>) -> Vec<NodeView> {
+    changed(refusing(views, "disaster_recovery"), |view| {
+        view.backup = Some(Backup { trouble: Some("timed out".to_owned()), ..archive() });
+    })
+}
+
+fn advised_command(views: &[NodeView]) -> Option<String> {
+    diagnose(&model(views, &[])).main.advice?.command
+}
+
+#[test]
+fn an_outage_that_a_failover_ends_without_a_loss_is_answered_with_that_failover() {
+    let primary = without_archive(site("a", "primary", raising(&[alarms::PRIMARY_YIELDS])));
+    let views = [primary, site("b", "standby", |status| status.loss_ms_max = Some(0))].concat();
+    let found = diagnose(&model(&views, &[])).main;
+    assert_says(&found, &["Fail over to site b, which loses no acknowledged write"]);
+    assert!(!found.to_string().contains("do not force"), "{found}");
+    assert_eq!(advised_command(&views).as_deref(), Some("mainstay dr failover"));
+}
+
+#[test]
+fn writes_go_on_without_the_archive_only_at_a_primary_that_can_prove_its_role() {
+    for (permit_ms, command) in
+        [(9_000, "mainstay dr pair set archive_ack=before"), (0, "mainstay backup status")]
+    {
+        let primary = site("a", "primary", |status| status.permit_ms = Some(permit_ms));
+        let views = without_archive([primary, site("b", "standby", |_| {})].concat());
+        assert_eq!(advised_command(&views).as_deref(), Some(command));
+    }
+}
+
+#[test]
+fn a_primary_of_an_earlier_epoch_is_reported_as_replaced() {
+    let (old, new) =
+        (site("a", "primary", |_| {}), site("b", "primary", |status| status.epoch = 2));
+    let headline = "The primary is site b, but site a does not know yet that it was replaced";
+    let closed = model(&[without_archive(old.clone()), new.clone()].concat(), &[]);
+    assert_says(&only(&closed, Severity::Warning, headline), &["no data is in danger"]);
+    let open = model(&[old, new].concat(), &[]);
+    assert_says(&only(&open, Severity::Critical, headline), &["Stop the nodes of site a"]);
+}
+
 #[test]
 fn without_the_witness_an_old_report_is_no_lost_site() {
     let away = format!("{}refused", alarms::WITNESS_AWAY);
