@@ -191,7 +191,15 @@ impl Run<'_> {
             window.fault.kind.step().is_some_and(Fault::is_of_clients)
                 && window.touches(since_us, until_us)
         };
-        if self.faults.iter().any(is_of_clients) || self.keeps_up(verdict, since_us) {
+        // While a whole cluster is paused, none of its nodes can notice anything.
+        let pauses_cluster = |window: &FaultWindow| {
+            window.fault.kind.step() == Some(Fault::Pause)
+                && window.fault.nodes.contains(&verdict.node)
+                && window.fault.nodes.len() >= verdict.voters.len()
+                && window.touches(since_us, verdict.at_us)
+        };
+        let is_excused = |window| is_of_clients(window) || pauses_cluster(window);
+        if self.faults.iter().any(is_excused) || self.keeps_up(verdict, since_us) {
             return None;
         }
         let claims = [

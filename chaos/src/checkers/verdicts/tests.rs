@@ -80,6 +80,17 @@ fn a_short_outage_impatient_clients_and_faults_of_clients_need_no_report() {
 }
 
 #[test]
+fn a_pause_delays_the_report_only_if_the_whole_cluster_was_paused() {
+    let mut verdicts = verdicts(10);
+    assert_eq!(broken(&verdicts, 10..30, Some(Fault::Pause)), [Rule::FailureIsReported]);
+    for verdict in &mut verdicts {
+        (verdict.voters, verdict.tolerated_by_node, verdict.tolerated_by_status) =
+            (vec![0], Some(0), Some(0));
+    }
+    assert_eq!(broken(&verdicts, 10..30, Some(Fault::Pause)), []);
+}
+
+#[test]
 fn a_voter_that_is_down_or_gets_no_entries_must_not_be_counted() {
     let (mut down, mut behind) = (verdicts(30), verdicts(30));
     for (down, behind) in down.iter_mut().zip(&mut behind).filter(|(it, _)| it.at_us > 10 * S) {
