@@ -11,10 +11,12 @@
 //! point, tail        a position in the history, and the newest segment
 //! listing            finds objects
 //! log_copy           finds an entry for a node whose log is damaged
-//! lineage            how chains follow each other; `reports` summarizes them
+//! lineage            how one chain leads to the next; `reports` lists their lost writes
+//! survey             all histories in a store, and their chains
 //! inventory          whether the objects are there that a restore needs
 //! retention          which objects have expired; `cleanup` deletes them
 //! site_record        which cluster archives here as which site
+//! rules_record       the stored rules, for clusters that do not have the state
 //! hedging            repeats a slow call
 //! create_only_check  whether the store refuses to overwrite
 //! ```
@@ -37,6 +39,7 @@ pub(crate) mod retention;
 pub(crate) mod rules_record;
 pub(crate) mod segment;
 pub(crate) mod site_record;
+pub(crate) mod survey;
 pub(crate) mod tail;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};

@@ -25,7 +25,7 @@ pub(crate) mod writer_identity;
 use std::{sync::Arc, time::Duration};
 
 use mainstay_kv::Store;
-use mainstay_world::{self as world, BoxFuture, Instant, ObjectStore};
+use mainstay_world::{self as world, BoxFuture, Instant};
 use tokio::sync::watch;
 use tracing::warn;
 
@@ -122,10 +122,6 @@ impl Archiver {
     #[must_use]
     pub fn location(&self) -> &str {
         self.shared.options.store.location()
-    }
-
-    pub(crate) fn store(&self) -> Arc<dyn ObjectStore> {
-        Arc::clone(&self.shared.options.store)
     }
 
     /// The bytes of log that are not archived yet, as far as this node knows; 0 at a standby.

@@ -17,6 +17,7 @@
 //! archiver       the task that writes the chain on the leader, and follows it on other nodes
 //! restore        the state at any point of an archive or of a saved file, as a new cluster
 //! quorum_loss    a new cluster from the data directories that are left of a lost majority
+//! used_numbers   the revisions and epochs that such a new cluster must stay above
 //! sites          a standby site, failover and switchover
 //! pair           the stored rules of the archive and of the two sites
 //! drills         scheduled restores and switchovers
@@ -42,6 +43,7 @@ pub mod quorum_loss;
 mod restore;
 mod sites;
 mod snapshot_file;
+mod used_numbers;
 mod write_text;
 
 pub use archive::{
@@ -53,7 +55,9 @@ pub use archive::{
     object_names::BaseSnapshotName,
     point::{RestorePoint, StoreFingerprint},
     retention::RetentionRule,
+    rules_record::InheritedRules,
     segment::{ChainEnd, ChainEndKind, Segment, SegmentContent},
+    survey::ArchiveSurvey,
 };
 pub use archiver::{
     ARCHIVE_INTERVAL_DEFAULT, Archiver, BOUNDED_INTERVAL_MAX, base_writer::BaseWriteError,
@@ -70,13 +74,15 @@ pub use mainstay_kv::FailoverMode;
 pub use mainstay_roles::{Order as RoleChange, PERMIT_TTL_DEFAULT, Phase};
 pub use offline::{
     ProgressReporter,
-    new_cluster::{NewDirectoryError, check_destination},
+    new_cluster::{Destination, NewDirectoryError},
 };
 pub use offline_check::{OfflineCheck, OfflineCheckError};
 pub use pair::{PairChange, PairChangeError, PairHandle, unmet_protections};
 pub use restore::{
     NearestRestorePoints, ProgressCallback, RestoreFailure, RestoreFailureCause, RestoreProgress,
-    RestoreTarget, RestoredState, restore, restore_within,
+    RestoreTarget, RestoredState,
+    findings::{ArchiveFindings, HistoryEnd, OriginalArchive},
+    restore, restore_within,
     restored_cluster::{RestoreSourceKind, RestoreSummary, RestoredCluster, verify_archive},
     saved_file::{
         ReadEtcdDatabase, SavedFileError, SavedFileKind, SnapshotFileContent, SnapshotStatus,
@@ -94,3 +100,4 @@ pub use snapshot_file::{
     SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart, SnapshotFileReader,
     SnapshotFileWriter,
 };
+pub use used_numbers::UsedNumbers;

@@ -1,6 +1,7 @@
 //! What commands need that work on data directories without a running node: reading one, writing
 //! that of a new cluster, and reporting the progress.
 
+pub(crate) mod exchange;
 pub(crate) mod new_cluster;
 
 use std::{fs, io, path::Path, sync::Arc};

@@ -27,16 +27,15 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use mainstay_consensus::{
-    ClusterSeed, MemberRecord, NewCluster, OfflineState, PeerProbe, log_order_key, probe_peer,
+    MemberRecord, NewCluster, OfflineState, PeerProbe, log_order_key, probe_peer,
 };
-use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
 use mainstay_repair::Salvage;
 use mainstay_storage::OfflineReader;
 use mainstay_world::{DataDirLock, Net, timeout};
 
 use crate::{
+    ArchiveFindings, Destination, OriginalArchive, UsedNumbers,
     offline::{ProgressReporter, new_cluster, read_only, readable_bytes},
-    restore::restored_cluster::reached_since,
 };
 
 pub use self::{
@@ -56,6 +55,8 @@ pub struct QuorumRecovery {
     survivor: OfflineState,
     /// The keys of `survivor` whose values cannot be read.
     lost_keys: Vec<Bytes>,
+    /// The numbers that the archive has seen.
+    archived: UsedNumbers,
 }
 
 #[derive(Debug)]
@@ -66,7 +67,7 @@ struct OpenDirectory {
     damage: Vec<String>,
     /// Held until the survey is dropped; `None` if the directory has no lock file, or the caller
     /// holds the lock.
-    _lock: Option<DataDirLock>,
+    lock: Option<DataDirLock>,
 }
 
 /// The intact prefix of one of the directories.
@@ -124,8 +125,7 @@ impl QuorumRecovery {
             let lock = DataDirLock::take_existing(path)?;
             let Salvage { reader, state, damage, lost_keys } =
                 salvage_directory(path, progress).await?;
-            let directory =
-                OpenDirectory { path: path.clone(), reading: reader, damage, _lock: lock };
+            let directory = OpenDirectory { path: path.clone(), reading: reader, damage, lock };
             for other in &surveyed {
                 check_same_cluster(other, &directory)?;
             }
@@ -142,7 +142,13 @@ impl QuorumRecovery {
         let best = with_lost_keys.into_iter().chain(whole).max_by_key(Candidate::kept);
         let Candidate { at: best, state: survivor, lost_keys } =
             best.expect("a survey is of at least one directory");
-        Ok(Self { directories: surveyed, best, survivor, lost_keys })
+        Ok(Self {
+            directories: surveyed,
+            best,
+            survivor,
+            lost_keys,
+            archived: UsedNumbers::default(),
+        })
     }
 
     async fn of_sound(
@@ -173,7 +179,32 @@ impl QuorumRecovery {
         progress.end();
         let survivor =
             survivor.map_err(|source| RecoveryError::Unusable { path: path.clone(), source })?;
-        Ok(Self { directories: surveyed, best, survivor, lost_keys: Vec::new() })
+        Ok(Self {
+            directories: surveyed,
+            best,
+            survivor,
+            lost_keys: Vec::new(),
+            archived: UsedNumbers::default(),
+        })
+    }
+
+    /// What the best directory says of the cluster's archive; `None` if it has no stored rules.
+    #[must_use]
+    pub fn original_archive(&self) -> Option<OriginalArchive> {
+        let directory = self.directories[self.best].reading.directory();
+        OriginalArchive::of(&self.survivor.store, directory.cluster_id)
+    }
+
+    /// Makes the new cluster begin above everything that an archive holds.
+    pub fn consider(&mut self, findings: &ArchiveFindings) {
+        self.archived.add(&findings.used);
+    }
+
+    fn used_numbers(&self) -> UsedNumbers {
+        let epoch = self.directories[self.best].reading.directory().epoch;
+        let mut used = UsedNumbers::of_store(&self.survivor.store, epoch);
+        used.add(&self.archived);
+        used
     }
 
     /// The result of the survey.
@@ -206,7 +237,7 @@ impl QuorumRecovery {
         });
         let directory = self.directories[self.best].reading.directory();
         let committed = directories[self.best].committed.map_or(0, |committed| committed.index);
-        let revision = survivor.store.revision();
+        let (revision, used) = (survivor.store.revision(), self.used_numbers());
         RecoveryReport {
             cluster_id: directory.cluster_id,
             epoch: directory.epoch,
@@ -217,7 +248,8 @@ impl QuorumRecovery {
             keys: survivor.store.key_count() - self.lost_keys.len() as u64,
             lost_keys: self.lost_keys.clone(),
             revision,
-            revision_new: reachable(&survivor.store).revision + EPOCH_JUMP,
+            revision_new: used.next_revision(),
+            epoch_new: used.next_epoch(),
             wall_ms: survivor.store.wall_ms(),
             directories,
         }
@@ -259,18 +291,27 @@ impl QuorumRecovery {
         join_all(probes).await.into_iter().flatten().collect()
     }
 
-    /// Writes the new cluster into the directory `into`, which must not exist. The default for
-    /// `name` is the node name of the best directory; the caller validates another one.
+    /// Writes the new cluster; a new directory must not exist. The default for `name` is the node name
+    /// of the best directory; the caller validates another one.
     ///
     /// # Errors
-    /// [`RecoveryError`]. The directory `into` does not exist then.
+    /// [`RecoveryError`].
     pub async fn create_cluster(
-        self,
-        into: &Path,
+        mut self,
+        destination: &Destination,
         name: Option<String>,
         progress: &Arc<dyn ProgressReporter>,
     ) -> Result<NewCluster, RecoveryError> {
-        new_cluster::check_is_free(into)?;
+        match destination {
+            Destination::NewDirectory(into) => new_cluster::check_is_free(into)?,
+            // The directory that is replaced is locked again for that.
+            Destination::InPlace(replaced) => {
+                let replaced =
+                    self.directories.iter_mut().filter(|it| is_same_file(&it.path, replaced));
+                replaced.for_each(|directory| directory.lock = None);
+            }
+        }
+        let used = self.used_numbers();
         let best = &self.directories[self.best];
         let directory = best.reading.directory();
         let term = best.reading.vote().map_or(0, |vote| vote.term);
@@ -283,10 +324,13 @@ impl QuorumRecovery {
         let name = name.unwrap_or_else(|| directory.name.clone());
 
         let member = MemberRecord { name, ..record };
-        let reached = reachable(&store);
-        let seed = ClusterSeed { store, last, term, reached, epoch: directory.epoch, member };
-        Ok(new_cluster::create(into, seed, progress).await?)
+        let seed = used.seed(store, last, term, member);
+        Ok(new_cluster::create(destination, Some(&best.path), seed, progress).await?)
     }
+}
+
+fn is_same_file(one: &Path, other: &Path) -> bool {
+    matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
 /// Why it is not known whether something listens at `address`.
@@ -297,12 +341,6 @@ async fn why_unreachable(net: &Arc<dyn Net>, address: &str) -> Option<String> {
         Ok(Err(error)) => Some(error.to_string()),
         Err(_elapsed) => Some("no response".to_owned()),
     }
-}
-
-/// The highest numbers that the old cluster can have used. Nothing tells how long it went on without
-/// the survivor, so that is taken to be all the time since the survivor's last entry.
-fn reachable(survivor: &Store) -> HighWaterMarks {
-    reached_since(survivor.high_water_marks(), survivor.wall_ms())
 }
 
 /// Summarizes a directory.
@@ -330,7 +368,7 @@ async fn read_directory(
     if reading.directory().cluster_id == 0 {
         return Err(RecoveryError::NoCluster { path: path.to_path_buf() });
     }
-    Ok(OpenDirectory { path: path.to_path_buf(), reading, damage: Vec::new(), _lock: lock })
+    Ok(OpenDirectory { path: path.to_path_buf(), reading, damage: Vec::new(), lock })
 }
 
 async fn salvage_directory(
@@ -378,16 +416,9 @@ pub(crate) async fn open_directory(
 
 #[cfg(test)]
 mod tests {
-    use mainstay_world::{RealNet, wall_clock_ms};
+    use mainstay_world::RealNet;
 
     use super::*;
-
-    #[test]
-    fn the_revision_jumps_above_all_that_was_written_while_the_survivor_was_down() {
-        let mut survivor = Store::new();
-        survivor.set_wall_ms(wall_clock_ms() - 3_600_000);
-        assert!(reachable(&survivor).revision > 3_600 * 1_000_000);
-    }
 
     #[tokio::test]
     async fn only_a_refused_connection_shows_that_a_member_is_stopped() {

@@ -8,6 +8,7 @@
 //! ```text
 //! source            which archive or saved file a URL or path denotes
 //! history           the chains, and which of them has the target
+//! findings          how far all histories at a URL go, and which rules they have
 //! target            where to stop: never after the requested point
 //! time_search       finds a time among the entries
 //! clock_skew        decides which of their wall times can be trusted
@@ -28,6 +29,7 @@
 mod base_selection;
 mod clock_skew;
 mod failure;
+pub(crate) mod findings;
 mod history;
 mod read_ahead;
 mod replay;
@@ -47,6 +49,7 @@ use mainstay_world::BoxFuture;
 
 use crate::archive::{
     Archive, ArchiveError, base::BaseSnapshot, lineage::ChainEnding, point::RestorePoint,
+    survey::ArchiveSurvey,
 };
 
 pub use failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause};
@@ -88,7 +91,7 @@ pub struct RestoredState {
     pub last: LogPosition,
     /// The epoch of the cluster that wrote it.
     pub epoch: u64,
-    /// The highest sequence and revision of the whole archive.
+    /// The highest sequence and revision of its whole history.
     pub reached: HighWaterMarks,
     /// The newest point of the archive.
     pub newest: RestorePoint,
@@ -124,14 +127,28 @@ pub fn restore<'a>(
 pub fn restore_within<'a>(
     archive: &'a Archive,
     target: RestoreTarget,
+    scratch: ValueScratch,
+    on_progress: ProgressCallback<'a>,
+) -> BoxFuture<'a, Result<RestoredState, RestoreFailure>> {
+    Box::pin(async move {
+        let survey = ArchiveSurvey::take(archive).await?;
+        restore_surveyed(&survey, archive.cluster_id(), target, scratch, on_progress).await
+    })
+}
+
+/// As [`restore_within`], from the chain `first` of a store that was surveyed already.
+fn restore_surveyed<'a>(
+    survey: &'a ArchiveSurvey,
+    first: u64,
+    target: RestoreTarget,
     mut scratch: ValueScratch,
     on_progress: ProgressCallback<'a>,
 ) -> BoxFuture<'a, Result<RestoredState, RestoreFailure>> {
     Box::pin(async move {
-        let history = &History::read(archive).await?;
+        let history = &History::beginning_with(survey, first).await?;
         let target = time_search::locate(history, target).await?;
-        let at = history.chain_of(target);
-        let newest = history.newest_points(at).await?;
+        let at = history.position_of(target).await?;
+        let newest = history.newest_points().await?;
         let mut restorer = Restorer { history, scratch: &mut scratch, on_progress };
         let mut restored = restorer.point(at, target).await?;
         newest.raise(&mut restored);
@@ -155,7 +172,7 @@ impl Restorer<'_> {
         target: RestoreTarget,
     ) -> BoxFuture<'_, Result<RestoredState, RestoreFailure>> {
         Box::pin(async move {
-            let chain = &self.history.chains[at];
+            let chain = self.history.chain(at).await?;
             let mut bases = BaseSnapshotCandidates::before(chain, target).await?;
             let (start, first) = match self.start(at, target, &mut bases).await {
                 Ok(start) => start,
@@ -169,9 +186,10 @@ impl Restorer<'_> {
                 return Ok(replay.finish());
             };
             let mut failure = bases.explain(failure, replay.point()).await;
-            if matches!(*failure.failure, RestoreFailureCause::Skipped { .. }) {
-                let next = self.history.chains.get(at + 1);
-                failure.nearest.after = next.and_then(|next| next.known_opening());
+            if matches!(*failure.failure, RestoreFailureCause::Skipped { .. })
+                && at + 1 < self.history.len()
+            {
+                failure.nearest.after = self.history.chain(at + 1).await?.known_opening();
             }
             Err(failure)
         })
@@ -184,7 +202,7 @@ impl Restorer<'_> {
         wanted: RestoreTarget,
         bases: &mut BaseSnapshotCandidates<'_>,
     ) -> Result<(RestoredState, u64), RestoreFailure> {
-        let chain = &self.history.chains[at];
+        let chain = self.history.chain(at).await?;
         while let Some(base) = bases.next().await {
             let read = match base {
                 Ok(base) => {
@@ -201,11 +219,16 @@ impl Restorer<'_> {
             return Ok((opening, 1));
         }
         let has_expired = !chain.bases.is_empty() && chain.known_opening().is_none();
-        Err(match self.history.chains[..at].last().map(|before| &before.ending) {
+        let ending_before = match at.checked_sub(1) {
+            Some(before) => Some(&self.history.chain(before).await?.ending),
+            None => None,
+        };
+        Err(match ending_before {
             Some(ChainEnding::Ended(_end, ended_at)) if !has_expired => RestoreFailure {
                 failure: Box::new(RestoreFailureCause::NoBaseAfterEnd { wanted }),
                 nearest: NearestRestorePoints { before: Some(*ended_at), after: None },
             },
+            Some(ChainEnding::Unknown(error)) if !has_expired => error.clone().into(),
             _ if chain.bases.is_empty() => {
                 RestoreFailureCause::Empty { location: chain.archive.location().to_owned() }.into()
             }

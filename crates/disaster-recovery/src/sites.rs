@@ -11,11 +11,14 @@
 //! effects             stores a change with its event, claims the permit, creates END
 //! deadline            when a change is overdue
 //! commands            stores an operator's order, and waits for its outcome
+//! plan                describes what an order would do
+//! succession          whether an order is meant for this site, and whether it has been replaced
 //! pause               pauses automatic failover
 //! primary_lease       every node's task: it renews the permit, or watches it
 //! observations        what a node knows of the witness and of the other site
 //! witness_client      the calls to the witness
 //! fencing             whether the name of a new cluster's site is taken
+//! inheritance         the rules and the revisions that a restored cluster takes over
 //! seeding             a standby finds its chain, and loads a base
 //! replication         it applies the chain
 //! shared_store_proof  it shows that it uses the primary's store
@@ -27,14 +30,17 @@ mod deadline;
 mod decision;
 mod effects;
 mod fencing;
+mod inheritance;
 mod lost_writes;
 mod observations;
 mod pause;
+mod plan;
 mod primary_lease;
 mod reconciler;
 mod replication;
 mod seeding;
 mod shared_store_proof;
+mod succession;
 mod witness_client;
 
 use std::{
@@ -64,8 +70,9 @@ use crate::{
 
 pub(crate) use self::witness_client::{ENDPOINTS_MAX, WitnessClient};
 pub use self::{
-    commands::{CheckedOrder, RoleChangeError, RoleChangePlan},
+    commands::{CheckedOrder, RoleChangeError},
     observations::SiteObservations,
+    plan::RoleChangePlan,
     witness_client::WitnessError,
 };
 

@@ -8,7 +8,8 @@
 //! It is also closed at a cluster that is *fenced*, because another one holds its site's name, and
 //! at a node whose options do not suffice for the stored rules.
 //!
-//! The rules are those of the store. The node's own options count only until some are stored.
+//! The rules are those of the store. Until some are stored, the node's own options count, or the rules
+//! that a restored cluster inherits.
 //!
 //! The leader asks the gate for every batch, whoever proposed it, and again for every outcome.
 //! Disaster recovery supplies the facts; this module only draws the conclusions.
@@ -99,12 +100,14 @@ pub struct PendingWriteAck {
 /// The rules in force on a node.
 #[derive(Debug, Clone)]
 pub struct RulesInForce {
-    /// The stored rules, or with version 0 those that the node's own options propose.
+    /// The stored rules, or with version 0 those that the node has inherited or its options propose.
     pub pair: Arc<Pair>,
     /// What they mean for the gate.
     pub gate: WriteGateConfig,
     /// The [`Site::changes`] for which that was derived.
     site_changes: u64,
+    /// Whether `pair` is inherited, and so stays until rules are stored.
+    is_inherited: bool,
 }
 
 /// The gate of a node; clones share it.
@@ -124,14 +127,11 @@ impl Default for WriteGate {
 impl RulesInForce {
     fn of(
         options: &ProposedOptions,
-        stored: Option<&Arc<Pair>>,
+        pair: Arc<Pair>,
         site: &Site,
         begins_as_standby: bool,
     ) -> Self {
-        let pair = stored.cloned().unwrap_or_else(|| {
-            let rules = PairRules::proposed_by(&options.pair);
-            Arc::new(Pair { version: 0, gate_version: 0, witness_version: 0, rules })
-        });
+        let stored = Some(&pair).filter(|pair| pair.version > 0);
         let has_witness = pair.rules.witness.is_some();
         let gate = WriteGateConfig {
             ack: pair.rules.archive_ack,
@@ -142,15 +142,21 @@ impl RulesInForce {
             obstacle: stored.and_then(|pair| LeadObstacle::of(&options.pair, &pair.rules, site)),
             begins_as_standby,
         };
-        Self { pair, gate, site_changes: site.changes }
+        Self { pair, gate, site_changes: site.changes, is_inherited: false }
     }
+}
+
+/// Rules that are in force although they are not stored.
+fn unstored(rules: PairRules) -> Arc<Pair> {
+    Arc::new(Pair { version: 0, gate_version: 0, witness_version: 0, rules })
 }
 
 impl WriteGate {
     /// The gate of a node with these options, which knows nothing yet.
     #[must_use]
     pub fn new(options: ProposedOptions, begins_as_standby: bool) -> Self {
-        let rules = RulesInForce::of(&options, None, &Site::default(), begins_as_standby);
+        let proposed = unstored(PairRules::proposed_by(&options.pair));
+        let rules = RulesInForce::of(&options, proposed, &Site::default(), begins_as_standby);
         let rules = Arc::new(watch::Sender::new(rules));
         Self { options: Arc::new(options), rules, facts: Arc::default() }
     }
@@ -187,15 +193,37 @@ impl WriteGate {
 
     /// Takes the rules from the store, after each applied batch.
     pub fn follow(&self, stored: Option<&Arc<Pair>>, site: &Site) {
-        let begins_as_standby = {
+        {
             let rules = self.rules.borrow();
             let is_same = stored.map_or(rules.pair.version == 0, |it| Arc::ptr_eq(it, &rules.pair));
             if is_same && rules.site_changes == site.changes {
                 return;
             }
-            rules.gate.begins_as_standby
-        };
-        self.rules.send_replace(RulesInForce::of(&self.options, stored, site, begins_as_standby));
+        }
+        self.rules.send_modify(|rules| {
+            let is_inherited = rules.is_inherited && stored.is_none();
+            let pair = match stored {
+                Some(stored) => Arc::clone(stored),
+                None if is_inherited => Arc::clone(&rules.pair),
+                None => unstored(PairRules::proposed_by(&self.options.pair)),
+            };
+            let next = RulesInForce::of(&self.options, pair, site, rules.gate.begins_as_standby);
+            *rules = RulesInForce { is_inherited, ..next };
+        });
+    }
+
+    /// Puts the rules that a restored cluster has inherited in force, unless rules are stored.
+    pub fn inherit(&self, inherited: PairRules) {
+        self.rules.send_if_modified(|rules| {
+            if rules.pair.version > 0 || rules.pair.rules == inherited {
+                return false;
+            }
+            // The site matters only for stored rules.
+            let (pair, site) = (unstored(inherited), Site::default());
+            let next = RulesInForce::of(&self.options, pair, &site, rules.gate.begins_as_standby);
+            *rules = RulesInForce { is_inherited: true, site_changes: rules.site_changes, ..next };
+            true
+        });
     }
 
     /// What is known of `epoch`, which is that of [`Site::chain`]. An earlier epoch has ended.

@@ -34,7 +34,9 @@ pub enum Obstacle {
     )]
     IsPrimary(String),
     /// A failback at the first primary.
-    #[error("the first primary is the primary already; mainstay dr switchover moves away from it")]
+    #[error(
+        "this site was the first primary, and is the primary already; mainstay dr switchover moves away from it"
+    )]
     IsHome,
     /// The standby has no state of the chain.
     #[error(
@@ -51,8 +53,9 @@ pub enum Obstacle {
     /// Another cluster holds the name of this site, in this pair.
     #[error(
         "this cluster is fenced and takes no writes: another one holds its site's name in the pair \
-         of sites {0}. To make it the standby, start it with --standby-of in place of --archive, \
-         and empty data directories. To make it the primary with the state that it has, run \
+         of sites {0}. With empty data directories, it becomes the standby when the other site has \
+         taken over; without a witness or site names, that also needs --standby-of in place of \
+         --archive. To make it the primary with the state that it has, run \
          mainstay dr failover --force with its endpoints only. A cluster that has nothing to do \
          with that pair needs another --site. See docs/runbook/fenced-site.md"
     )]

@@ -1,9 +1,11 @@
 //! Commands for backups, restores, standby sites and imports.
 
+mod archive_comparison;
 pub(crate) mod backup;
 pub(crate) mod dr;
 pub(crate) mod import_etcd;
 pub(crate) mod lost_writes;
+mod original_node;
 pub(crate) mod recover;
 pub(crate) mod restore;
 pub(crate) mod restore_keys;

@@ -10,7 +10,10 @@ use mainstay_api::{
 use mainstay_world::Instant;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
+use crate::{
+    client::Client, error::CallError, json::to_bytes, kv::keys::QueryBuilder, response::Response,
+    retry::Call,
+};
 
 /// Longer than a node takes to check an order and to wait for its completion.
 const ORDER_TIME_MAX: Duration = Duration::from_secs(60);
@@ -71,6 +74,21 @@ impl Client {
             SiteCommand::Drill => "/v1/dr/drill",
         };
         self.order(path, &request).await
+    }
+
+    /// At the primary: makes the site with this name or cluster id the primary. If it is that already,
+    /// this succeeds and changes nothing, so the call can be repeated.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`]. Nodes before 0.1.4 reject it with the status 400.
+    pub async fn switch_over_to(
+        &self,
+        site: &str,
+        dry_run: bool,
+    ) -> Result<Response<SitePlan>, CallError> {
+        let mut path = "/v1/dr/switchover".to_owned();
+        QueryBuilder::new(&mut path).bytes("to", site.as_bytes());
+        self.order(&path, &SiteRequest { dry_run, force: false }).await
     }
 
     /// Takes back an order at the responding site that has not taken effect; with `force`, also a
@@ -148,6 +166,17 @@ impl Client {
         request: &WitnessRequest,
     ) -> Result<Response<PairPlan>, CallError> {
         self.order("/v1/dr/pair/witness", request).await
+    }
+
+    /// Checks that the responding site could use another witness, and changes nothing.
+    ///
+    /// # Errors
+    /// As [`Self::order_site`]. Nodes before 0.1.4 respond with the status 404.
+    pub async fn check_witness(
+        &self,
+        request: &WitnessRequest,
+    ) -> Result<Response<PairPlan>, CallError> {
+        self.order("/v1/dr/pair/witness/check", request).await
     }
 
     /// At the primary: dissolves the pair; with `force`, although the standby cannot learn of it.

@@ -73,6 +73,7 @@ impl NewCluster {
             'jump: {
                 planted!(buggify, RestoreWithoutJump, break 'jump);
                 store.begin_epoch(reached);
+                store.restart_wall_clock(world::wall_clock_ms());
             }
             let identity = Identity {
                 cluster_id: world::random_u64().max(1),

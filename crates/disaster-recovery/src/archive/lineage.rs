@@ -1,12 +1,10 @@
-//! Finds the chains that follow each other in a store.
-
-use std::sync::Arc;
+//! Follows a chain to its end, and from there to the chain that continues it.
 
 use mainstay_kv::{Chain, HighWaterMarks, Site};
 pub(crate) use mainstay_roles::chain_after;
 use mainstay_roles::{REPLACEMENT_EPOCHS, chain_id};
 use mainstay_storage::Identity;
-use mainstay_world::{BoxFuture, ObjectStore};
+use mainstay_world::BoxFuture;
 
 use crate::{
     Archive, ArchiveError,
@@ -27,8 +25,8 @@ const EPOCH_STEPS: [u64; 2] = [1, REPLACEMENT_EPOCHS];
 pub(crate) enum ChainEnding {
     /// It has no segment.
     Empty,
-    /// Its newest segment, of this number and epoch, is not an END.
-    Open { number: u64, epoch: u64 },
+    /// Its newest segment, which has this number and epoch and ends at this point, is not an END.
+    Open { number: u64, epoch: u64, at: RestorePoint },
     /// It has this END, at this point.
     Ended(ChainEnd, RestorePoint),
     /// Its newest segment cannot be read, so other chains may follow.
@@ -57,57 +55,7 @@ pub(crate) const fn reachable_in(reached: HighWaterMarks, elapsed_ms: u64) -> Hi
     }
 }
 
-/// A chain, and its end if it has one.
-type ChainWithEnd = (u64, Option<(ChainEnd, RestorePoint)>);
-
-async fn list(store: &Arc<dyn ObjectStore>) -> Result<Vec<ChainWithEnd>, ArchiveError> {
-    let mut chains = Vec::new();
-    for id in Archive::clusters(Arc::clone(store)).await? {
-        chains.push((id, Archive::new(Arc::clone(store), id).end().await?));
-    }
-    Ok(chains)
-}
-
-/// The ids of the chains that a cluster has begun by taking over.
-pub(crate) async fn chains_written_by(
-    store: &Arc<dyn ObjectStore>,
-    cluster_id: u64,
-) -> Result<Vec<u64>, ArchiveError> {
-    let ends = list(store).await?.into_iter().filter_map(|(_id, end)| Some(end?.0));
-    Ok(ends.filter(|end| end.successor == cluster_id).map(|end| next_id(&end)).collect())
-}
-
-/// The ids of the chains that have not ended.
-pub(crate) async fn open_chains(store: &Arc<dyn ObjectStore>) -> Result<Vec<u64>, ArchiveError> {
-    Ok(list(store)
-        .await?
-        .into_iter()
-        .filter(|(_id, end)| end.is_none())
-        .map(|(id, _end)| id)
-        .collect())
-}
-
 impl Archive {
-    /// The first chain of each history in `store`: those that are not known to continue another.
-    ///
-    /// # Errors
-    /// [`ArchiveError`].
-    pub fn first_chains(
-        store: Arc<dyn ObjectStore>,
-    ) -> BoxFuture<'static, Result<Vec<u64>, ArchiveError>> {
-        Box::pin(async move {
-            let (mut ids, mut later) = (Self::clusters(Arc::clone(&store)).await?, Vec::new());
-            for id in &ids {
-                let ending = Self::new(Arc::clone(&store), *id).ending().await?;
-                if let ChainEnding::Ended(end, _at) = ending {
-                    later.push(next_id(&end));
-                }
-            }
-            ids.retain(|id| !later.contains(id));
-            Ok(ids)
-        })
-    }
-
     /// This chain and all that continue it, the oldest first. The last one may have no object yet.
     ///
     /// # Errors
@@ -124,29 +72,6 @@ impl Archive {
             }
             Ok(chains)
         })
-    }
-
-    /// As [`Self::history`], with the ending of each chain. That of the last one says whether the
-    /// history is known to be complete.
-    pub(crate) async fn endings(&self) -> Result<Vec<(Self, ChainEnding)>, ArchiveError> {
-        let (mut chains, mut chain, mut epoch) = (Vec::new(), self.clone(), 0);
-        loop {
-            let ending = match chain.ending().await? {
-                ChainEnding::Ended(end, at) if end.successor_epoch > epoch => {
-                    epoch = end.successor_epoch;
-                    let next = self.sibling(next_id(&end));
-                    chains.push((std::mem::replace(&mut chain, next), ChainEnding::Ended(end, at)));
-                    continue;
-                }
-                ChainEnding::Open { number, epoch } if self.has_chain_after(epoch).await? => {
-                    let name = chain.names().segment(number + 1);
-                    ChainEnding::Unknown(ArchiveError::Missing { name })
-                }
-                ending => ending,
-            };
-            chains.push((chain, ending));
-            return Ok(chains);
-        }
     }
 
     /// Whether a site of the pair that began with this chain has written the chain after `epoch`.
@@ -169,8 +94,12 @@ impl Archive {
     /// [`ArchiveError`]: the segment that would tell is missing or cannot be read.
     pub fn check_history_is_complete(&self) -> BoxFuture<'_, Result<(), ArchiveError>> {
         Box::pin(async move {
-            match self.endings().await?.pop() {
-                Some((_chain, ChainEnding::Unknown(error))) => Err(error),
+            let last = self.history().await?.pop().unwrap_or_else(|| self.clone());
+            match last.ending().await? {
+                ChainEnding::Unknown(error) => Err(error),
+                ChainEnding::Open { number, epoch, .. } if self.has_chain_after(epoch).await? => {
+                    Err(ArchiveError::Missing { name: last.names().segment(number + 1) })
+                }
                 _known => Ok(()),
             }
         })
@@ -184,7 +113,9 @@ impl Archive {
             let (segment, _digest) = self.segment(number).await?.ok_or_else(missing)?;
             Ok::<_, ArchiveError>(match segment.end() {
                 Some(end) => ChainEnding::Ended(*end, segment.to),
-                None => ChainEnding::Open { number, epoch: segment.written_by.epoch },
+                None => {
+                    ChainEnding::Open { number, epoch: segment.written_by.epoch, at: segment.to }
+                }
             })
         };
         match read.await {

@@ -3,16 +3,41 @@
 //! A listing is only a hint. A page may be short, out of order, stale, or full of foreign names, so
 //! only an empty one ends a listing, and the end of a chain is proven by reading the next number.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use mainstay_world::{BoxFuture, OBJECT_PAGE_MAX, ObjectStore, planted};
 
 use crate::{
     Archive, ArchiveError,
-    archive::object_names::{BaseSnapshotName, SEGMENT_NUMBER_MAX, belongs_to_pair, cluster_of},
+    archive::object_names::{
+        BaseSnapshotName, ObjectNames, SEGMENT_NUMBER_MAX, belongs_to_pair, cluster_of,
+    },
 };
 
 const PAGE: u64 = OBJECT_PAGE_MAX as u64;
+
+/// What a whole store contains.
+#[derive(Debug, Default)]
+pub(crate) struct StoreOverview {
+    /// The ids of the chains that have objects.
+    pub(crate) chains: BTreeSet<u64>,
+    /// The names of the records of sites, rules and formats, ascending.
+    pub(crate) records: Vec<String>,
+}
+
+/// The name after which an overview goes on when a page has ended with `last`. It skips the rest of
+/// that directory, except for its records.
+fn resume_overview_after(last: &str) -> String {
+    let Some((directory, _rest)) = last.split_once('/') else { return last.to_owned() };
+    let records = cluster_of(last).map(|id| ObjectNames::new(id).site_records());
+    match records {
+        Some(records) if last < records.as_str() || last.starts_with(&records) => {
+            last.max(records.trim_end_matches('/')).to_owned()
+        }
+        // The first name that sorts after everything in this directory.
+        _ => format!("{directory}0"),
+    }
+}
 
 impl Archive {
     /// The clusters that have a chain in `store`, by id.
@@ -22,12 +47,27 @@ impl Archive {
     pub fn clusters(
         store: Arc<dyn ObjectStore>,
     ) -> BoxFuture<'static, Result<Vec<u64>, ArchiveError>> {
-        Box::pin(async move {
-            let names = Self::new(store, 0).first_of_each_directory("").await?;
-            // The objects of a pair sort after those of a chain.
-            let of_chains = names.iter().filter(|name| !belongs_to_pair(name));
-            Ok(of_chains.filter_map(|name| cluster_of(name)).collect())
-        })
+        Box::pin(
+            async move { Ok(Self::new(store, 0).overview().await?.chains.into_iter().collect()) },
+        )
+    }
+
+    /// Lists the whole store, with at most about one call for each chain.
+    pub(crate) async fn overview(&self) -> Result<StoreOverview, ArchiveError> {
+        let (mut overview, mut after) = (StoreOverview::default(), String::new());
+        loop {
+            let page = self.list("", &after).await?;
+            let Some(last) = page.last() else { return Ok(overview) };
+            after = resume_overview_after(last);
+            for name in page {
+                let Some(id) = cluster_of(&name) else { continue };
+                if !belongs_to_pair(&name) {
+                    overview.chains.insert(id);
+                } else if name.starts_with(&ObjectNames::new(id).site_records()) {
+                    overview.records.push(name);
+                }
+            }
+        }
     }
 
     /// The number of the newest segment after `known`; `None` if there is none.
@@ -119,10 +159,7 @@ impl Archive {
     }
 
     /// The first name in each directory below `prefix`.
-    pub(crate) async fn first_of_each_directory(
-        &self,
-        prefix: &str,
-    ) -> Result<Vec<String>, ArchiveError> {
+    async fn first_of_each_directory(&self, prefix: &str) -> Result<Vec<String>, ArchiveError> {
         let (mut found, mut after) = (Vec::new(), String::new());
         loop {
             let mut page = self.list(prefix, &after).await?;
@@ -161,7 +198,6 @@ mod tests {
     use mainstay_world::MemoryObjectStore;
 
     use super::*;
-    use crate::archive::object_names::ObjectNames;
 
     /// An archive that has objects with these numbers, and nothing in them.
     fn numbered(numbers: impl Iterator<Item = u64>) -> (Arc<MemoryObjectStore>, Archive) {
@@ -215,5 +251,23 @@ mod tests {
         store.overwrite(&ObjectNames::new(9).proof(1), Bytes::new());
         let found = Archive::clusters(store).await.expect("it lists");
         assert_eq!(found, [7, 0xc0_ffee, u64::MAX]);
+    }
+
+    #[tokio::test]
+    async fn an_overview_finds_every_record_wherever_a_page_ends() {
+        for segments in [0, 997, 998, 999, 1_000, 5_000] {
+            let (store, archive) = numbered(1..=segments);
+            let records = [1, 1, 1, 2].iter().enumerate();
+            let records: Vec<String> = records
+                .map(|(number, id)| format!("{}{number}", ObjectNames::new(*id).site_records()))
+                .collect();
+            let proofs = (0..1_500).map(|token| archive.names().proof(token));
+            let others = [format!("{:016x}/sites-of-others", 1), ObjectNames::new(3).segment(1)];
+            for name in records.iter().cloned().chain(proofs).chain(others) {
+                store.overwrite(&name, Bytes::new());
+            }
+            let overview = archive.overview().await.expect("it lists");
+            assert_eq!((overview.records, overview.chains), (records, [1, 3].into()), "{segments}");
+        }
     }
 }

@@ -7,7 +7,7 @@ use mainstay_world::{BoxFuture, ObjectStore, with_causes};
 
 use crate::{
     Archive, ArchiveError,
-    archive::{lineage::chains_written_by, segment::Segment},
+    archive::{segment::Segment, survey::ArchiveSurvey},
 };
 
 /// Finds entries by their log index in the chains of an object store.
@@ -25,7 +25,7 @@ impl ArchivedLogCopy {
         if let Some(segment) = segment_with(&first, index).await? {
             return Ok(Some(segment));
         }
-        for chain in chains_written_by(&self.0, cluster_id).await? {
+        for chain in ArchiveSurvey::take(&first).await?.chains_written_by(cluster_id) {
             if let Some(segment) = segment_with(&first.sibling(chain), index).await? {
                 return Ok(Some(segment));
             }

@@ -1,4 +1,4 @@
-//! What commands report of a whole archive: the time that it covers, and the lists of lost writes.
+//! Reads the lists of lost writes that former primaries have left in the archive.
 
 use bytes::Bytes;
 
@@ -10,29 +10,6 @@ use crate::{Archive, ArchiveError};
 const REPORT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 impl Archive {
-    /// The times of the oldest base and of the newest write in the history, in milliseconds since
-    /// 1970; `None` if it has no base.
-    ///
-    /// # Errors
-    /// [`ArchiveError`].
-    pub fn time_span(&self) -> BoxFuture<'_, Result<Option<(u64, u64)>, ArchiveError>> {
-        Box::pin(async move {
-            let (mut oldest, mut newest) = (None, 0);
-            for chain in self.history().await? {
-                for base in chain.usable_bases().await? {
-                    oldest.get_or_insert(base.wall_ms);
-                    newest = newest.max(base.wall_ms);
-                }
-                if let Some(number) = chain.newest_segment(0).await?
-                    && let Some((segment, _digest)) = chain.segment(number).await?
-                {
-                    newest = newest.max(segment.to.wall_ms);
-                }
-            }
-            Ok(oldest.map(|oldest| (oldest, newest)))
-        })
-    }
-
     /// The names of the objects that report this chain's lost writes, in the order of the log.
     ///
     /// # Errors

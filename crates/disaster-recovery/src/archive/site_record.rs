@@ -75,7 +75,8 @@ impl SiteRecord {
         format!("{directory}{cluster_id:016x}-{site:016x}-{store:016x}-{kind}")
     }
 
-    fn parse(home: u64, name: &str) -> Option<Self> {
+    /// The record with this name in the directory of the pair `home`, if it is one.
+    pub(crate) fn parse(home: u64, name: &str) -> Option<Self> {
         let mut fields = name.rsplit('/').next()?.split('-');
         let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
         let (cluster_id, site, store) = (number()?, number()?, number()?);

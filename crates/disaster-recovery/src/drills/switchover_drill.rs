@@ -56,5 +56,5 @@ async fn switch(sites: &Sites, budget_left: f64) -> Result<(), SwitchError> {
     if budget_left < BUDGET_LEFT_MIN {
         return Err(SwitchError::Postponed { percent: budget_left.max(0.0) });
     }
-    Ok(sites.order(RoleChange::Drill, false).await.map(drop)?)
+    Ok(sites.order(RoleChange::Drill, None, false).await.map(drop)?)
 }

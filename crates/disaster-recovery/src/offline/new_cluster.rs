@@ -3,26 +3,76 @@
 //! The directory is written under a temporary name next to its final path, read back and compared,
 //! and then renamed. So the final path has either the complete directory or none. A failure removes
 //! what was written, and what a killed process has left behind is removed by the next one.
+//!
+//! If root writes it, it goes to the user who owns the place where it is written, or else to the owner
+//! of the directory that it is made from.
 
 use std::{
     collections::BTreeMap,
     ffi::OsString,
     fs, io,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, NewClusterError, OfflineState};
-use mainstay_storage::{OfflineReader, StorageOptions, is_node_file};
-use mainstay_world::{Buggify, DataDirError, DataDirLock, Disk, RealDisk, Scope, free_bytes};
+use mainstay_storage::{NodeRecord, OfflineReader, StorageOptions, is_node_file};
+use mainstay_world::{
+    Buggify, DataDirError, DataDirLock, DirectoryForOwner, Disk, Owner, ReadOnlyDisk, RealDisk,
+    Scope, free_bytes,
+};
 
-use crate::offline::{ProgressReporter, read_only, readable_bytes, sync_parent};
+use crate::offline::{ProgressReporter, exchange, read_only, readable_bytes, sync_parent};
 
 /// The suffix of the new directory's name until it is complete.
 const UNFINISHED: &str = ".unfinished";
 
-/// The new directory was not made. Nothing is left of it.
+/// Where the files of a new cluster's first node go.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Destination {
+    /// A directory that does not exist, or is empty.
+    NewDirectory(PathBuf),
+    /// The directory of a stopped node. Its earlier files move to `before-forced-N` in it.
+    InPlace(PathBuf),
+}
+
+impl Destination {
+    /// The directory in which a node keeps its files, whether or not that has any.
+    #[must_use]
+    pub fn of_node(directory: PathBuf) -> Self {
+        // An empty directory may be a mount point, which cannot be replaced.
+        if directory.is_dir() { Self::InPlace(directory) } else { Self::NewDirectory(directory) }
+    }
+
+    /// The directory.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        let (Self::NewDirectory(path) | Self::InPlace(path)) = self;
+        path
+    }
+
+    /// Checks that a cluster can be written there.
+    ///
+    /// # Errors
+    /// [`NewDirectoryError`]: a new directory has content, or a node is running in place.
+    pub fn check(&self) -> Result<(), NewDirectoryError> {
+        match self {
+            Self::InPlace(path) => Ok(DataDirLock::take_existing(path).map(drop)?),
+            Self::NewDirectory(path) if is_empty_directory(path) => Ok(()),
+            Self::NewDirectory(path) => check_is_free(path),
+        }
+    }
+
+    /// The cluster of the node whose files are there now, if its record can be read.
+    pub async fn present_cluster(&self) -> Option<u64> {
+        let Self::InPlace(path) = self else { return None };
+        let disk = ReadOnlyDisk::start(path, "directory-reading", Arc::new(|_bytes| {})).ok()?;
+        let record = NodeRecord::load(&(Arc::new(disk) as Arc<dyn Disk>)).await.ok()??;
+        Some(record.cluster_id)
+    }
+}
+
+/// The new cluster was not made. Unless the variant says otherwise, nothing is left of it.
 #[derive(Debug, thiserror::Error)]
 pub enum NewDirectoryError {
     /// The path exists.
@@ -59,6 +109,19 @@ pub enum NewDirectoryError {
         #[source]
         source: io::Error,
     },
+    /// The new cluster is complete, but has not taken the place of the node's files.
+    #[error(
+        "the new cluster was written, but the files in {} could not be exchanged; nothing is lost, and \
+         the node completes that when it starts",
+        path.display()
+    )]
+    Exchange {
+        /// The node's directory.
+        path: PathBuf,
+        /// The error of the OS.
+        #[source]
+        source: io::Error,
+    },
     /// The new cluster cannot be written.
     #[error("the new cluster cannot be written to {}; no cluster was made", path.display())]
     Write {
@@ -79,9 +142,37 @@ pub enum NewDirectoryError {
     },
 }
 
-/// Writes the cluster that `seed` describes into the directory `into`, which must be free.
+/// Writes the cluster that `seed` describes. `source` is the data directory that it comes from, if any.
 pub(crate) async fn create(
+    destination: &Destination,
+    source: Option<&Path>,
+    seed: ClusterSeed,
+    progress: &Arc<dyn ProgressReporter>,
+) -> Result<NewCluster, NewDirectoryError> {
+    let owner = owner_for(destination.path(), source);
+    let directory = match destination {
+        Destination::NewDirectory(into) => return create_at(into, owner, seed, progress).await,
+        Destination::InPlace(directory) => directory,
+    };
+    let not_exchanged = |source| NewDirectoryError::Exchange { path: directory.clone(), source };
+    let _lock = DataDirLock::take_existing(directory)?;
+    // An earlier attempt may have been interrupted during its exchange.
+    exchange::complete(directory).map_err(not_exchanged)?;
+    let new = create_at(&exchange::staging_directory(directory), owner, seed, progress).await?;
+    exchange::complete(directory).map_err(not_exchanged)?;
+    Ok(new)
+}
+
+/// The user to whom root gives a new directory; `None` if it stays with this process.
+pub(crate) fn owner_for(into: &Path, source: Option<&Path>) -> Option<Owner> {
+    let owners = [into].into_iter().chain(source).filter_map(Owner::of_nearest);
+    owners.filter(|_owner| Owner::of_process().is_root()).find(|owner| !owner.is_root())
+}
+
+/// Writes the cluster into the directory `into`, which must be free.
+pub(crate) async fn create_at(
     into: &Path,
+    owner: Option<Owner>,
     seed: ClusterSeed,
     progress: &Arc<dyn ProgressReporter>,
 ) -> Result<NewCluster, NewDirectoryError> {
@@ -94,12 +185,12 @@ pub(crate) async fn create(
         let path = unfinished.clone();
         move |source| NewDirectoryError::Path { action, path, source }
     };
-    let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&unfinished);
-    made.map_err(failed("make"))?;
+    let directory = DirectoryForOwner::create(&unfinished, owner).map_err(failed("make"))?;
     let lock = DataDirLock::take(&unfinished)?;
     let written = async {
         let new = write(&unfinished, seed, progress).await?;
         check(&unfinished, &new, progress).await?;
+        directory.give_to_owner().map_err(failed("change the owner of"))?;
         fs::rename(&unfinished, into).map_err(failed("rename"))?;
         Ok(new)
     };
@@ -126,13 +217,8 @@ pub(crate) fn check_is_free(into: &Path) -> Result<(), NewDirectoryError> {
     }
 }
 
-/// Checks that a restored cluster can be written to `into`: nothing is there, or an empty directory.
-///
-/// # Errors
-/// [`NewDirectoryError::Exists`] and others.
-pub fn check_destination(into: &Path) -> Result<(), NewDirectoryError> {
-    let is_empty = fs::read_dir(into).is_ok_and(|mut entries| entries.next().is_none());
-    if is_empty { Ok(()) } else { check_is_free(into) }
+fn is_empty_directory(path: &Path) -> bool {
+    fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
 }
 
 /// Checks that the disk has room for the state.
@@ -236,11 +322,12 @@ mod tests {
     fn an_empty_directory_counts_as_free_and_any_other_as_taken() {
         let directory = tempfile::tempdir().expect("a directory");
         let into = directory.path().join("new");
-        assert!(check_is_free(&into).is_ok() && check_destination(&into).is_ok());
+        let destination = Destination::NewDirectory(into.clone());
+        assert!(check_is_free(&into).is_ok() && destination.check().is_ok());
         fs::create_dir(&into).expect("is made");
         assert!(matches!(check_is_free(&into), Err(NewDirectoryError::Exists { .. })));
-        assert!(check_destination(&into).is_ok());
+        assert!(destination.check().is_ok());
         fs::write(into.join("thesis.txt"), b"").expect("is written");
-        assert!(matches!(check_destination(&into), Err(NewDirectoryError::Exists { .. })));
+        assert!(matches!(destination.check(), Err(NewDirectoryError::Exists { .. })));
     }
 }

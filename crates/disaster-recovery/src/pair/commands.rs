@@ -74,6 +74,9 @@ impl PairHandle {
                     "the rules are changed at the primary while it takes writes; name both sites as endpoints, and see mainstay dr status",
                 ));
             }
+            if let Some(sites) = &self.sites {
+                sites.check_not_replaced().await.map_err(refused)?;
+            }
             let is_old_format = self.consensus.settings().format < PAIR_FORMAT;
             let stored = match self.consensus.gate().stored_pair() {
                 Some(stored) => stored,
@@ -98,6 +101,23 @@ impl PairHandle {
                 PairChange::MoveWitness(urls) => self.move_witness(&stored, &urls, dry_run).await,
                 PairChange::Leave { force } => self.leave(&stored, force, dry_run).await,
             }
+        })
+    }
+
+    /// Checks that this site could use the witness at `urls`, and returns that as a clause. The standby
+    /// has a network, certificates and a login of its own, so only it can tell.
+    ///
+    /// # Errors
+    /// [`PairChangeError::Refused`].
+    pub fn check_witness<'a>(
+        &'a self,
+        urls: &'a [String],
+    ) -> BoxFuture<'a, Result<String, PairChangeError>> {
+        Box::pin(async move {
+            let sites = self.sites.as_ref().ok_or_else(|| refused("this node has no archive"))?;
+            let witness = sites.witness_at(&witness_endpoints(urls)?);
+            let cluster_id = witness.probe().await.map_err(|why| refused(why.to_string()))?;
+            Ok(format!("this site can use cluster {cluster_id} as its witness"))
         })
     }
 
@@ -166,16 +186,10 @@ impl PairHandle {
         urls: &[String],
         dry_run: bool,
     ) -> Result<Vec<String>, PairChangeError> {
-        if !(1..=ENDPOINTS_MAX).contains(&urls.len()) {
-            return Err(refused(format!("a witness has 1 to {ENDPOINTS_MAX} URLs")));
-        }
-        let parse = |url: &String| url.parse::<Endpoint>().map(|endpoint| endpoint.to_string());
-        let endpoints: Result<Vec<String>, _> = urls.iter().map(parse).collect();
-        let mut endpoints = endpoints.map_err(|error| refused(error.to_string()))?;
-        endpoints.sort();
-        endpoints.dedup();
-        let mut witness =
-            self.probe_witness(endpoints).await.map_err(|why| refused(why.to_string()))?;
+        let mut witness = self
+            .probe_witness(witness_endpoints(urls)?)
+            .await
+            .map_err(|why| refused(why.to_string()))?;
         let sites = self.sites.as_ref().expect("the witness was probed through them");
         if sites.observations().witness.paused_until_ms.is_some() {
             return Err(refused(
@@ -214,14 +228,15 @@ impl PairHandle {
         }
         if !force && !self.is_archived().await {
             return Err(refused(
-                "the archive cannot be used, so the standby would not learn of it and could take \
-                 over; stop the standby for good, and run mainstay dr pair leave --force",
+                "the archive cannot be used, so the standby would not learn of it, and may even have \
+                 taken over already; check that with mainstay dr status at the standby. Only if it has \
+                 not, stop it for good, and run mainstay dr pair leave --force",
             ));
         }
         let mut rules = PairRules { has_left: true, ..stored.rules.clone() };
         let first = if force {
             dissolve(&mut rules);
-            "the standby is not told first: if it still runs, it may take over beside this site"
+            "the standby is not told first: if it still runs or has taken over, both sites take writes"
         } else {
             "the standby learns from the archive that it must not take over"
         };
@@ -297,6 +312,19 @@ impl PairHandle {
             Ok(Err(_)) | Err(_) => Err(PairChangeError::Unfinished),
         }
     }
+}
+
+/// The URLs of a witness as the rules have them.
+fn witness_endpoints(urls: &[String]) -> Result<Vec<String>, PairChangeError> {
+    if !(1..=ENDPOINTS_MAX).contains(&urls.len()) {
+        return Err(refused(format!("a witness has 1 to {ENDPOINTS_MAX} URLs")));
+    }
+    let parse = |url: &String| url.parse::<Endpoint>().map(|endpoint| endpoint.to_string());
+    let endpoints: Result<Vec<String>, _> = urls.iter().map(parse).collect();
+    let mut endpoints = endpoints.map_err(|error| refused(error.to_string()))?;
+    endpoints.sort();
+    endpoints.dedup();
+    Ok(endpoints)
 }
 
 fn change_error(error: ProposeError) -> PairChangeError {

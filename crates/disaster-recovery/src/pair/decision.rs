@@ -1,6 +1,7 @@
 //! The rules that follow from the stored ones and from the options of the primary's voters.
 //!
-//! - The first rules are what most voters propose.
+//! - The first rules are what most voters propose. A restored or recovered cluster also keeps those of
+//!   the cluster before it.
 //! - A rule changes when all voters propose the same *new* value: another one than they last agreed
 //!   on. So a site that takes over does not impose the options that it had as the standby.
 //! - In a pair, an option that is not given changes nothing. For an archive alone it proposes its
@@ -10,7 +11,10 @@
 use mainstay_consensus::VoterOptions;
 use mainstay_kv::{FailoverMode, PairOptions, PairRules, PairSite, PairWitness};
 
-use crate::CLEAR_ENTRY;
+use crate::{
+    CLEAR_ENTRY,
+    archive::rules_record::{Heir, RulesRecord},
+};
 
 /// What the decision depends on, beside the stored rules.
 #[derive(Debug, Default)]
@@ -25,6 +29,8 @@ pub(super) struct PairFacts {
     pub(super) standby: Option<PairSite>,
     /// What its options propose for the failover.
     pub(super) standby_failover: Option<FailoverMode>,
+    /// The rules that a cluster without stored ones inherits.
+    pub(super) inherited: Option<(RulesRecord, Heir)>,
     /// Whether the archive has the last change of the rules.
     pub(super) is_archived: bool,
     /// Whether an operator wants every value on which the voters agree, also if it is not new.
@@ -85,7 +91,11 @@ fn first_of_epoch(stored: Option<&PairRules>, facts: &PairFacts) -> PairRules {
         // The rest is what the voters have agreed on, which is therefore not new to them.
         keys.insert(0, in_use.to_owned());
     }
-    let rules = stored.cloned().unwrap_or_else(|| PairRules::proposed_by(&agreed));
+    let rules = match (stored, &facts.inherited) {
+        (Some(stored), _) => stored.clone(),
+        (None, Some((record, heir))) => record.inherited_by(*heir, PairRules::proposed_by(&agreed)),
+        (None, None) => PairRules::proposed_by(&agreed),
+    };
     let name = rules.site_name(facts.cluster_id).filter(|name| !name.is_empty());
     let name = name.or(agreed.site.as_deref()).unwrap_or_default().to_owned();
     let mut sites = vec![PairSite { cluster_id: facts.cluster_id, name }];

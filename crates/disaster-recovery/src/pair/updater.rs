@@ -81,6 +81,11 @@ impl Updater {
             return;
         }
         let mut facts = pair.facts(stored.as_deref());
+        if let (Some(sites), None) = (&pair.sites, &stored) {
+            // The archiver reports an archive that does not respond.
+            let Ok(inherited) = sites.inherit_rules().await else { return };
+            facts.inherited = inherited;
+        }
         if let (Some(sites), Some(stored)) = (&pair.sites, &stored) {
             self.find_standby(sites, stored, &mut facts).await;
             if self.probed_at.is_none_or(|at| at.elapsed() >= PROBE_PAUSE)

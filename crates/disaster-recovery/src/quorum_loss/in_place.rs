@@ -1,43 +1,29 @@
 //! The option `force_new_cluster`: a starting node becomes the only member of a new cluster with its
 //! data, in its own data directory.
 //!
-//! The directory may be a mount point and hold files of others, so it cannot be renamed. The new
-//! cluster is written into a subdirectory instead, and the files are exchanged in two steps. The
-//! subdirectory's name says which step is due, so any later start completes an interrupted exchange:
-//!
-//! 1. `forced-new`: the node's files move to `before-forced-N`, where they stay.
-//! 2. `forced-moving`: the new files move up.
-//!
 //! The empty file `forced` records that the option has had its effect. It is deleted by the first
 //! start without the option. So an option that is left in place does not split the cluster again
 //! after others have joined.
 
 use std::{
     fs, io,
-    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::Arc,
 };
 
 use futures_util::future::join;
 use mainstay_consensus::NewCluster;
-use mainstay_storage::is_node_file;
+use mainstay_storage::NODE_RECORD_FILE as RECORD;
 use mainstay_world::{DataDirLock, Net};
 use tracing::{info, warn};
 
 use super::{OpenDirectory, QuorumRecovery, RecoveryError, open_directory};
-use crate::offline::{ProgressReporter, sync_parent};
-
-const WRITTEN: &str = "forced-new";
-const MOVING: &str = "forced-moving";
-const BEFORE: &str = "before-forced-";
-const MARKER: &str = "forced";
-
-/// The record that identifies a data directory.
-const RECORD: &str = "folder";
-
-/// The most directories with earlier files.
-const BEFORE_MAX: u32 = 1_000;
+use crate::offline::{
+    ProgressReporter,
+    exchange::{self, MARKER, mark},
+    new_cluster::Destination,
+    sync_parent,
+};
 
 /// Why no new cluster was forced.
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +76,7 @@ pub enum ForceError {
 /// # Errors
 /// [`ForceError::Files`].
 pub fn resume(data_dir: &Path, _lock: &DataDirLock) -> Result<(), ForceError> {
-    exchange(data_dir).map_err(in_directory(data_dir))
+    exchange::complete(data_dir).map_err(in_directory(data_dir))
 }
 
 /// Lets the option have an effect again; for a start without it.
@@ -146,8 +132,10 @@ pub async fn force(
         );
     }
     let old = recovery.report();
-    let new = recovery.create_cluster(&data_dir.join(WRITTEN), None, &progress).await?;
-    exchange(data_dir).map_err(in_directory(data_dir))?;
+    // This process holds the lock, which a recovery in place would take.
+    let staged = Destination::NewDirectory(exchange::staging_directory(data_dir));
+    let new = recovery.create_cluster(&staged, None, &progress).await?;
+    exchange::complete(data_dir).map_err(in_directory(data_dir))?;
     let NewCluster { cluster_id, revision, .. } = new;
     warn!(
         cluster_id,
@@ -178,64 +166,10 @@ async fn survey(
         return Ok(None);
     }
     let directory =
-        OpenDirectory { path: data_dir.to_path_buf(), reading, damage: Vec::new(), _lock: None };
+        OpenDirectory { path: data_dir.to_path_buf(), reading, damage: Vec::new(), lock: None };
     let recovery = QuorumRecovery::of_open(vec![directory], progress).await?;
     let is_alone = recovery.survivor.members.keys().eq([&record.node_id]);
     Ok((!is_alone).then_some(recovery))
-}
-
-/// Does what remains of the exchange, if one has begun.
-fn exchange(data_dir: &Path) -> io::Result<()> {
-    let (written, moving) = (data_dir.join(WRITTEN), data_dir.join(MOVING));
-    if written.try_exists()? {
-        let before = before_directory(data_dir)?;
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(&before)?;
-        sync_parent(&before)?;
-        move_node_files(data_dir, &before)?;
-        fs::rename(&written, &moving)?;
-        sync_parent(&moving)?;
-        info!("the node's earlier files stay in {BEFORE}* until you delete them");
-    }
-    if moving.try_exists()? {
-        move_node_files(&moving, data_dir)?;
-        mark(data_dir)?;
-        fs::remove_dir_all(&moving)?;
-        sync_parent(&moving)?;
-    }
-    Ok(())
-}
-
-/// The first directory for earlier files without a complete set of them.
-fn before_directory(data_dir: &Path) -> io::Result<PathBuf> {
-    for path in (1..=BEFORE_MAX).map(|number| data_dir.join(format!("{BEFORE}{number}"))) {
-        if !path.join(RECORD).try_exists()? {
-            return Ok(path);
-        }
-    }
-    Err(io::Error::other(format!("there are too many directories {BEFORE}*")))
-}
-
-/// Moves the files of a node durably, the record last.
-fn move_node_files(from: &Path, to: &Path) -> io::Result<()> {
-    let mut names = Vec::new();
-    for entry in fs::read_dir(from)? {
-        let name = entry?.file_name().to_string_lossy().into_owned();
-        if is_node_file(&name) {
-            names.push(name);
-        }
-    }
-    names.sort_by_key(|name| name == RECORD);
-    for name in names {
-        fs::rename(from.join(&name), to.join(&name))?;
-    }
-    sync_parent(&to.join(RECORD))?;
-    sync_parent(&from.join(RECORD))
-}
-
-fn mark(data_dir: &Path) -> io::Result<()> {
-    let marker = data_dir.join(MARKER);
-    fs::write(&marker, "")?;
-    sync_parent(&marker)
 }
 
 fn in_directory(data_dir: &Path) -> impl FnOnce(io::Error) -> ForceError {
@@ -258,68 +192,4 @@ impl ProgressReporter for LoggedProgress {
     fn advance(&self, _bytes: u64) {}
 
     fn end(&self) {}
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use super::*;
-
-    const FILES: [&str; 3] = ["log-00000000000000000001", "vote-00000000000000000001", RECORD];
-
-    /// The content of all files below `directory`, by their relative paths.
-    fn contents(directory: &Path) -> BTreeMap<String, String> {
-        let mut all = BTreeMap::new();
-        for entry in fs::read_dir(directory).expect("lists").flatten() {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if entry.path().is_dir() {
-                let inner = contents(&entry.path()).into_iter();
-                all.extend(inner.map(|(path, text)| (format!("{name}/{path}"), text)));
-            } else {
-                all.insert(name, fs::read_to_string(entry.path()).expect("reads"));
-            }
-        }
-        all
-    }
-
-    #[test]
-    fn an_exchange_is_completed_wherever_it_was_interrupted() {
-        let mut renames: Vec<_> =
-            FILES.map(|name| (name.to_owned(), format!("{BEFORE}2/{name}"))).into();
-        renames.push((WRITTEN.to_owned(), MOVING.to_owned()));
-        renames.extend(FILES.map(|name| (format!("{MOVING}/{name}"), name.to_owned())));
-        for done in 0..=renames.len() {
-            let directory = tempfile::tempdir().expect("a directory");
-            let data_dir = directory.path();
-            let mut wanted = BTreeMap::from([(MARKER.to_owned(), String::new())]);
-            let mut write = |path: &str, text: &str, ends_at: &str| {
-                let path = data_dir.join(path);
-                fs::create_dir_all(path.parent().expect("has one")).expect("is made");
-                fs::write(path, text).expect("is written");
-                wanted.insert(ends_at.to_owned(), text.to_owned());
-            };
-            for name in FILES {
-                write(name, "old", &format!("{BEFORE}2/{name}"));
-                write(&format!("{WRITTEN}/{name}"), "new", name);
-            }
-            for stays in [
-                "LOCK",
-                "secret.key",
-                "log-config.yaml",
-                "member/snap/db",
-                "before-forced-1/folder",
-            ] {
-                write(stays, "stays", stays);
-            }
-            fs::create_dir(data_dir.join(format!("{BEFORE}2"))).expect("is made");
-            for (from, to) in &renames[..done] {
-                fs::rename(data_dir.join(from), data_dir.join(to)).expect("is moved");
-            }
-            for _start in 0..2 {
-                exchange(data_dir).expect("completes");
-                assert_eq!(contents(data_dir), wanted, "after {done} renames");
-            }
-        }
-    }
 }

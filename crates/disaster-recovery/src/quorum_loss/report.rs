@@ -33,6 +33,8 @@ pub struct RecoveryReport {
     pub revision: u64,
     /// The minimum revision at which the new cluster starts.
     pub revision_new: u64,
+    /// The epoch of the new cluster.
+    pub epoch_new: u64,
     /// The wall clock at the last write, in milliseconds since 1970; 0 if there was none.
     pub wall_ms: u64,
 }

@@ -8,14 +8,15 @@ use mainstay_world::planted;
 
 use crate::{
     archive::{
-        Archive,
+        Archive, ArchiveError,
         lineage::ChainEnding,
         point::{RestorePoint, StoreFingerprint},
+        segment::Segment,
         site_record::SiteRecord,
     },
     restore::{
         ProgressCallback, RestoreFailureCause, RestoreProgress, RestoreTarget, RestoredState,
-        history::HistoryChain,
+        history::{HistoryChain, readable},
         read_ahead::{DecodedEntry, DecodedSegment, SegmentReadAhead},
         scratch::ValueScratch,
         target::ReplayAction,
@@ -116,6 +117,37 @@ impl<'a> SegmentReplay<'a> {
     /// Applies the segments between two numbers, both included, up to the target; returns
     /// whether that is reached.
     pub(super) async fn segments(
+        &mut self,
+        archive: &Archive,
+        (first, last): (u64, u64),
+        on_progress: ProgressCallback<'_>,
+    ) -> Result<bool, RestoreFailureCause> {
+        let applied = self.consecutive_segments(archive, (first, last), on_progress).await;
+        if matches!(applied, Err(RestoreFailureCause::MissingSegment { segment }) if segment == first)
+            && let Some(next) = self.restarted_at(archive, first).await?
+        {
+            return self.consecutive_segments(archive, (next, last.max(next)), on_progress).await;
+        }
+        applied
+    }
+
+    /// The segment that continues the present state in place of the segment `missing`. A primary that
+    /// finds its newest segments gone goes on at a higher number, which a base that it was writing at
+    /// that moment does not know.
+    async fn restarted_at(
+        &self,
+        archive: &Archive,
+        missing: u64,
+    ) -> Result<Option<u64>, ArchiveError> {
+        let Some(&next) = archive.segments_after(missing).await?.first() else { return Ok(None) };
+        let found = readable(archive.segment(next).await)?.ok().flatten();
+        let continues = |(segment, _digest): (Segment, _)| {
+            segment.unbroken_since == next && segment.from.position.index <= self.state.last.index
+        };
+        Ok(found.is_some_and(continues).then_some(next))
+    }
+
+    async fn consecutive_segments(
         &mut self,
         archive: &Archive,
         (first, last): (u64, u64),

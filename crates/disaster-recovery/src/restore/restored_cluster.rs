@@ -2,11 +2,7 @@
 //!
 //! [`RestoredCluster`] has the restored state, and says what it is, so that the operator
 //! can decide. [`RestoredCluster::create_cluster`] writes it as a new cluster, as a recovery does.
-//!
-//! The new cluster begins above every revision that clients can have seen. Known are only those of
-//! the archive or the snapshot. But the old cluster may have gone on after that, and another cluster
-//! may have been restored from the same point before; so the revision also jumps by more than any
-//! cluster can have written in the time since.
+//! It begins above all [`UsedNumbers`].
 
 use std::{
     io,
@@ -14,26 +10,25 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
+use futures_util::future::join;
 use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, load_pairs};
-use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, KeyValue, RangeQuery, Store};
+use mainstay_kv::{KeyValue, RangeQuery, Store};
 use mainstay_storage::LogPosition;
-use mainstay_world::{Scope, wall_clock_ms, with_causes};
+use mainstay_world::{BoxFuture, Scope, with_causes};
 
 use super::{
-    RestoreFailure, RestoreProgress, RestoreTarget, RestoredState, restore_within,
+    ProgressCallback, RestoreFailure, RestoreProgress, RestoreTarget, RestoredState,
+    restore_surveyed,
     saved_file::{self, ReadEtcdDatabase, SavedFileError, SavedFileKind},
     scratch::ValueScratch,
     verification::{ArchiveVerification, verify},
 };
 use crate::{
-    Archive, ArchiveError, EncryptionKeys,
-    archive::{
-        lineage::reachable_in,
-        point::{UNKNOWN_ELAPSED_MS, elapsed_at_most},
-    },
+    Archive, ArchiveError, ArchiveFindings, ArchiveSurvey, Destination, EncryptionKeys,
+    OriginalArchive, UsedNumbers,
     offline::{
         ProgressReporter,
-        new_cluster::{self, NewDirectoryError, check_destination},
+        new_cluster::{self, NewDirectoryError},
     },
 };
 
@@ -43,8 +38,10 @@ pub struct RestoredCluster {
     store: Store,
     last: LogPosition,
     term: u64,
-    reached: HighWaterMarks,
+    used: UsedNumbers,
     summary: RestoreSummary,
+    original: Option<OriginalArchive>,
+    findings: Option<ArchiveFindings>,
 }
 
 /// What was restored.
@@ -78,6 +75,8 @@ pub struct RestoreSummary {
     pub unreadable: Option<String>,
     /// The lowest revision at which the new cluster begins.
     pub revision_new: u64,
+    /// The epoch of the new cluster.
+    pub epoch_new: u64,
     /// The users, roles and permissions of etcd that are left out, as clauses.
     pub omitted: Vec<String>,
 }
@@ -128,25 +127,47 @@ impl RestoredCluster {
     ) -> Result<Self, RestoreFailure> {
         let adapter = ProgressAdapter::new(progress);
         let on_progress = |step| adapter.step(step);
-        let restored =
-            Scope::production().run(restore_within(archive, target, scratch, &on_progress)).await;
+        let restored = Self::read_archive(archive, target, scratch, &on_progress);
+        let restored = Scope::production().run(restored).await;
         progress.end();
-        let restored = restored?;
-        let RestoredState { store, last, epoch, reached, newest, entries, comparisons, .. } =
-            restored;
-        let kind = RestoreSourceKind::Archive {
-            newest_revision: newest.state.map_or(0, |state| state.revision),
-            newest_wall_ms: newest.wall_ms,
-            entries,
-            comparisons,
-        };
-        let from = archive.location().to_owned();
-        let origin = RestoreOrigin { from, kind, cluster_id: archive.cluster_id(), epoch };
-        let reached = reached_since(reached, newest.wall_ms);
-        let mut restoration = Self::new(store, last, newest.position.term, reached, origin);
-        restoration.summary.is_after_archive = restored.is_after_archive;
-        restoration.summary.unreadable = restored.unreadable.map(|error| with_causes(&error));
-        Ok(restoration)
+        restored
+    }
+
+    /// As [`Self::of_archive`], in the caller's scope.
+    ///
+    /// # Errors
+    /// As [`Self::of_archive`].
+    pub fn read_archive<'a>(
+        archive: &'a Archive,
+        target: RestoreTarget,
+        scratch: ValueScratch,
+        on_progress: ProgressCallback<'a>,
+    ) -> BoxFuture<'a, Result<Self, RestoreFailure>> {
+        Box::pin(async move {
+            let (survey, cluster_id) = (ArchiveSurvey::take(archive).await?, archive.cluster_id());
+            let restoring = restore_surveyed(&survey, cluster_id, target, scratch, on_progress);
+            let (restored, findings) =
+                join(restoring, ArchiveFindings::read(&survey, cluster_id)).await;
+            let restored = restored?;
+            let RestoredState { store, last, epoch, reached, newest, entries, comparisons, .. } =
+                restored;
+            let kind = RestoreSourceKind::Archive {
+                newest_revision: newest.state.map_or(0, |state| state.revision),
+                newest_wall_ms: newest.wall_ms,
+                entries,
+                comparisons,
+            };
+            let mut used = UsedNumbers::default();
+            used.add_point(reached, newest.wall_ms);
+            used.add_epoch(epoch);
+            let origin =
+                RestoreOrigin { from: archive.location().to_owned(), kind, cluster_id, epoch };
+            let mut restoration = Self::new(store, last, newest.position.term, used, origin);
+            restoration.summary.is_after_archive = restored.is_after_archive;
+            restoration.summary.unreadable = restored.unreadable.map(|error| with_causes(&error));
+            restoration.consider(findings?);
+            Ok(restoration)
+        })
     }
 
     /// Restores a snapshot that was saved to a file, by this program or by etcd.
@@ -161,11 +182,11 @@ impl RestoredCluster {
         progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, SavedFileError> {
         let saved = saved_file::read(path, keys, read_etcd_database, scratch, progress).await?;
-        let reached = reached_since(saved.store.high_water_marks(), saved.store.wall_ms());
+        let used = UsedNumbers::of_store(&saved.store, saved.epoch);
         let from = path.display().to_string();
         let kind = RestoreSourceKind::File(saved.kind);
         let origin = RestoreOrigin { from, kind, cluster_id: saved.cluster_id, epoch: saved.epoch };
-        let mut restoration = Self::new(saved.store, saved.last, saved.last.term, reached, origin);
+        let mut restoration = Self::new(saved.store, saved.last, saved.last.term, used, origin);
         restoration.summary.omitted = saved.omitted;
         Ok(restoration)
     }
@@ -174,7 +195,7 @@ impl RestoredCluster {
         mut store: Store,
         last: LogPosition,
         term: u64,
-        reached: HighWaterMarks,
+        used: UsedNumbers,
         origin: RestoreOrigin,
     ) -> Self {
         store.record_origin(origin.cluster_id);
@@ -192,10 +213,32 @@ impl RestoredCluster {
             has_authentication: store.auth().is_enabled(),
             is_after_archive: false,
             unreadable: None,
-            revision_new: store.high_water_marks().max(reached).revision + EPOCH_JUMP,
+            revision_new: used.next_revision(),
+            epoch_new: used.next_epoch(),
             omitted: Vec::new(),
         };
-        Self { store, last, term, reached, summary }
+        let original = OriginalArchive::of(&store, origin.cluster_id);
+        Self { store, last, term, used, summary, original, findings: None }
+    }
+
+    /// Makes the new cluster begin above everything that an archive holds.
+    pub fn consider(&mut self, findings: ArchiveFindings) {
+        self.used.add(&findings.used);
+        self.summary.revision_new = self.used.next_revision();
+        self.summary.epoch_new = self.used.next_epoch();
+        self.findings = Some(findings);
+    }
+
+    /// What the restored state says of its archive; `None` if it has no stored rules.
+    #[must_use]
+    pub const fn original_archive(&self) -> Option<&OriginalArchive> {
+        self.original.as_ref()
+    }
+
+    /// What the archive holds, if that was read.
+    #[must_use]
+    pub const fn findings(&self) -> Option<&ArchiveFindings> {
+        self.findings.as_ref()
     }
 
     /// What was restored.
@@ -213,23 +256,25 @@ impl RestoredCluster {
         load_pairs(found.pairs).await.map_err(io::Error::other)
     }
 
-    /// Writes the new cluster into the directory `into`, which must not exist or be empty. The
-    /// caller validates `name`, that of its node.
+    /// The seed of the new cluster, whose first node is called `name`.
+    #[must_use]
+    pub fn into_seed(self, name: String) -> ClusterSeed {
+        let member = MemberRecord { name, ..MemberRecord::default() };
+        self.used.seed(self.store, self.last, self.term, member)
+    }
+
+    /// Writes the new cluster. The caller validates `name`, that of its node.
     ///
     /// # Errors
-    /// [`NewDirectoryError`]. Nothing is at `into` then that was not there before.
+    /// [`NewDirectoryError`].
     pub async fn create_cluster(
         self,
-        into: &Path,
+        destination: &Destination,
         name: String,
         progress: &Arc<dyn ProgressReporter>,
     ) -> Result<NewCluster, NewDirectoryError> {
-        check_destination(into)?;
-
-        let member = MemberRecord { name, ..MemberRecord::default() };
-        let Self { store, last, term, reached, summary } = self;
-        let seed = ClusterSeed { store, last, term, reached, epoch: summary.epoch, member };
-        new_cluster::create(into, seed, progress).await
+        destination.check()?;
+        new_cluster::create(destination, None, self.into_seed(name), progress).await
     }
 }
 
@@ -239,15 +284,6 @@ struct RestoreOrigin {
     kind: RestoreSourceKind,
     cluster_id: u64,
     epoch: u64,
-}
-
-/// The highest numbers that any cluster that continued from this state can have used.
-pub(crate) fn reached_since(reached: HighWaterMarks, wall_ms: u64) -> HighWaterMarks {
-    let age_ms = match wall_ms {
-        0 => UNKNOWN_ELAPSED_MS,
-        wall_ms => elapsed_at_most(wall_ms, wall_clock_ms()),
-    };
-    reachable_in(reached, age_ms)
 }
 
 /// Turns the steps of a restore into progress of one task after the other.
@@ -280,21 +316,5 @@ impl<'a> ProgressAdapter<'a> {
         }
         self.progress.advance(reached - done.1);
         done.1 = reached;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_older_a_state_is_the_further_the_revision_jumps() {
-        let reached = HighWaterMarks { sequence: 10, revision: 5 };
-        let hour_ago = wall_clock_ms() - 3_600_000;
-        let since = reached_since(reached, hour_ago);
-        assert!(since.revision >= 5 + 3_600_000 * 1_000);
-        assert!(reached_since(reached, 0).revision > since.revision);
-        // With a write in the future, any time may have passed.
-        assert_eq!(reached_since(reached, u64::MAX), reached_since(reached, 0));
     }
 }

@@ -21,13 +21,12 @@ impl Restorer<'_> {
         &mut self,
         at: usize,
     ) -> Result<Option<RestoredState>, RestoreFailure> {
-        let chains = &self.history.chains;
-        let (Some(opening), Some(before)) = (chains[at].opening.clone()?, chains[..at].last())
-        else {
-            return Ok(None);
-        };
+        let chain = self.history.chain(at).await?;
+        // The first chain has no opening.
+        let Some(opening) = chain.opening.clone()? else { return Ok(None) };
+        let before = self.history.chain(at - 1).await?;
         let ChainEnding::Ended(end, ended_at) = &before.ending else { return Ok(None) };
-        let initial = chains[at].archive.initial();
+        let initial = chain.archive.initial();
         let mut state = match initial.bases().await?.pop() {
             Some(name) => {
                 let base = initial.base(&name).await?;

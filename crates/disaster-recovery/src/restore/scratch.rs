@@ -58,7 +58,8 @@ impl ValueScratch {
     }
 
     /// Keeps all values in memory.
-    pub(crate) const fn none() -> Self {
+    #[must_use]
+    pub const fn none() -> Self {
         Self::new(PathBuf::new(), u64::MAX)
     }
 

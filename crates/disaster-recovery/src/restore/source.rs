@@ -2,14 +2,13 @@
 
 use std::{fmt, fs, io, path::PathBuf, str::FromStr, sync::Arc};
 
-use chrono::DateTime;
 use mainstay_object_store::{Environment, Location, OpenError, open};
-use mainstay_world::ObjectStore;
+use mainstay_world::{ObjectStore, Scope};
 
-use crate::{Archive, ArchiveError, EncryptedStore, EncryptionKeys};
-
-/// The most clusters that a message lists with their dates, each of which takes several calls.
-const DATED_MAX: usize = 20;
+use crate::{
+    Archive, ArchiveError, ArchiveFindings, ArchiveSurvey, EncryptedStore, EncryptionKeys,
+    restore::failure::time_text,
+};
 
 /// A cluster as an operator names it: by its decimal id, or by its hexadecimal directory in the
 /// archive. Sixteen decimal digits can be either; the archive decides.
@@ -17,11 +16,13 @@ const DATED_MAX: usize = 20;
 pub struct ClusterName {
     id: Option<u64>,
     directory: Option<u64>,
+    /// Whether it is an error if the archive does not have this cluster.
+    is_required: bool,
 }
 
 impl From<u64> for ClusterName {
     fn from(id: u64) -> Self {
-        Self { id: Some(id), directory: None }
+        Self { id: Some(id), directory: None, is_required: true }
     }
 }
 
@@ -36,7 +37,7 @@ impl FromStr for ClusterName {
         if id.or(directory).is_none() {
             return Err("it is a decimal cluster id, or a directory name of 16 hexadecimal digits");
         }
-        Ok(Self { id, directory })
+        Ok(Self { id, directory, is_required: true })
     }
 }
 
@@ -50,8 +51,19 @@ impl fmt::Display for ClusterName {
 }
 
 impl ClusterName {
-    fn among(self, clusters: &[u64]) -> Option<u64> {
-        [self.id, self.directory].into_iter().flatten().find(|id| clusters.contains(id))
+    /// The cluster with this id if the archive has it, and otherwise the only one there.
+    #[must_use]
+    pub const fn preferring(id: u64) -> Self {
+        Self { id: Some(id), directory: None, is_required: false }
+    }
+
+    /// The chain that it names, or the first one of the history that its cluster has archived.
+    fn chain_in(self, survey: &ArchiveSurvey) -> Option<u64> {
+        [self.id, self.directory].into_iter().flatten().find_map(|id| {
+            let history = survey.history_of(id)?;
+            let chain = history.chains.get(history.position_of(id).unwrap_or(0))?;
+            Some(chain.id)
+        })
     }
 }
 
@@ -121,17 +133,41 @@ impl RestoreSource {
         cluster: Option<ClusterName>,
         keys: &EncryptionKeys,
     ) -> Result<Self, SourceError> {
-        if let Location::Directory(path) = Location::parse(text).map_err(OpenError::from)? {
-            let found = fs::metadata(&path);
-            let found =
-                found.map_err(|source| SourceError::NotThere { path: path.clone(), source })?;
-            if found.is_file() {
-                return Ok(Self::File(path));
-            }
+        match file_at(text)? {
+            Some(path) => Ok(Self::File(path)),
+            None => archive_in(open_store(text, keys)?, cluster).await.map(Self::Archive),
         }
-        let store = EncryptedStore::around(open(text, &Environment::of_process())?, keys.clone());
-        archive_in(store, cluster).await.map(Self::Archive)
     }
+}
+
+impl ArchiveFindings {
+    /// Reads what the archive at `url` holds for a cluster or a chain. Failed calls are not retried,
+    /// because the caller can go on without the findings.
+    ///
+    /// # Errors
+    /// [`SourceError`].
+    pub async fn at_url(url: &str, id: u64, keys: &EncryptionKeys) -> Result<Self, SourceError> {
+        // Opening a directory that does not exist would create it.
+        file_at(url)?;
+        let archive = Archive::new(open_store(url, keys)?, id).without_retries();
+        let reading = async { Self::read(&ArchiveSurvey::take(&archive).await?, id).await };
+        Ok(Scope::production().run(reading).await?)
+    }
+}
+
+/// The path that `text` names, if that is a file. A path at which nothing is, is an error.
+fn file_at(text: &str) -> Result<Option<PathBuf>, SourceError> {
+    let Location::Directory(path) = Location::parse(text).map_err(OpenError::from)? else {
+        return Ok(None);
+    };
+    match fs::metadata(&path) {
+        Ok(found) => Ok(found.is_file().then_some(path)),
+        Err(source) => Err(SourceError::NotThere { path, source }),
+    }
+}
+
+fn open_store(url: &str, keys: &EncryptionKeys) -> Result<Arc<dyn ObjectStore>, OpenError> {
+    Ok(EncryptedStore::around(open(url, &Environment::of_process())?, keys.clone()))
 }
 
 /// The archive of the requested cluster, or of the only one.
@@ -140,44 +176,31 @@ async fn archive_in(
     cluster: Option<ClusterName>,
 ) -> Result<Archive, SourceError> {
     let location = store.location().to_owned();
-    let clusters = Archive::clusters(Arc::clone(&store)).await?;
-    let clusters = if cluster.is_none() && clusters.len() > 1 {
-        Archive::first_chains(Arc::clone(&store)).await?
-    } else {
-        clusters
-    };
-    let id = match (&clusters[..], cluster) {
-        ([], _) => return Err(SourceError::Empty { location }),
-        (_, Some(cluster)) => match cluster.among(&clusters) {
-            Some(id) => id,
-            None => {
-                let clusters = described(&store, &clusters).await;
-                return Err(SourceError::OtherCluster { location, cluster, clusters });
-            }
-        },
-        ([only], None) => *only,
-        (_several, None) => {
-            let clusters = described(&store, &clusters).await;
-            return Err(SourceError::Several { location, clusters });
+    let survey = ArchiveSurvey::take(&Archive::new(store, 0)).await?;
+    let named = cluster.and_then(|cluster| cluster.chain_in(&survey));
+    let required = cluster.filter(|cluster| cluster.is_required);
+    match (named, required, &survey.first_chains()[..]) {
+        (_, _, []) => Err(SourceError::Empty { location }),
+        (Some(id), _, _) | (None, None, &[id]) => Ok(survey.chain(id)),
+        (None, Some(cluster), _) => {
+            Err(SourceError::OtherCluster { location, cluster, clusters: described(&survey).await })
         }
-    };
-    Ok(Archive::new(store, id))
+        (None, None, _) => {
+            Err(SourceError::Several { location, clusters: described(&survey).await })
+        }
+    }
 }
 
-/// The clusters with their directories, and the times that they cover if those can be read.
-async fn described(store: &Arc<dyn ObjectStore>, clusters: &[u64]) -> String {
-    let time = |ms: u64| {
-        let time = DateTime::from_timestamp_millis(ms.cast_signed()).unwrap_or_default();
-        time.format("%Y-%m-%d %H:%M:%S")
+/// The clusters with their directories, and the time of their last write if that can be read.
+async fn described(survey: &ArchiveSurvey) -> String {
+    let ends = ArchiveFindings::read(survey, 0).await.map(|findings| findings.others);
+    let ends = ends.unwrap_or_default();
+    let describe = |id: u64| {
+        let end = ends.iter().find(|end| end.first_chain == id);
+        let written = end.map(|end| format!(", last written {}", time_text(end.wall_ms)));
+        format!("{id} (directory {id:016x}{})", written.unwrap_or_default())
     };
-    let mut texts = Vec::new();
-    for (at, id) in clusters.iter().enumerate() {
-        let archive = Archive::new(Arc::clone(store), *id).without_retries();
-        let span = if at < DATED_MAX { archive.time_span().await.ok().flatten() } else { None };
-        let dates = span.map(|(from, to)| format!(", {} to {} UTC", time(from), time(to)));
-        texts.push(format!("{id} (directory {id:016x}{})", dates.unwrap_or_default()));
-    }
-    texts.join(", ")
+    survey.first_chains().into_iter().map(describe).collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -198,14 +221,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_of_several_archives_must_be_named_and_they_are_listed_with_dates() {
+    async fn one_of_several_archives_must_be_named_and_they_are_listed() {
         let one = "0000000000000007/segments/00000000/0001";
         let two = "0000000000000009/bases/00000000000000000077-00000001797701400000-000000ab";
         assert_eq!(found(&[one, "pair/0000000000000008"], None).await, Ok(7));
         assert_eq!(found(&[one, two], Some("9")).await, Ok(9));
         let several = found(&[one, two], None).await.expect_err("which one?");
-        let list = "7 (directory 0000000000000007), 9 (directory 0000000000000009, 2026-12-19 \
-                    17:30:00 to 2026-12-19 17:30:00 UTC); name one with --cluster";
+        let list = "7 (directory 0000000000000007), 9 (directory 0000000000000009); name one with --cluster";
         assert!(several.ends_with(list), "{several}");
         let other = found(&[one], Some("8")).await.expect_err("not there");
         assert!(other.contains("no archive of cluster 8") && other.contains("but of 7"), "{other}");

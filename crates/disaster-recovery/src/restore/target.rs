@@ -127,6 +127,17 @@ impl RestoreTarget {
         }
     }
 
+    /// Whether the target is in a chain that begins at `opening`, or after it.
+    pub(super) fn lies_beyond(self, opening: &RestorePoint) -> bool {
+        match (self, self.time()) {
+            (_, Some(time)) => time.last_before > opening.sequence,
+            (Self::Revision(wanted), None) => {
+                opening.state.is_some_and(|state| wanted >= state.revision)
+            }
+            (_newest, None) => true,
+        }
+    }
+
     /// Whether everything up to `point` is wanted.
     pub(super) fn includes(self, point: &RestorePoint) -> bool {
         match self {

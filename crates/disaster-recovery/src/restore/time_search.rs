@@ -1,4 +1,4 @@
-//! Searches all chains of a history for a time, before anything is restored.
+//! Searches the chains of a history for a time, before anything is restored.
 //!
 //! Wall times can jump, so neither the names of bases nor the first later entry tell where a time
 //! is. Segments are sampled evenly instead, and then bisected wherever the verdict on their
@@ -32,7 +32,7 @@ const STEPS_READ_MAX: usize = 1_000;
 /// The segments that are read at once.
 const READS_AT_ONCE: usize = 8;
 
-/// The position of a chain in the history, and the number of a segment in it.
+/// The position of a chain among those that are searched, and the number of a segment in it.
 type SegmentKey = (usize, u64);
 
 /// What is kept of a segment.
@@ -54,7 +54,8 @@ pub(super) async fn locate(
     target: RestoreTarget,
 ) -> Result<RestoreTarget, RestoreFailure> {
     let RestoreTarget::Time(wall_ms) = target else { return Ok(target) };
-    let chains = history.chains.iter().map(|chain| chain.archive.clone()).collect();
+    let positions = history.reaching_back_to(wall_ms).await?;
+    let chains = positions.map(|position| history.archive(position).clone()).collect();
     let mut search = PointInTimeSearch { chains, samples: BTreeMap::new() };
     let mut keys = search.spread().await?;
     // Every round halves the distances between the segments that matter.
@@ -81,11 +82,12 @@ impl PointInTimeSearch {
     /// The first and the last segment of each chain, and evenly spaced ones between.
     async fn spread(&self) -> Result<Vec<SegmentKey>, ArchiveError> {
         let mut ranges = Vec::new();
-        for (at, chain) in self.chains.iter().enumerate() {
-            let Some(last) = chain.newest_segment(0).await? else { continue };
-            let first = chain.segments_after(0).await?.into_iter().min().unwrap_or(1);
-            ranges.push((at, first.min(last), last));
+        for chains in self.chains.chunks(READS_AT_ONCE) {
+            ranges.extend(try_join_all(chains.iter().map(first_and_last_segment)).await?);
         }
+        let ranges = ranges.into_iter().enumerate();
+        let ranges: Vec<_> =
+            ranges.filter_map(|(at, range)| range.map(|(first, last)| (at, first, last))).collect();
         let count: u64 = ranges.iter().map(|(_at, first, last)| last - first + 1).sum();
         let stride = usize::try_from(count.div_ceil(SAMPLES)).unwrap_or(usize::MAX);
         let keys = ranges.into_iter().flat_map(|(at, first, last)| {
@@ -139,6 +141,12 @@ impl PointInTimeSearch {
         let after = points.iter().find(is_after).or(points.last());
         NearestRestorePoints { before: before.copied(), after: after.copied() }
     }
+}
+
+async fn first_and_last_segment(chain: &Archive) -> Result<Option<(u64, u64)>, ArchiveError> {
+    let Some(last) = chain.newest_segment(0).await? else { return Ok(None) };
+    let first = chain.segments_after(0).await?.into_iter().min().unwrap_or(1);
+    Ok(Some((first.min(last), last)))
 }
 
 impl SegmentTimeSummary {

@@ -7,10 +7,13 @@
 //! A damaged or missing object does not end the verification: all are reported. A store that
 //! refuses, or a missing key, does, because it says nothing about the objects.
 
+use mainstay_roles::chain_id;
 use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{
-    archive::{Archive, ArchiveError, base::BaseSnapshot, lineage::ChainEnding},
+    archive::{
+        Archive, ArchiveError, base::BaseSnapshot, lineage::ChainEnding, survey::ArchiveSurvey,
+    },
     restore::{
         ProgressCallback, RestoreFailureCause, RestoreTarget, Restorer, SegmentReplay,
         history::History, scratch::ValueScratch,
@@ -44,11 +47,12 @@ pub fn verify<'a>(
     on_progress: ProgressCallback<'a>,
 ) -> BoxFuture<'a, Result<ArchiveVerification, ArchiveError>> {
     Box::pin(async move {
-        let history = &History::read(archive).await?;
-        let chains = history.chains.iter().map(|chain| chain.archive.cluster_id()).collect();
+        let survey = ArchiveSurvey::take(archive).await?;
+        let history = &History::beginning_with(&survey, archive.cluster_id()).await?;
+        let chains = (0..history.len()).map(|at| history.archive(at).cluster_id()).collect();
         let mut found = ArchiveVerification { chains, ..ArchiveVerification::default() };
         let mut follows_kept_end = false;
-        for at in 0..history.chains.len() {
+        for at in 0..history.len() {
             let scratch = &mut ValueScratch::temporary();
             let restorer = &mut Restorer { history, scratch, on_progress };
             follows_kept_end = found.chain(restorer, at, follows_kept_end).await?;
@@ -72,11 +76,11 @@ impl ArchiveVerification {
         follows_kept_end: bool,
     ) -> Result<bool, ArchiveError> {
         let history = restorer.history;
-        let (own, chain) = (&history.chains[at], &history.chains[at].archive);
+        let (own, chain) = (history.chain(at).await?, history.archive(at));
         let newest = chain.newest_segment(0).await?.unwrap_or(0);
         let oldest = chain.segments_after(0).await?.first().copied().unwrap_or(1);
         // Of a chain that has ended, retention deletes all segments but END, and later the bases.
-        let has_entries = newest >= oldest + u64::from(at + 1 < history.chains.len());
+        let has_entries = newest >= oldest + u64::from(at + 1 < history.len());
         let mut bases = Vec::new();
         for name in &own.bases {
             match chain.base(name).await {
@@ -108,8 +112,15 @@ impl ArchiveVerification {
             self.bases += 1;
             self.segments += if has_segments { end + 1 - base.next_segment } else { 0 };
         }
-        if let ChainEnding::Unknown(error) = &own.ending {
-            self.report(chain, error.clone().into())?;
+        match &own.ending {
+            ChainEnding::Unknown(error) => self.report(chain, error.clone().into())?,
+            ChainEnding::Ended(end, _at) if at + 1 < history.len() => {
+                let named = chain_id(end.successor, end.successor_epoch);
+                if named != history.archive(at + 1).cluster_id() {
+                    self.note(chain, format!("the chain {named:016x} that follows it is missing"));
+                }
+            }
+            _last => {}
         }
         Ok(has_entries || opening.is_some())
     }
@@ -121,11 +132,12 @@ impl ArchiveVerification {
         at: usize,
         end: u64,
     ) -> Result<(), ArchiveError> {
-        let chain = &restorer.history.chains[at].archive;
+        let own = restorer.history.chain(at).await?;
+        let chain = &own.archive;
         let opening = match restorer.opening(at).await {
             Ok(Some(opening)) => opening,
             // Earlier releases archive no initial base; the chain then begins with its first one.
-            Ok(None) if !restorer.history.chains[at].bases.is_empty() => return Ok(()),
+            Ok(None) if !own.bases.is_empty() => return Ok(()),
             Ok(None) => {
                 self.note(
                     chain,

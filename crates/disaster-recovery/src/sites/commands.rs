@@ -3,19 +3,28 @@
 use std::time::Duration;
 
 use mainstay_consensus::ProposeError;
-use mainstay_kv::{EPOCH_JUMP, Refusal, SiteEventKind, Store, Takeover};
+use mainstay_kv::{EPOCH_JUMP, Refusal, SiteEventKind, Store};
 use mainstay_roles::{
-    Change, Obstacle, Order, Outcome, Phase, REPLACEMENT_EPOCHS, Read, Step, WitnessState,
-    check_order, checked_loss_ms, outcome,
+    Change, Obstacle, Order, Outcome, Phase, Step, WitnessState, check_order, outcome,
 };
 use mainstay_world::{self as world, BoxFuture, Instant};
 
 use crate::sites::{
-    PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, deadline::ORDER_VALID_FOR, decision::Decision,
+    PROPOSAL_TIMEOUT, RoleChangePlan, SiteStepError, SiteView, Sites, deadline::ORDER_VALID_FOR,
+    decision::Decision,
 };
 
 /// How long an order is waited for: until one that was not carried out has expired.
 const COMPLETION_MAX: Duration = ORDER_VALID_FOR.saturating_add(Duration::from_secs(5));
+
+/// How long a switchover is waited for after the permit has expired, if the standby has not opened. With
+/// automatic failover, this site has taken over again by then.
+const OPENING_LATE_AFTER: Duration = Duration::from_secs(4);
+
+/// What to say when the standby of a switchover does not open.
+const SUCCESSOR_SILENT: &str = "this site has handed over, but the other site has not opened, so no \
+    site is known to take writes. Start the nodes of the other site, or run mainstay dr failover to make this \
+    site the primary again";
 
 /// How often its progress is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -44,25 +53,6 @@ fn no_quorum() -> RoleChangeError {
     RoleChangeError::Refused(
         "this site has no leader with a quorum; see mainstay status".to_owned(),
     )
-}
-
-/// What an order does.
-#[derive(Debug, Clone, Default)]
-pub struct RoleChangePlan {
-    /// Its steps, as clauses.
-    pub steps: Vec<String>,
-    /// Every write up to this revision is kept.
-    pub kept_revision: u64,
-    /// The longest time span of acknowledged writes that is lost, in milliseconds; `None` if there
-    /// is no bound.
-    pub loss_ms_max: Option<u64>,
-    /// The safeguard that is overridden.
-    pub overrides: Option<String>,
-    /// The time until the new primary takes writes; in a dry run, estimated from the latency of the
-    /// archive.
-    pub duration: Duration,
-    /// The epoch after it.
-    pub epoch: u64,
 }
 
 /// An order that this site can carry out, and that is not stored yet.
@@ -103,17 +93,19 @@ impl<'a> CheckedOrder<'a> {
 }
 
 impl Sites {
-    /// Checks an order, and carries it out unless it is a dry run.
+    /// Checks an order, and carries it out unless it is a dry run. A switchover can name the site that
+    /// it must lead `to`.
     ///
     /// # Errors
     /// [`RoleChangeError`].
-    pub fn order(
-        &self,
+    pub fn order<'a>(
+        &'a self,
         order: Order,
+        to: Option<&'a str>,
         dry_run: bool,
-    ) -> BoxFuture<'_, Result<RoleChangePlan, RoleChangeError>> {
+    ) -> BoxFuture<'a, Result<RoleChangePlan, RoleChangeError>> {
         Box::pin(async move {
-            let checked = self.check(order).await?;
+            let checked = self.check(order, to).await?;
             if dry_run { Ok(checked.plan) } else { checked.carry_out().await }
         })
     }
@@ -123,14 +115,23 @@ impl Sites {
     ///
     /// # Errors
     /// [`RoleChangeError::Refused`].
-    pub fn check(&self, order: Order) -> BoxFuture<'_, Result<CheckedOrder<'_>, RoleChangeError>> {
+    pub fn check<'a>(
+        &'a self,
+        order: Order,
+        to: Option<&'a str>,
+    ) -> BoxFuture<'a, Result<CheckedOrder<'a>, RoleChangeError>> {
         Box::pin(async move {
-            let mut decision = Decision::new(self, self.current_view().await?);
+            let view = self.current_view().await?;
+            if order == Order::Failback && self.has_name_of_first_primary(&view).await? {
+                return Err(Obstacle::IsHome.into());
+            }
+            let mut decision = Decision::new(self, view);
             let change = match decision.run(|facts| check_order(order, facts)).await {
                 Step::Change(change) => change,
                 Step::Wait(obstacle) => return Err(obstacle.into()),
                 other => unreachable!("an order is stored or refused, and not {other:?}"),
             };
+            to.map_or(Ok(()), |to| decision.check_successor(&change, to))?;
             let plan = decision.plan(order, &change).await?;
             Ok(CheckedOrder { order, decision, change, plan })
         })
@@ -148,15 +149,17 @@ impl Sites {
         stored: &Change,
     ) -> Result<(), RoleChangeError> {
         let deadline = Instant::now() + COMPLETION_MAX;
+        let opening_due =
+            Instant::now() + self.with_store_calls(before.permit_ttl() + OPENING_LATE_AFTER, 10);
         while Instant::now() < deadline {
             world::sleep(POLL_INTERVAL).await;
             let Some(view) = self.view().filter(|it| it.site.changes > before.site.changes) else {
                 continue;
             };
-            if view.phase == Phase::Standby
+            let awaits_successor = view.phase == Phase::Standby
                 && before.phase == Phase::Primary
-                && view.site.next_segment == 1
-            {
+                && view.site.next_segment == 1;
+            if awaits_successor {
                 // The new primary's report is awaited; the last response stays if this fails.
                 let _noted =
                     world::timeout(PROPOSAL_TIMEOUT, self.read_witness(&view, view.chain.home))
@@ -167,6 +170,13 @@ impl Sites {
             let state = self.observations().witness;
             let has_failed_over = self.has_failed_over(before, &view, &state);
             match outcome(stored, &self.facts(&view), has_failed_over, &state) {
+                Outcome::Pending
+                    if awaits_successor
+                        && state.permit.is_none()
+                        && Instant::now() > opening_due =>
+                {
+                    return Err(RoleChangeError::Unfinished(SUCCESSOR_SILENT.to_owned()));
+                }
                 Outcome::Pending => {}
                 Outcome::Done if view.phase != Phase::Primary => return Ok(()),
                 Outcome::Done => {
@@ -224,7 +234,7 @@ impl Sites {
             Phase::Primary => "this site is the primary, and is not known to take writes",
             Phase::Standby | Phase::HandingOver(_) => {
                 "the other site has become the primary, and is not known to take writes, or in a \
-                 drill to switch back"
+                 drill to switch back; if it is lost, run mainstay dr failover"
             }
             Phase::Replacing => {
                 "this cluster takes no writes yet, and goes on by itself; mainstay dr cancel works \
@@ -235,145 +245,5 @@ impl Sites {
         let cause = seen.error.or(seen.witness_error).map(|why| format!(" (last error: {why})"));
         let cause = cause.unwrap_or_default();
         RoleChangeError::Unfinished(format!("the change has not ended: {advice}{cause}"))
-    }
-}
-
-impl Decision<'_> {
-    /// Describes the `change` by which `order` is stored.
-    async fn plan(
-        &mut self,
-        order: Order,
-        change: &Change,
-    ) -> Result<RoleChangePlan, RoleChangeError> {
-        let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
-        let mut plan = RoleChangePlan {
-            kept_revision: self.sites.consensus().read(Store::revision),
-            // A change of roles makes about ten calls, and waits for one poll of the standby.
-            duration: self.sites.with_store_calls(Duration::from_millis(300), 10),
-            epoch: change.chain.epoch + 1,
-            ..RoleChangePlan::default()
-        };
-        match change.phase {
-            _ if matches!(order, Order::Cancel | Order::ForcedCancel) => {
-                plan.steps = self.cancellation()
-            }
-            Phase::Draining(to) | Phase::HandingOver(to) => {
-                let id = to.cluster_id;
-                plan.steps = texts(&[
-                    "this site stops taking writes, archives the rest and ends its chain",
-                    &format!(
-                        "cluster {id} applies the rest, opens at the same revision and takes the permit"
-                    ),
-                    "this site becomes its standby",
-                ]);
-                plan.steps.extend(
-                    to.is_drill.then(|| "the sites switch back in the same way".to_owned()),
-                );
-                (plan.loss_ms_max, plan.epoch) = (Some(0), plan.epoch + u64::from(to.is_drill));
-            }
-            Phase::TakingOver(takeover) => {
-                plan.steps = texts(&[
-                    if takeover == Takeover::Forced {
-                        NO_PERMIT
-                    } else {
-                        "this site takes the permit"
-                    },
-                    "it applies what the chain holds and ends the chain, which fences the old primary",
-                    "it opens with a higher revision; watches end as compacted, leases begin anew",
-                ]);
-                match checked_loss_ms(&self.facts) {
-                    Ok(bound) => plan.loss_ms_max = Some(bound),
-                    Err(Step::Wait(overridden)) => {
-                        plan.overrides = Some(overridden.cause());
-                        plan.steps.push(self.writes_given_up().await?);
-                    }
-                    Err(other) => unreachable!("the order was checked, and still needs {other:?}"),
-                }
-            }
-            _replacing => {
-                self.sites.check_encryption()?;
-                let rules = self.facts.rules;
-                let waits = rules.has_witness && !rules.has_left && !self.facts.is_witness_lost;
-                let (home, keys) =
-                    (change.chain.home, self.sites.consensus().read(Store::key_count));
-                let closes = format!(
-                    "this cluster closes the primary of the pair {home}, and waits for its permit to expire"
-                );
-                plan.steps = texts(&[
-                    if waits { &closes } else { NO_PERMIT },
-                    "it ends the pair's chain, whose points can still be restored",
-                    &format!(
-                        "it opens with its own state (keys: {keys}), and the other site is filled with that"
-                    ),
-                ]);
-                plan.overrides =
-                    Some("every write of the pair that this cluster lacks is lost".to_owned());
-                plan.duration += self.view.permit_ttl();
-                (plan.kept_revision, plan.epoch) = (0, change.chain.epoch + REPLACEMENT_EPOCHS);
-            }
-        }
-        Ok(plan)
-    }
-
-    fn cancellation(&self) -> Vec<String> {
-        let (back, doubt) = match self.view.phase {
-            Phase::Draining(_) => ("this site gives the switchover up, and takes writes again", None),
-            Phase::HandingOver(_) => (
-                "this site gives the switchover up, and takes writes again",
-                Some("its chain may have ended: the standby then opens, and the writes that this site acknowledges until it notices are lost"),
-            ),
-            phase => (
-                if phase == Phase::Replacing {
-                    "this site gives the failover up, and is fenced again"
-                } else {
-                    "this site gives the failover up, and stays the standby"
-                },
-                self.facts.read.tail.known().is_none().then_some(
-                    "whether it has closed the old primary already could not be checked; see mainstay dr status there",
-                ),
-            ),
-        };
-        [back].into_iter().chain(doubt).map(str::to_owned).collect()
-    }
-
-    /// Which writes a forced failover gives up, as far as archive and witness know of them.
-    async fn writes_given_up(&mut self) -> Result<String, Obstacle> {
-        let chain = self.view.chain;
-        let read = self
-            .run(|facts| facts.read.tail.require(Read::Tail(chain)).err().unwrap_or(Step::Idle));
-        if let Step::Wait(obstacle) = read.await {
-            return Err(obstacle);
-        }
-        let own = self.sites.consensus().read(Store::revision);
-        let lost = match self.tail.as_ref().and_then(|tail| tail.to.state).map(|it| it.revision) {
-            Some(archived) if archived > own => format!(
-                "after revision {archived}, and those after revision {own} that it cannot read from the archive"
-            ),
-            _ => format!("after revision {own}"),
-        };
-        let last = self.sites.observations().witness.primary.filter(|it| it.epoch == chain.epoch);
-        let reached = last.map_or("how far the primary has come is unknown".to_owned(), |last| {
-            let age_s = world::wall_clock_ms().saturating_sub(last.wall_ms) / 1_000;
-            format!("the primary reported revision {} {age_s} s ago", last.revision)
-        });
-        Ok(format!("it gives up all writes {lost}; {reached}"))
-    }
-}
-
-const NO_PERMIT: &str = "this site does not wait for the permit: a primary that still runs acknowledges \
-                         writes until it notices, and they are lost";
-
-impl Sites {
-    /// Refuses a replacement that would archive in the clear what the pair encrypts: a fenced cluster
-    /// stores the rules of its own options.
-    fn check_encryption(&self) -> Result<(), RoleChangeError> {
-        let recorded = self.observations().recorded_rules;
-        let encrypts = self.consensus().gate().pair().rules.key_in_use().is_some();
-        if encrypts || !recorded.is_some_and(|rules| rules.is_encrypted) {
-            return Ok(());
-        }
-        let why = "the pair encrypts its archive, and this cluster would not; put the key in the \
-                   first line of its key file, and restart it";
-        Err(RoleChangeError::Refused(why.to_owned()))
     }
 }

@@ -17,6 +17,7 @@ use crate::{
     archive::{
         lineage::reachable_in,
         point::{RestorePoint, StoreFingerprint, elapsed_at_most},
+        rules_record::Heir,
         segment::Segment,
         tail::ChainTail,
     },
@@ -24,7 +25,7 @@ use crate::{
         SiteStepError,
         deadline::ORDER_VALID_FOR,
         decision::{Decision, readable_segment},
-        lost_writes,
+        inheritance, lost_writes,
     },
 };
 
@@ -50,10 +51,20 @@ impl Decision<'_> {
         };
         // A cluster that is fenced again stores no epoch, and an order has not begun the next one.
         let event = event.map(|it| SiteEvent { epoch: it.epoch.max(change.chain.epoch), ..it });
-        let jump_above = match change.event {
+        let mut jump_above = match change.event {
             Some(Event::Opened(end)) if end.kind == ChainEndKind::Failover => self.numbers_used(),
             _ => None,
         };
+        let replaces_primary = (view.phase, change.phase) == (Phase::Replacing, Phase::Primary);
+        if replaces_primary {
+            // With retries, because the old primary is closed already.
+            let archive = sites.archiver().shared.archive(chain.id);
+            let archived = inheritance::findings(&archive, chain.home).await?.used.reachable_now();
+            jump_above = jump_above.map(|own| own.max(archived));
+            sites.observations().recorded_rules.iter().for_each(|record| {
+                sites.put_in_force(record, Heir::Replacement);
+            });
+        }
         let (role, takeover) = (change.phase.role(), change.phase.takeover());
         let stored = SiteChange {
             role,
@@ -64,7 +75,7 @@ impl Decision<'_> {
             ..view.site.change()
         };
         let mut upload = None;
-        if (view.phase, change.phase) == (Phase::Replacing, Phase::Primary) {
+        if replaces_primary {
             let written_by = Identity { cluster_id: chain.id, epoch: chain.epoch, ..view.identity };
             let bases = &sites.archiver().shared.bases;
             upload = Some(bases.prepare_initial(&sites.archive(chain.id), written_by).await);

@@ -4,29 +4,29 @@
 //! old one. It is *fenced*, and neither takes writes nor archives, until the witness and the archive
 //! have shown that no other cluster holds its site's name. From then on its own report and record
 //! say so, and either is enough for a restart.
+//!
+//! A fenced cluster without data becomes the standby, once the other site has taken over and has none.
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, TryStreamExt as _, future::select_ok, stream};
+use futures_util::future::select_ok;
 use mainstay_kv::Chain;
 use mainstay_roles::{Phase, WitnessState, chain_after};
 use mainstay_world::{self as world, BoxFuture, Instant, planted};
 
 use crate::{
-    ArchiveError,
-    archive::{
-        lineage::open_chains, object_names::cluster_of, rules_record::RulesRecord,
-        site_record::SiteRecord,
-    },
-    sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites},
+    ArchiveError, ArchiveSurvey,
+    archive::{rules_record::RulesRecord, site_record::SiteRecord},
+    sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, decision::Decision},
 };
 
 /// How long a cluster without a witness waits for its archive. It then takes writes, as it does in
 /// any outage of the archive, and is fenced later if it has to be.
 const UNCHECKED_MAX: Duration = Duration::from_secs(2);
 
-/// How many directories of the archive are listed at once.
-const LISTINGS_MAX: usize = 16;
+/// How old the last report of a standby must be before an empty cluster takes its place, by the wall
+/// clocks of both sites.
+const STANDBY_GONE_AFTER_MS: u64 = 10_000;
 
 impl Sites {
     pub(super) fn fence(&self, is_fenced: bool) {
@@ -87,9 +87,8 @@ async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64
         return Ok(None);
     }
     let archive = sites.archive(own.home);
-    let names = archive.first_of_each_directory("").await?;
-    let mut homes: Vec<u64> = names.iter().filter_map(|name| cluster_of(name)).collect();
-    homes.retain(|home| *home != own.home);
+    let survey = ArchiveSurvey::take(&archive).await?;
+    let others = || survey.histories().iter().filter(|history| history.home != own.home);
     let origin = view.site.chain.home;
     let mut taken = Vec::new();
     let mut witness_error = None;
@@ -100,7 +99,8 @@ async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64
         {
             let shares_store =
                 state.primary.as_ref().and_then(|last| last.store) == Some(own.store);
-            let is_related = home == origin || homes.contains(&home) || shares_store;
+            let is_related =
+                home == origin || shares_store || others().any(|history| history.home == home);
             if home != own.home && is_related && may_hold_name(home, &state, &name) {
                 taken.push(home);
             }
@@ -108,25 +108,27 @@ async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64
     }
     // A cluster that has archived here was admitted, or is older than this check.
     if archive.segments_after(0).await?.is_empty() {
-        let listings = stream::iter(homes).map(|home| SiteRecord::list(&archive, home));
-        let mut pairs = listings.buffered(LISTINGS_MAX);
-        while let Some(records) = pairs.try_next().await? {
-            let is_pair = records.iter().any(|record| record.is_paired);
-            let namesake = records.iter().find(|record| is_pair && record.site == own.site);
-            taken.extend(namesake.map(|record| record.home));
-        }
+        let pairs = others().filter(|history| history.is_paired());
+        let with_name =
+            pairs.filter(|pair| pair.sites.iter().any(|record| record.site == own.site));
+        taken.extend(with_name.map(|pair| pair.home));
     }
     let holder = if taken.contains(&origin) { Some(origin) } else { taken.first().copied() };
-    match (holder, witness_error) {
+    let holder = match (holder, witness_error) {
         // The archive alone can show that the name is taken, but not that it is free.
-        (None, Some(error)) => Err(error.into()),
+        (None, Some(error)) => return Err(error.into()),
         // A pair that was dissolved is one no longer, except to a cluster that would join it again.
         (Some(home), _) if !sites.consensus().gate().rules().is_paired => {
             let recorded = RulesRecord::newest(&archive, home).await?;
-            Ok(holder.filter(|_home| !recorded.is_some_and(|rules| rules.has_left)))
+            holder.filter(|_home| !recorded.is_some_and(|rules| rules.has_left))
         }
-        _ => Ok(holder),
+        _ => holder,
+    };
+    if holder.is_none() {
+        // The inherited rules must hold for the first write.
+        sites.inherit_rules().await?;
     }
+    Ok(holder)
 }
 
 /// The chain that the pair `home` writes now, or whose END names this cluster, as far as the archive
@@ -142,12 +144,18 @@ pub(super) async fn newest_chain(
     let last = state.and_then(|state| state.primary.as_ref()).filter(|it| it.cluster_id != own);
     let last = last.map(|last| last.replaces.as_deref().unwrap_or(last));
     let mut id = last.and_then(|last| last.chain).unwrap_or(home);
-    if last.is_none()
-        && sites.archive(id).tail(0).await?.is_none()
-        && let [only] = open_chains(&sites.archiver().store()).await?[..]
-    {
-        // The archive was moved after the first chain had ended.
-        id = only;
+    if last.is_none() {
+        let survey = ArchiveSurvey::take(&sites.archive(home)).await?;
+        let chains = survey.history_of(home).map_or(&[][..], |history| &history.chains);
+        match chains.last() {
+            Some(newest) => id = newest.id,
+            // An early release has moved the archive after the first chain had ended.
+            None => {
+                if let [only] = survey.open_chains().await?[..] {
+                    id = only;
+                }
+            }
+        }
     }
     let archive = sites.archive(id);
     let epoch = match archive.segments_after(0).await?.first() {
@@ -163,6 +171,34 @@ pub(super) async fn newest_chain(
         chain = chain_after(chain, &end);
     }
     Ok(chain)
+}
+
+/// The chain that a fenced cluster can follow as the standby of the pair `home`: it has no data, it has
+/// the name of a site that has been the primary, and the pair lacks a standby.
+pub(super) async fn chain_to_follow(
+    decision: &Decision<'_>,
+    home: u64,
+) -> Result<Option<u64>, ArchiveError> {
+    let Decision { sites, view, facts, .. } = decision;
+    let known = facts.read.witness.known().zip(facts.read.newest_chain.known());
+    let Some((state, chain)) = known.filter(|_known| !facts.has_own_data) else { return Ok(None) };
+    if !lacks_standby(state, &sites.name(), world::wall_clock_ms()) {
+        return Ok(None);
+    }
+    let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
+    let records = SiteRecord::list(&sites.archive(home), home).await?;
+    Ok(records.iter().any(|record| record.site == own.site).then_some(chain.id))
+}
+
+/// Whether a site of another name is the working primary, and no standby reports.
+fn lacks_standby(state: &WitnessState, name: &str, now_ms: u64) -> bool {
+    let Some(primary) = &state.primary else { return false };
+    let is_working = state.permit.is_some() && primary.replaces.is_none();
+    let has_standby = state.standby.as_ref().is_some_and(|standby| {
+        standby.cluster_id != primary.cluster_id
+            && now_ms.saturating_sub(standby.wall_ms) < STANDBY_GONE_AFTER_MS
+    });
+    is_working && primary.site != name && !has_standby
 }
 
 /// Whether the archive has the cluster's own record, or the witness its report; as soon as one says
@@ -190,7 +226,26 @@ fn may_hold_name(home: u64, state: &WitnessState, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mainstay_roles::SiteReport;
+    use mainstay_roles::{PrimaryLease, SiteReport};
+
+    #[test]
+    fn an_empty_cluster_takes_only_a_place_that_is_vacant_beside_a_working_primary() {
+        let report = |cluster_id, site: &str, wall_ms| {
+            Some(SiteReport { cluster_id, site: site.to_owned(), wall_ms, ..SiteReport::default() })
+        };
+        let held = Some(PrimaryLease { cluster_id: 2, epoch: 2, lease: 1, ttl_ms: 10_000 });
+        for (permit, primary, standby, is_vacant) in [
+            (held, report(2, "b", 0), None, true),
+            (held, report(2, "b", 0), report(2, "b", 59_000), true),
+            (held, report(2, "b", 0), report(1, "a", 40_000), true),
+            (held, report(2, "b", 0), report(1, "a", 59_000), false),
+            (held, report(1, "a", 0), None, false),
+            (None, report(2, "b", 0), None, false),
+        ] {
+            let state = WitnessState { permit, primary, standby, ..WitnessState::default() };
+            assert_eq!(lacks_standby(&state, "a", 60_000), is_vacant, "{state:?}");
+        }
+    }
 
     #[test]
     fn a_name_is_taken_by_either_site_and_by_a_lost_site_whose_name_is_unknown() {

@@ -47,6 +47,8 @@ pub struct SiteObservations {
     witness_endpoints: Vec<String>,
     /// The version of a primary's report that is older than one which this witness had before.
     outdated_version: Option<u64>,
+    /// When a pause of automatic failover ends that the witness has lost, in milliseconds since 1970.
+    pub(super) lost_pause_until_ms: Option<u64>,
     /// When the standby's report was last seen to change.
     standby_reported_at: Option<Instant>,
     /// On a standby's leader: the token of its newest proof, and when it last read the chain.
@@ -61,6 +63,11 @@ impl SiteObservations {
             state.version < self.witness.version || self.outdated_version == Some(state.version);
         self.outdated_version = (is_same && is_outdated).then_some(state.version);
         state.is_outdated = self.outdated_version.is_some();
+        if state.paused_until_ms.is_some() {
+            self.lost_pause_until_ms = None;
+        } else if !is_same || state.is_outdated {
+            self.lost_pause_until_ms = self.lost_pause_until_ms.or(self.witness.paused_until_ms);
+        }
         if !is_same {
             self.standby_reported_at = None;
         } else if state.standby != self.witness.standby {

@@ -1,14 +1,16 @@
 //! A pause of automatic failover, for maintenance.
 //!
 //! It is a key with a lease at the witness. So it ends by itself, either site can order it, and the
-//! transaction in which a standby takes the permit fails while it exists.
+//! transaction in which a standby takes the permit fails while it exists. If the witness is built anew
+//! or put back, the sites write the pause again.
 
 use std::time::Duration;
 
-use mainstay_roles::Obstacle;
-use mainstay_world::{BoxFuture, with_causes};
+use mainstay_roles::{Obstacle, WitnessState};
+use mainstay_world::{BoxFuture, wall_clock_ms, with_causes};
+use tracing::info;
 
-use crate::sites::{RoleChangeError, Sites};
+use crate::sites::{RoleChangeError, SiteView, Sites, WitnessClient, WitnessError};
 
 /// The shortest and the longest pause.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
@@ -34,6 +36,7 @@ impl Sites {
             }
             let view = self.current_view().await?;
             let witness = view.witness.as_ref().ok_or(Obstacle::NoWitness)?;
+            self.check_not_replaced().await.map_err(RoleChangeError::Refused)?;
             let step = duration.map_or("automatic failover is no longer paused".to_owned(), |it| {
                 format!("the standby does not take over by itself for {} s, or until mainstay dr resume", it.as_secs())
             });
@@ -64,5 +67,29 @@ impl Sites {
             }
             Err(refused("the report of the primary changed at every attempt; repeat this"))
         })
+    }
+
+    /// Writes the rest of a pause that the witness has lost, if this node leads. The primary does that
+    /// before its first report there, without which the standby does not take over.
+    pub(super) async fn restore_lost_pause(
+        &self,
+        view: &SiteView,
+        witness: &WitnessClient,
+        state: &WitnessState,
+    ) -> Result<(), WitnessError> {
+        let lost_until_ms = self.observations.borrow().lost_pause_until_ms;
+        let Some(until_ms) = lost_until_ms.filter(|_until| view.is_leader) else { return Ok(()) };
+        let left = Duration::from_millis(until_ms.saturating_sub(wall_clock_ms())).min(PAUSE_MAX);
+        if left >= PAUSE_MIN {
+            if !witness.pause(view.chain.home, state.version, Some(left)).await? {
+                return Ok(());
+            }
+            info!(
+                seconds = left.as_secs(),
+                "the witness had lost the pause, which was written again"
+            );
+        }
+        self.observations.send_modify(|seen| seen.lost_pause_until_ms = None);
+        Ok(())
     }
 }

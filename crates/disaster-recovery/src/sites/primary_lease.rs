@@ -119,6 +119,7 @@ impl LeaseRenewalLoop {
         let read_took = began.elapsed();
         self.update_archiver(view, state.as_ref().ok());
         let state = state?;
+        self.sites.restore_lost_pause(view, witness, &state).await?;
         if before != brief(&state) {
             self.sites.wake_reconciler.notify_one();
         }

@@ -9,7 +9,7 @@ use tracing::warn;
 
 use crate::sites::{
     PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, deadline::ChangeDeadline, decision::Decision,
-    replication::StandbyReplicator, seeding,
+    fencing, replication::StandbyReplicator, seeding,
 };
 
 /// The pause when there is nothing to do, and after a failure.
@@ -133,8 +133,12 @@ impl Memory {
                 Step::Note(event) => self.note(&decision, &event).await?,
                 Step::Barrier => return Ok(self.confirm_writes(sites, &view).await),
                 Step::Admit => sites.admit(),
-                Step::Join => seeding::join(sites, &view).await?,
+                Step::Join => seeding::join(sites, &view, sites.options.first_chain).await?,
                 Step::Fill => seeding::fill(sites, &view).await?,
+                Step::Wait(Obstacle::Fenced(home)) if view.is_leader => {
+                    let chain = fencing::chain_to_follow(&decision, home).await?;
+                    seeding::join(sites, &view, Some(chain.ok_or(Obstacle::Fenced(home))?)).await?;
+                }
                 Step::Wait(obstacle) => return Err(obstacle.into()),
                 Step::Idle | Step::Read(_) => {}
             }

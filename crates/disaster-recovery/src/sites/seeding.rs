@@ -10,15 +10,20 @@ use mainstay_kv::{
 use mainstay_world::Instant;
 
 use crate::{
-    archive::{lineage::open_chains, object_names::BaseSnapshotName},
+    ArchiveSurvey,
+    archive::object_names::BaseSnapshotName,
     sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites},
 };
 
 /// Bytes of a base in one entry: a few milliseconds of applying.
 const PIECE_BYTES: usize = 512 * 1024;
 
-/// Makes a new cluster the standby of a chain.
-pub(super) async fn join(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+/// Makes a new cluster the standby of `chain`, or else of the only chain that has not ended.
+pub(super) async fn join(
+    sites: &Sites,
+    view: &SiteView,
+    chain: Option<u64>,
+) -> Result<(), SiteStepError> {
     let blocked = |why: String| Err(SiteStepError::Blocked(why));
     // After a restart, the log may still hold keys.
     let is_current = sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok();
@@ -26,9 +31,9 @@ pub(super) async fn join(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
         return Ok(());
     }
     let location = sites.archiver().location();
-    let id = match sites.options.first_chain {
+    let id = match chain {
         Some(id) => id,
-        None => match open_chains(&sites.archiver().store()).await?[..] {
+        None => match ArchiveSurvey::take(&sites.archive(0)).await?.open_chains().await?[..] {
             [only] => only,
             [] => {
                 return blocked(format!(

@@ -13,7 +13,9 @@ use mainstay_client::{
     CallError, Client, ClientOptions, Credentials, Endpoint, PageRequest, TxnRequest,
 };
 use mainstay_consensus::Consensus;
-use mainstay_kv::{Compare, Delete, KeyRange, KeyValue, Operand, Operation, Put, Relation, Txn};
+use mainstay_kv::{
+    Compare, Delete, KeyRange, KeyValue, Operand, Operation, PairSite, Put, Relation, Txn,
+};
 use mainstay_roles::{PrimaryLease, PrimaryLeaseChange, SiteReport, WitnessState};
 use mainstay_world::{Net, wall_clock_ms, whole_ms, with_causes};
 use serde::{Serialize, de::DeserializeOwned};
@@ -84,9 +86,11 @@ impl WitnessClient {
         Some(self.client.with_options(options).sites_of_voters().await.ok()?.header.cluster_id)
     }
 
-    /// The cluster id of a witness that is not in use yet, if it responds and is independent.
+    /// The cluster id of a witness that is not in use yet, if it responds and is independent of both
+    /// sites.
     pub(crate) async fn probe(&self) -> Result<u64, WitnessError> {
         let cluster_id = self.read(0).await?.cluster_id;
+        self.check_independent_of(&self.consensus.gate().pair().rules.sites).await?;
         let found = join_all(self.endpoints.iter().map(|url| self.cluster_at(url))).await;
         // A node of the witness may be down.
         match self
@@ -137,23 +141,34 @@ impl WitnessClient {
         is_same.then_some(()).ok_or_else(|| WitnessError("another cluster responded".to_owned()))
     }
 
-    /// Refuses a witness that would be lost together with a site.
+    /// Refuses a witness that would be lost together with this site.
     async fn check(&self) -> Result<(), WitnessError> {
+        let (own_id, name) = (self.consensus.status().cluster_id, self.consensus.own_record().site);
+        let own = PairSite { cluster_id: own_id, name };
+        let first = PairSite { cluster_id: self.consensus.site().chain.home, name: String::new() };
+        let cluster_id = self.check_independent_of(&[own, first]).await?;
+        self.cluster_id.store(cluster_id, Relaxed);
+        self.compaction_due.store(2 * REVISIONS_KEPT, Relaxed);
+        Ok(())
+    }
+
+    /// The cluster id of the witness, unless it would be lost together with one of these sites.
+    async fn check_independent_of(&self, sites: &[PairSite]) -> Result<u64, WitnessError> {
         let witness = self.client.sites_of_voters().await.map_err(witness_error)?;
-        let (own, voters) = (self.consensus.own_record().site, witness.value.len());
-        let inside = witness.value.iter().filter(|site| !own.is_empty() && **site == own).count();
-        let sites = [self.consensus.status().cluster_id, self.consensus.site().chain.home];
-        let why = if voters == 0 {
+        let (cluster_id, voters) = (witness.header.cluster_id, witness.value.len());
+        if voters == 0 {
             return Err(WitnessError("it has no members yet".to_owned()));
-        } else if sites.contains(&witness.header.cluster_id) {
-            "it is the cluster of one of the sites".to_owned()
-        } else if 2 * inside >= voters {
-            format!("{inside} of its {voters} voters are in the site {own}")
-        } else {
-            self.cluster_id.store(witness.header.cluster_id, Relaxed);
-            self.compaction_due.store(2 * REVISIONS_KEPT, Relaxed);
-            return Ok(());
+        }
+        let dependence = |PairSite { cluster_id: id, name }: &PairSite| {
+            let inside =
+                witness.value.iter().filter(|site| !name.is_empty() && *site == name).count();
+            if *id == cluster_id {
+                return Some("it is the cluster of one of the sites".to_owned());
+            }
+            (2 * inside >= voters)
+                .then(|| format!("{inside} of its {voters} voters are in the site {name}"))
         };
+        let Some(why) = sites.iter().find_map(dependence) else { return Ok(cluster_id) };
         Err(WitnessError(format!(
             "{why}, and would be lost with it; give --witness a cluster of its own, with one node \
              in each site and one in a third place"

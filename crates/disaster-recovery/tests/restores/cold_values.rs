@@ -4,8 +4,8 @@ use std::{fs, path::Path, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_disaster_recovery::{
-    ProgressReporter, RestoreFailureCause, RestoreTarget, RestoredCluster, ValueScratch,
-    restore_within,
+    Destination, ProgressReporter, RestoreFailureCause, RestoreTarget, RestoredCluster,
+    ValueScratch, restore_within,
 };
 use mainstay_kv::{Command, KeyRange, Put, RangeQuery};
 use mainstay_test_support::temporary_directory;
@@ -71,7 +71,8 @@ async fn cold_values_can_be_read_and_become_value_files_of_the_new_cluster() {
     assert_eq!(found, pairs(&recorded.store));
 
     let into = directory.path().join("new");
-    let creating = restored.create_cluster(&into, "n1".to_owned(), &progress);
+    let destination = Destination::NewDirectory(into.clone());
+    let creating = restored.create_cluster(&destination, "n1".to_owned(), &progress);
     Box::pin(creating).await.expect("reads back as it was written");
     assert_eq!(names(directory.path()), ["new"]);
     assert!(names(&into).iter().any(|name| name.starts_with("values-")), "{:?}", names(&into));

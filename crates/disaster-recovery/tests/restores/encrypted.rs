@@ -18,7 +18,7 @@ fn opened(recorded: &Recorded, keys: EncryptionKeys) -> Archive {
 }
 
 /// Replaces the objects for whose names `is_chosen` holds by encrypted ones.
-async fn encrypt(recorded: &Recorded, key: &str, is_chosen: impl Fn(&str) -> bool) {
+pub(crate) async fn encrypt(recorded: &Recorded, key: &str, is_chosen: impl Fn(&str) -> bool) {
     let objects: &Arc<MemoryObjectStore> = &recorded.objects;
     let store = EncryptedStore::around(Arc::clone(objects) as _, keys(&[key]));
     for name in objects.names().iter().filter(|name| is_chosen(name)) {

@@ -3,6 +3,7 @@
 mod cold_values;
 mod encrypted;
 mod role_changes;
+mod survey;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -39,7 +40,10 @@ struct Recorded {
     /// The end of the last segment.
     cut: RestorePoint,
     entries: Vec<LogEntry>,
+    /// The number of chains so far.
+    chains: usize,
     segments: u64,
+    unbroken_since: u64,
     previous: Digest,
     /// All pairs after each entry, by the revision and time that it led to.
     states: Vec<(u64, u64, Vec<KeyValue>)>,
@@ -64,7 +68,9 @@ impl Recorded {
             last,
             cut,
             entries: Vec::new(),
+            chains: 1,
             segments: 0,
+            unbroken_since: 1,
             previous: Digest::default(),
             states: vec![(1, 0, Vec::new())],
             store,
@@ -107,9 +113,8 @@ impl Recorded {
 
     async fn add_segment(&mut self, to: RestorePoint, content: SegmentContent) {
         self.segments += 1;
-        let Self { written_by, segments: number, previous, cut: from, .. } = *self;
-        let segment =
-            Segment { written_by, number, previous, unbroken_since: 1, from, to, content };
+        let Self { written_by, segments: number, previous, unbroken_since, cut: from, .. } = *self;
+        let segment = Segment { written_by, number, previous, unbroken_since, from, to, content };
         let chain = Archive::new(Arc::clone(&self.objects) as _, written_by.cluster_id);
         let written = chain.create_segment(segment.into(), WAIT_TIMEOUT).await.expect("is written");
         self.previous = written.expect("the number is free");

@@ -4,8 +4,8 @@ use mainstay_disaster_recovery::{
     ChainEnd, ChainEndKind, Digest, RestoreTarget, SegmentContent, restore, verify,
 };
 use mainstay_kv::{Command, HighWaterMarks, SiteChange, SiteCommand, SiteRole};
+use mainstay_roles::chain_id;
 use mainstay_storage::{Identity, LogPosition};
-use mainstay_world::ObjectStore as _;
 
 use crate::{CLUSTER, Recorded, TERM, pairs, point, put, segment_name};
 
@@ -13,7 +13,7 @@ use crate::{CLUSTER, Recorded, TERM, pairs, point, put, segment_name};
 const SITES: [u64; 2] = [CLUSTER, 8];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum RoleChange {
+pub(crate) enum RoleChange {
     Switchover,
     Failover,
     /// A failover that gives up archived writes.
@@ -30,7 +30,7 @@ impl Recorded {
     }
 
     /// Three writes in five seconds, in two segments. The key of the first has a lease.
-    async fn work(&mut self) {
+    pub(crate) async fn work(&mut self) {
         self.time_ms += 1_700;
         self.write(Command::LeaseGrant { id: self.time_ms, ttl_ms: 600_000 });
         self.write(put("leased", "", self.time_ms));
@@ -42,8 +42,16 @@ impl Recorded {
         self.cut().await;
     }
 
+    /// Writes the records by which both clusters are known as the sites of one pair.
+    pub(crate) fn record_sites(&self) {
+        for site in SITES {
+            let name = format!("{CLUSTER:016x}/sites/{site:016x}-{site:016x}-{:016x}-paired", 0);
+            self.objects.overwrite(&name, "record".into());
+        }
+    }
+
     /// Ends the chain, and opens the next one at the other site.
-    async fn change_roles(&mut self, change: RoleChange) {
+    pub(crate) async fn change_roles(&mut self, change: RoleChange) {
         let mut kind = ChainEndKind::Failover;
         match change {
             RoleChange::Switchover => {
@@ -63,20 +71,19 @@ impl Recorded {
         }
         self.time_ms += 2_500;
         let epoch = self.written_by.epoch + 1 + u64::from(change == RoleChange::Replacement);
-        let history = self.archive.history().await.expect("is read");
-        let (successor, wall_ms) = (SITES[history.len() % 2], self.wall_ms());
+        let (successor, wall_ms) = (SITES[self.chains % 2], self.wall_ms());
         let end = ChainEnd { successor, successor_epoch: epoch, wall_ms, kind };
         self.add_segment(self.cut, SegmentContent::End(end)).await;
 
-        let next = self.archive.history().await.expect("is read").pop().expect("has chains");
-        self.written_by = Identity { cluster_id: next.cluster_id(), node_id: 1, epoch };
+        self.chains += 1;
+        self.written_by = Identity { cluster_id: chain_id(successor, epoch), node_id: 1, epoch };
         (self.segments, self.previous) = (0, Digest::default());
         // The log of the other site has indexes of its own.
         self.last = LogPosition { index: 3, term: TERM };
         let reached = self.store.high_water_marks();
         if change == RoleChange::Replacement {
             self.store = self.restored(RestoreTarget::Revision(3)).await.store;
-            self.base_in(&format!("{:016x}/initial", next.cluster_id())).await;
+            self.base_in(&format!("{:016x}/initial", self.written_by.cluster_id)).await;
         }
         self.open(kind, reached);
         self.last.index += 1;
@@ -222,8 +229,7 @@ async fn the_newest_point_is_refused_if_the_end_of_an_earlier_chain_is_gone() {
     recorded.work().await;
     recorded.change_roles(RoleChange::Failover).await;
     recorded.work().await;
-    let record = format!("{CLUSTER:016x}/sites/{:016x}-{:016x}-{:016x}-paired", SITES[1], 0, 0);
-    recorded.objects.create(&record, "record".into()).await.expect("is new");
+    recorded.record_sites();
     recorded.spoil(&segment_name(3), Vec::clear).await;
     let refusal = recorded.refused(RestoreTarget::Newest).await.to_string();
     assert!(refusal.contains(&segment_name(3)), "{refusal}");

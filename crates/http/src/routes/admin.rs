@@ -159,6 +159,11 @@ fn site_routes() -> ApiRouter {
         site_command(pair::apply, "applyPairOptions", "Makes the voters' options the rules");
     let witness =
         site_command(pair::move_witness, "moveWitness", "Makes both sites use another witness");
+    let check_witness = site_command(
+        pair::check_witness,
+        "checkWitness",
+        "Says whether this site can use a witness",
+    );
     let leave = site_command(pair::leave, "leavePair", "Goes on without standby and witness");
     ApiRouter::default()
         .route("/", [get(sites::get, "site", "Describes the role of this site").or(&[409])])
@@ -173,6 +178,7 @@ fn site_routes() -> ApiRouter {
         .route("/pair", [get(pair::get, "pair", "Describes the stored rules of the pair")])
         .route("/pair/apply", [apply])
         .route("/pair/witness", [witness])
+        .route("/pair/witness/check", [check_witness])
         .route("/pair/leave", [leave])
 }
 

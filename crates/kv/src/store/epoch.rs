@@ -65,10 +65,16 @@ impl Store {
         // The new cluster has no role in a pair of sites, but remembers which one it comes from.
         let chain = Chain { home: self.site.chain.home, ..Chain::default() };
         (self.site, self.fill) = (Arc::new(Site { chain, ..Site::default() }), None);
-        // Its own options say which archive and which pair it belongs to.
+        // Its own options say which archive it uses, and it inherits the rules from there.
         self.set_pair(None);
         self.set_losses(Vec::new());
         self.jump_above(high_water_marks);
+    }
+
+    /// Sets the wall time of a store that has just begun an epoch. How far a later epoch jumps depends
+    /// on the time since then, and would otherwise count the time before it twice.
+    pub const fn restart_wall_clock(&mut self, wall_ms: u64) {
+        (self.wall_ms, self.wall_max_ms) = (wall_ms, wall_ms);
     }
 
     /// Deletes `keys` and frees all history, whatever the settings say. That leaves no trace of

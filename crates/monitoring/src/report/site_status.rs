@@ -55,7 +55,8 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
         site: sites.name(),
         cluster_id: own.cluster_id,
         role: role.to_owned(),
-        epoch: own.epoch.max(site.chain.epoch),
+        // Both sites count the epochs of their chains, whatever those of their clusters are.
+        epoch: if site.chain.id == 0 { own.epoch } else { site.chain.epoch },
         revision: consensus.read(Store::revision),
         open: consensus.is_site_open(),
         leads: own.leader == Some(own.node_id),

@@ -83,6 +83,7 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ("setPairRules", "/v1/dr/pair/rules?", r#"{"archive_days":3}"#, 409),
     ("applyPairOptions", "/v1/dr/pair/apply?", "", 409),
     ("moveWitness", "/v1/dr/pair/witness?", r#"{"endpoints":["127.0.0.1:1"]}"#, 409),
+    ("checkWitness", "/v1/dr/pair/witness/check?", r#"{"endpoints":["127.0.0.1:1"]}"#, 409),
     ("leavePair", "/v1/dr/pair/leave?", r#"{"force":true}"#, 409),
     ("changeSettings", "/v1/cluster/settings?", r#"{"heartbeat_ms":900}"#, 400),
     ("changeSettings", "/v1/cluster/settings?", r#"{"read_only":true}"#, 200),

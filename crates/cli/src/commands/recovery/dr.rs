@@ -1,11 +1,12 @@
 //! `mainstay dr`: a primary and its standby.
 //!
-//! The endpoints may name nodes of both sites. All are asked, and an order goes to the site that it
-//! is meant for.
+//! The endpoints may name nodes of both sites. The `router` asks all of them, and finds the site that a
+//! command is meant for.
 
 mod pair;
+mod router;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use mainstay_client::{
@@ -14,8 +15,9 @@ use mainstay_client::{
 use mainstay_world::whole_ms;
 use serde_json::json;
 
+use self::router::{Recipient, SiteRouter};
 use crate::{
-    commands::{node_timeout::ask_each_endpoint, recovery::recover::is_confirmed},
+    commands::recovery::recover::is_confirmed,
     exit::{CommandRefused, Exit, SiteOrderOutcomeUnknown},
     output::{
         Output,
@@ -41,7 +43,7 @@ enum DrCommand {
     /// List failovers, switchovers and drills with their RTO and RPO
     History,
     /// Make the standby the primary, without losing a write
-    Switchover(DryRunArguments),
+    Switchover(SwitchoverArguments),
     /// Make the standby the primary in place of a lost one
     Failover {
         #[command(flatten)]
@@ -55,7 +57,7 @@ enum DrCommand {
         yes: bool,
     },
     /// Switch over to the site that was the first primary
-    Failback(DryRunArguments),
+    Failback(SwitchoverArguments),
     /// Switch over and back, as a test
     Drill(DryRunArguments),
     /// Take back a switchover or an ordered failover that has not taken effect
@@ -87,10 +89,14 @@ struct DryRunArguments {
     dry_run: bool,
 }
 
-/// A site, and a client of the node that described it.
-struct SiteProbe {
-    client: Client,
-    status: SiteStatus,
+#[derive(Debug, Args)]
+struct SwitchoverArguments {
+    /// The site that is to be the primary, by its name or cluster id. If it is the primary already,
+    /// the command succeeds and changes nothing
+    #[arg(long, value_name = "SITE")]
+    to: Option<String>,
+    #[command(flatten)]
+    rehearsal: DryRunArguments,
 }
 
 impl DrArguments {
@@ -120,87 +126,111 @@ pub(crate) async fn run(
 }
 
 async fn dispatch(arguments: DrArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let (order, DryRunArguments { dry_run }, force, yes) = match arguments.command {
-        DrCommand::Status => return status(&probe_all(client).await?, output),
-        DrCommand::History => return history(&probe_all(client).await?, output),
-        DrCommand::Pair(arguments) => return pair::run(arguments, client, output).await,
+    let router = match arguments.command {
+        // A node without an archive is no site, but has the rules and can change them.
+        DrCommand::Pair(_) => SiteRouter::probe(client).await,
+        _ => SiteRouter::find(client).await?,
+    };
+    match arguments.command {
+        DrCommand::Pair(arguments) => pair::run(arguments, &router, client, output).await,
+        DrCommand::Status => status(&router, output),
+        DrCommand::History => history(&router.statuses(), output),
         DrCommand::Cancel { rehearsal: DryRunArguments { dry_run }, force } => {
-            let site = with_role(client, &["taking_over", "closed", "filling"]).await?;
-            return pair::print_plan(
+            let site = &router.route(Recipient::SiteInChange).await?.client;
+            pair::print_plan(
                 &site.cancel_order(SiteRequest { dry_run, force }).await?.value,
                 output,
-            );
+            )
         }
         DrCommand::Pause { duration, rehearsal } => {
-            let (site, mut request) =
-                (with_role(client, &["standby", "primary"]).await?, PauseRequest::default());
+            let site = &router.route(Recipient::EitherSite).await?.client;
+            let mut request = PauseRequest::default();
             (request.duration_ms, request.dry_run) = (Some(whole_ms(duration)), rehearsal.dry_run);
-            return pair::print_plan(&site.pause_failover(&request).await?.value, output);
+            pair::print_plan(&site.pause_failover(&request).await?.value, output)
         }
         DrCommand::Resume(DryRunArguments { dry_run }) => {
-            let site = with_role(client, &["standby", "primary"]).await?;
-            return pair::print_plan(&site.resume_failover(dry_run).await?.value, output);
+            let site = &router.route(Recipient::EitherSite).await?.client;
+            pair::print_plan(&site.resume_failover(dry_run).await?.value, output)
         }
-        DrCommand::Switchover(rehearsal) => (SiteCommand::Switchover, rehearsal, false, true),
-        DrCommand::Failback(rehearsal) => (SiteCommand::Failback, rehearsal, false, true),
-        DrCommand::Drill(rehearsal) => (SiteCommand::Drill, rehearsal, false, true),
-        DrCommand::Failover { rehearsal, force, yes } => {
-            (SiteCommand::Failover, rehearsal, force, yes)
+        DrCommand::Switchover(arguments) => {
+            switch_over(&router, SiteCommand::Switchover, arguments, output).await
         }
+        DrCommand::Failback(arguments) => {
+            switch_over(&router, SiteCommand::Failback, arguments, output).await
+        }
+        DrCommand::Drill(rehearsal) => {
+            let arguments = SwitchoverArguments { to: None, rehearsal };
+            switch_over(&router, SiteCommand::Drill, arguments, output).await
+        }
+        DrCommand::Failover { rehearsal: DryRunArguments { dry_run }, force, yes } => {
+            fail_over(&router, SiteRequest { dry_run, force }, yes, output).await
+        }
+    }
+}
+
+/// Orders a switchover, a failback or a drill at the primary.
+async fn switch_over(
+    router: &SiteRouter,
+    order: SiteCommand,
+    SwitchoverArguments { to, rehearsal: DryRunArguments { dry_run } }: SwitchoverArguments,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let site = router.route(Recipient::Primary).await?;
+    let plan = match &to {
+        Some(to) => site.client.switch_over_to(to, dry_run).await?.value,
+        None => site.client.order_site(order, SiteRequest { dry_run, force: false }).await?.value,
     };
-    let sites = probe_all(client).await?;
-    let is_fenced = |site: &SiteProbe| site.status.role == "fenced";
-    if force && sites.len() > 1 && sites.iter().any(is_fenced) {
+    let own = label(&site.status.site, site.status.cluster_id);
+    if to.is_some() && plan.epoch == site.status.epoch {
+        let text = format!("Nothing was changed: {own} is the primary already.");
+        return print_plan(&plan, &text, output);
+    }
+    let primary = if order == SiteCommand::Drill {
+        own
+    } else {
+        // A standby that has only just begun to report was not known when the primary was probed.
+        let other = match site.status.other.clone() {
+            None => site.client.site().await.ok().and_then(|status| status.value.other),
+            known => known,
+        };
+        other.map_or("the other site".to_owned(), |other| label(&other.site, other.cluster_id))
+    };
+    print_plan(&plan, &describe(&plan, &primary), output)
+}
+
+async fn fail_over(
+    router: &SiteRouter,
+    request: SiteRequest,
+    is_confirmed_already: bool,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let sites = router.statuses();
+    if request.force && sites.len() > 1 && sites.iter().any(|site| site.role == "fenced") {
         let why = "a fenced cluster is among the endpoints, and a forced failover to it replaces the \
                    data of the others; nothing was done. Name only the endpoints of the site that \
                    is to take over";
         return Err(CommandRefused(why.to_owned()).into());
     }
-    // If no site has the required role, the first one is asked: its refusal says what to do.
-    let is_meant = |site: &&SiteProbe| {
-        !is_fenced(site) && (site.status.role == "primary") != (order == SiteCommand::Failover)
-    };
-    let newest = sites.iter().filter(is_meant).max_by_key(|site| site.status.epoch);
-    let client = &newest.unwrap_or(&sites[0]).client;
-    if force && !dry_run {
-        let plan = client.order_site(order, SiteRequest { dry_run: true, force }).await?.value;
-        note(&preview(&plan));
-        if !yes && !is_confirmed("Fail over")? {
+    let site = router.route(Recipient::Standby).await?;
+    if request.force && !request.dry_run {
+        let rehearsal = SiteRequest { dry_run: true, ..request };
+        note(&preview(&site.client.order_site(SiteCommand::Failover, rehearsal).await?.value));
+        if !is_confirmed_already && !is_confirmed("Fail over")? {
             return Err(CommandRefused("not confirmed: nothing was done".to_owned()).into());
         }
     }
-    let plan = client.order_site(order, SiteRequest { dry_run, force }).await?.value;
-    line(&if output == Output::Json { json!(plan).to_string() } else { describe(&plan) })?;
+    let plan = site.client.order_site(SiteCommand::Failover, request).await?.value;
+    let primary = label(&site.status.site, site.status.cluster_id);
+    print_plan(&plan, &describe(&plan, &primary), output)
+}
+
+fn print_plan(plan: &SitePlan, text: &str, output: Output) -> anyhow::Result<Exit> {
+    line(&if output == Output::Json { json!(plan).to_string() } else { text.to_owned() })?;
     Ok(Exit::Done)
 }
 
-/// A client of the site with the first of these roles that any has; else of any site.
-async fn with_role(client: &Client, roles: &[&str]) -> anyhow::Result<Client> {
-    let sites = probe_all(client).await?;
-    let found = roles.iter().find_map(|role| sites.iter().find(|site| site.status.role == *role));
-    Ok(found.unwrap_or(&sites[0]).client.clone())
-}
-
-/// The status of each site among the endpoints, from its leader if that answers; never empty.
-async fn probe_all(client: &Client) -> anyhow::Result<Vec<SiteProbe>> {
-    let responses = ask_each_endpoint(client, Client::site).await.into_iter();
-    let mut answers: Vec<SiteProbe> =
-        responses.map(|(client, response)| SiteProbe { client, status: response.value }).collect();
-    if answers.is_empty() {
-        // Retry with the regular client, for the same timeout and error as in any other command.
-        answers.push(SiteProbe { client: client.clone(), status: client.site().await?.value });
-    }
-    answers
-        .sort_by_key(|probes| (probes.status.epoch, probes.status.leads, probes.status.revision));
-    let best: BTreeMap<_, _> =
-        answers.into_iter().map(|probes| (probes.status.cluster_id, probes)).collect();
-    let mut sites: Vec<SiteProbe> = best.into_values().collect();
-    sites.sort_by_key(|probes| probes.status.site.clone());
-    Ok(sites)
-}
-
-fn status(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
-    let sites: Vec<&SiteStatus> = sites.iter().map(|probes| &probes.status).collect();
+fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
+    let sites = router.statuses();
     if output == Output::Json {
         return line(&json!({ "sites": sites }).to_string()).map(|()| Exit::Done);
     }
@@ -217,6 +247,11 @@ fn status(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
             duration(site.permit_ms),
             site.failover.clone(),
         ]);
+        if router.is_replaced(site.cluster_id) {
+            remarks.push(format!(
+                "{name} is in an earlier epoch: it has been replaced, and does not know it yet."
+            ));
+        }
         if site.role == "standby" {
             remarks
                 .push(format!("A failover to {name} {}.", loss(site.revision, site.loss_ms_max)));
@@ -243,9 +278,9 @@ fn status(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn history(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
+fn history(sites: &[&SiteStatus], output: Output) -> anyhow::Result<Exit> {
     let mut events = Vec::new();
-    for SiteProbe { status, .. } in sites {
+    for status in sites {
         events.extend(
             status.history.iter().map(|event| (name(&status.site, status.cluster_id), event)),
         );
@@ -282,13 +317,17 @@ fn history(sites: &[SiteProbe], output: Output) -> anyhow::Result<Exit> {
     Ok(Exit::Done)
 }
 
-fn describe(plan: &SitePlan) -> String {
+/// The result of an order after which the site `primary` takes writes.
+fn describe(plan: &SitePlan, primary: &str) -> String {
     if plan.dry_run {
         return format!("{}\nNothing was changed.", preview(plan));
     }
     let (loss, ms, epoch) =
         (loss(plan.kept_revision, plan.loss_ms_max), plan.duration_ms, plan.epoch);
-    format!("The primary takes writes in epoch {epoch}, after {ms} ms. The change {loss}.")
+    format!(
+        "The primary takes writes in epoch {epoch}, after {ms} ms. The change {loss}.\n\
+         The primary is now {primary}."
+    )
 }
 
 fn preview(plan: &SitePlan) -> String {
@@ -316,6 +355,11 @@ fn loss(revision: u64, loss_ms_max: Option<u64>) -> String {
 
 fn name(site: &str, cluster_id: u64) -> String {
     if site.is_empty() { cluster_id.to_string() } else { site.to_owned() }
+}
+
+/// What to call a site in a sentence.
+fn label(site: &str, cluster_id: u64) -> String {
+    if site.is_empty() { format!("cluster {cluster_id}") } else { format!("site {site}") }
 }
 
 fn duration(ms: Option<u64>) -> String {

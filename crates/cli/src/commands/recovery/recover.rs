@@ -9,7 +9,7 @@
 mod findings;
 mod new_addresses;
 
-pub(crate) use self::findings::{done, new_cluster_json};
+pub(crate) use self::findings::{done, new_cluster_json, replaced_files};
 
 use std::{
     io::{self, BufRead as _, Write as _},
@@ -22,13 +22,18 @@ use futures_util::future::join_all;
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, ClientOptions, Endpoint};
 use mainstay_disaster_recovery::{
-    ProgressReporter,
+    Destination, ProgressReporter,
     quorum_loss::{QuorumRecovery, RecoveryReport, RunningMember},
 };
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_world::Net;
 
+use self::findings::RecoveryPlan;
 use crate::{
+    commands::recovery::{
+        archive_comparison::ArchiveComparison, backup::KeyFileArgument,
+        original_node::OriginalNodeArguments,
+    },
     exit::{CommandRefused, Exit, UsageError},
     flags::cluster::ClusterArguments,
     output::{
@@ -40,15 +45,20 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(
     after_help = "Give the data directories of all nodes that are left, copied to this machine if \
-    need be: the one\nwhose log goes furthest is used, and none of them is changed. Then start the \
-    new node and\nlet others join it. docs/runbook/lost-quorum.md has the whole procedure.\n\nIf all nodes have their data but new addresses, use --new-addresses on each \
+    need be: the one\nwhose log goes furthest is used, and compared with the archive. None of them is changed, except\nthat --config puts the new cluster into the directory of that node. \
+    Then start the new node and\nlet others join it. docs/runbook/lost-quorum.md has the whole procedure.\n\nIf all nodes have their data but new addresses, use --new-addresses on each \
     directory, which\nkeeps the cluster: docs/runbook/new-addresses.md."
 )]
 pub(crate) struct RecoverArguments {
-    /// The data directory of a stopped node; give all that are left
-    #[arg(long = "data-dir", value_name = "DIR", required = true)]
+    /// The data directory of a stopped node; give all that are left [default: that of --config]
+    #[arg(long = "data-dir", value_name = "DIR", required_unless_present = "config")]
     data_dirs: Vec<PathBuf>,
-    /// Where the new cluster's first node gets its data directory [default: the best DIR.recovered]
+    #[command(flatten)]
+    node: OriginalNodeArguments,
+    #[command(flatten)]
+    key_file: KeyFileArgument,
+    /// Where the new cluster's first node gets its data directory [default: that of --config, or the
+    /// best DIR.recovered]
     #[arg(long, value_name = "DIR")]
     into: Option<PathBuf>,
     /// What to call that node [default: as the node of the best directory]
@@ -59,7 +69,7 @@ pub(crate) struct RecoverArguments {
         long,
         value_name = "NAME=HOST:PORT,...",
         value_delimiter = ',',
-        conflicts_with_all = ["into", "name", "force", "accept_loss"]
+        conflicts_with_all = ["into", "name", "force", "accept_loss", "archive"]
     )]
     new_addresses: Vec<String>,
     /// Show what was found and what may be lost, and do nothing
@@ -77,7 +87,7 @@ pub(crate) struct RecoverArguments {
 }
 
 pub(crate) async fn run(
-    arguments: RecoverArguments,
+    mut arguments: RecoverArguments,
     cluster: &ClusterArguments,
 ) -> anyhow::Result<Exit> {
     let output = cluster.output;
@@ -90,18 +100,19 @@ pub(crate) async fn run(
         let why = "--new-addresses takes one --data-dir: run the command for each directory";
         return Err(UsageError(why.to_owned()).into());
     }
+    let node = arguments.node.read(&arguments.key_file)?;
+    if arguments.data_dirs.is_empty() {
+        arguments.data_dirs.extend(node.data_dir());
+    }
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let node_dirs = arguments.data_dirs.iter().map(|path| find_node_dir(path));
     let node_dirs = node_dirs.collect::<Result<Vec<_>, _>>()?;
-    let survey = if arguments.accept_loss {
+    let mut survey = if arguments.accept_loss {
         QuorumRecovery::of_intact_prefixes(&node_dirs, &progress).await?
     } else {
         QuorumRecovery::of(&node_dirs, &progress).await?
     };
-    let mut findings = survey.report();
-    for (found, given) in findings.directories.iter_mut().zip(&arguments.data_dirs) {
-        found.path.clone_from(given);
-    }
+    let findings = report(&survey, &arguments);
     let damage = findings::damage(&findings).filter(|_damage| !arguments.accept_loss);
     if relocates {
         if let Some(damage) = damage {
@@ -112,10 +123,18 @@ pub(crate) async fn run(
         }
         return Box::pin(new_addresses::run(survey, &arguments, cluster)).await;
     }
+    let configured = node.destination(arguments.into.clone())?;
+    let is_configured = configured.is_some() && arguments.into.is_none();
     let best = &findings.directories[findings.best].path;
-    let into = arguments.into.clone().unwrap_or_else(|| recovered_beside(best));
+    let destination =
+        configured.unwrap_or_else(|| Destination::NewDirectory(recovered_beside(best)));
+    let original = survey.original_archive();
+    let archive = ArchiveComparison::read(&node, original.as_ref(), findings.cluster_id).await;
+    archive.findings().iter().for_each(|findings| survey.consider(findings));
+    let plan =
+        RecoveryPlan { findings: report(&survey, &arguments), original, archive, destination };
     if output != Output::Json {
-        line(findings::text(&findings, &into).trim_end())?;
+        line(plan.text().trim_end())?;
     }
     if let Some(damage) = damage {
         let why = format!(
@@ -125,6 +144,48 @@ pub(crate) async fn run(
         );
         return Err(CommandRefused(why).into());
     }
+    check_old_cluster(&survey, &findings, arguments.force, cluster).await?;
+    if arguments.dry_run {
+        if output == Output::Json {
+            show_json(&plan.json(None))?;
+        }
+        return Ok(Exit::Done);
+    }
+    let question = format!("Make a new cluster in {}", plan.destination.path().display());
+    if !arguments.yes && !is_confirmed(&question)? {
+        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
+    }
+    let name = arguments.name.or(node.name());
+    if let Some(name) = &name {
+        mainstay_node::check_name("name", name)?;
+    }
+    // Boxed, because the future contains a whole store.
+    let new = Box::pin(survey.create_cluster(&plan.destination, name, &progress)).await?;
+    match output {
+        Output::Json => show_json(&plan.json(Some(&new)))?,
+        Output::Simple | Output::Table => {
+            line(done(&new, &plan.destination, is_configured).trim_end())?
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// The report of `survey`, with the directories as the operator has named them.
+fn report(survey: &QuorumRecovery, arguments: &RecoverArguments) -> RecoveryReport {
+    let mut findings = survey.report();
+    for (found, given) in findings.directories.iter_mut().zip(&arguments.data_dirs) {
+        found.path.clone_from(given);
+    }
+    findings
+}
+
+/// Fails if a node of the old cluster is running, or that needs no recovery, unless it is forced.
+async fn check_old_cluster(
+    survey: &QuorumRecovery,
+    findings: &RecoveryReport,
+    is_forced: bool,
+    cluster: &ClusterArguments,
+) -> anyhow::Result<()> {
     let net = cluster.net()?;
     let (mut answering, unreachable) =
         tokio::join!(survey.running_members(&net), survey.unreachable_members(&net));
@@ -134,11 +195,11 @@ pub(crate) async fn run(
              stopped, or two clusters may take writes",
             unreachable.join(", ")
         );
-        error_report::note(&text, output);
+        error_report::note(&text, cluster.output);
     }
-    answering.extend(answering_clients(&findings, &net).await);
-    if let Some(refusal) = refusal(&findings, &answering) {
-        if arguments.force {
+    answering.extend(answering_clients(findings, &net).await);
+    if let Some(refusal) = refusal(findings, &answering) {
+        if is_forced {
             note(&format!("warning: {refusal}; going on because of --force"));
         } else {
             let command = "mainstay recover --force";
@@ -147,26 +208,7 @@ pub(crate) async fn run(
             );
         }
     }
-    if arguments.dry_run {
-        if output == Output::Json {
-            show_json(&findings::json(&findings, &into, None))?;
-        }
-        return Ok(Exit::Done);
-    }
-    let question = format!("Make a new cluster in {}", into.display());
-    if !arguments.yes && !is_confirmed(&question)? {
-        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
-    }
-    // Boxed, because the future contains a whole store.
-    if let Some(name) = &arguments.name {
-        mainstay_node::check_name("name", name)?;
-    }
-    let new = Box::pin(survey.create_cluster(&into, arguments.name, &progress)).await?;
-    match output {
-        Output::Json => show_json(&findings::json(&findings, &into, Some(&new)))?,
-        Output::Simple | Output::Table => line(done(&new, &into).trim_end())?,
-    }
-    Ok(Exit::Done)
+    Ok(())
 }
 
 fn show_json(document: &serde_json::Value) -> anyhow::Result<()> {

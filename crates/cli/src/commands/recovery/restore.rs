@@ -14,15 +14,18 @@ use std::{
 
 use clap::Args;
 use mainstay_disaster_recovery::{
-    ClusterName, ProgressReporter, RestoreSource, RestoreTarget, RestoredCluster, ValueScratch,
-    check_destination,
+    ClusterName, Destination, EncryptionKeys, ProgressReporter, RestoreSource, RestoreTarget,
+    RestoredCluster, ValueScratch,
 };
 use mainstay_etcd_migration::data_dir::fence;
 use mainstay_node::check_name;
 
+use self::summary::RestorePlan;
 use crate::{
     commands::recovery::{
+        archive_comparison::ArchiveComparison,
         backup::KeyFileArgument,
+        original_node::{OriginalNode, OriginalNodeArguments},
         recover::{RecoveryProgressBar, is_confirmed},
     },
     exit::{CommandRefused, Exit, UsageError},
@@ -38,14 +41,29 @@ const NAME_DEFAULT: &str = "n1";
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "The old cluster and the archive stay as they are. Then start the new node and let \
-    others join it.\ndocs/guides/restore.md explains what happens to revisions, leases and sessions."
+    after_help = "The archive stays as it is, and so does the old cluster unless --config names one \
+    of its nodes.\nThen start the new node and let others join it.\ndocs/guides/restore.md explains what happens to revisions, leases and sessions."
 )]
 pub(crate) struct RestoreArguments {
+    /// The archive, by its URL or directory, or a file of `mainstay` or `etcdctl snapshot save`
+    /// [default: the archive of --config]
+    #[arg(long, value_name = "URL|FILE", required_unless_present = "config")]
+    from: Option<String>,
+    /// Whose archive to take, if several clusters have one there: an id, or a directory name
+    #[arg(long, value_name = "ID")]
+    cluster: Option<ClusterName>,
+    /// The state at this revision [default: the newest]
+    #[arg(long, value_name = "REVISION", conflicts_with = "time")]
+    revision: Option<u64>,
+    /// The state at this time, such as 2026-12-19T17:30:00Z or '10m ago'
+    #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
+    time: Option<u64>,
     #[command(flatten)]
-    source: RestoreSourceArguments,
-    /// Where the new cluster's first node gets its data directory
-    #[arg(long, value_name = "DIR", required_unless_present = "dry_run")]
+    key_file: KeyFileArgument,
+    #[command(flatten)]
+    node: OriginalNodeArguments,
+    /// Where the new cluster's first node gets its data directory [default: that of --config]
+    #[arg(long, value_name = "DIR", required_unless_present_any = ["dry_run", "config"])]
     into: Option<PathBuf>,
     /// What to call that node [default: as DIR]
     #[arg(long)]
@@ -62,25 +80,17 @@ pub(crate) struct RestoreArguments {
 }
 
 /// Where and which state to restore.
-#[derive(Debug, Clone, Args)]
-pub(crate) struct RestoreSourceArguments {
-    /// The archive, by its URL or directory, or a file of `mainstay` or `etcdctl snapshot save`
-    #[arg(long, value_name = "URL|FILE")]
+#[derive(Debug)]
+pub(crate) struct WantedState {
+    /// The URL or directory of an archive, or a saved file.
     pub(crate) from: String,
-    /// Whose archive to take, if several clusters have one there: an id, or a directory name
-    #[arg(long, value_name = "ID")]
     pub(crate) cluster: Option<ClusterName>,
-    /// The state at this revision [default: the newest]
-    #[arg(long, value_name = "REVISION", conflicts_with = "time")]
     pub(crate) revision: Option<u64>,
-    /// The state at this time, such as 2026-12-19T17:30:00Z or '10m ago'
-    #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
     pub(crate) time: Option<u64>,
-    #[command(flatten)]
-    pub(crate) key_file: KeyFileArgument,
+    pub(crate) keys: EncryptionKeys,
 }
 
-impl RestoreSourceArguments {
+impl WantedState {
     /// Restores the wanted state.
     pub(crate) async fn restore(
         &self,
@@ -93,8 +103,7 @@ impl RestoreSourceArguments {
                 recover` on the directory";
             return Err(CommandRefused(why.to_owned()).into());
         }
-        let keys = self.key_file.read()?;
-        match RestoreSource::find(&self.from, self.cluster, &keys).await? {
+        match RestoreSource::find(&self.from, self.cluster, &self.keys).await? {
             RestoreSource::Archive(archive) => {
                 Ok(RestoredCluster::of_archive(&archive, self.target(), scratch, progress).await?)
             }
@@ -103,10 +112,14 @@ impl RestoreSourceArguments {
                     archive with --from";
                 Err(UsageError(why.to_owned()).into())
             }
-            RestoreSource::File(path) => {
-                Ok(RestoredCluster::of_file(&path, &keys, etcd_database::read, scratch, progress)
-                    .await?)
-            }
+            RestoreSource::File(path) => Ok(RestoredCluster::of_file(
+                &path,
+                &self.keys,
+                etcd_database::read,
+                scratch,
+                progress,
+            )
+            .await?),
         }
     }
 
@@ -127,36 +140,91 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
     if arguments.low_priority {
         mainstay_world::lower_priority();
     }
-    if let Some(into) = &arguments.into {
-        check_destination(into)?;
+    let node = arguments.node.read(&arguments.key_file)?;
+    let destination = node.destination(arguments.into.clone())?;
+    if let Some(destination) = &destination {
+        // A dry run may look at the archive of a node that is still running.
+        let needs_node_stopped = matches!(destination, Destination::InPlace(_));
+        if !(arguments.dry_run && needs_node_stopped) {
+            destination.check()?;
+        }
     }
+    let wanted = wanted_state(&arguments, &node, destination.as_ref()).await?;
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
-    let into = arguments.into.as_deref();
+    let into = destination.as_ref().map(Destination::path);
     let scratch = into.map_or_else(ValueScratch::temporary, ValueScratch::beside);
     // Boxed, because the futures contain a whole store.
-    let restoration = Box::pin(arguments.source.restore(scratch, &progress)).await?;
-    let restored = restoration.summary().clone();
+    let mut restoration = Box::pin(wanted.restore(scratch, &progress)).await?;
+    let archive = compare_with_archive(&mut restoration, &wanted, &node).await;
+    let plan = RestorePlan {
+        restored: restoration.summary().clone(),
+        original: restoration.original_archive().cloned(),
+        archive,
+        destination,
+    };
     if output != Output::Json {
-        line(summary::text(&restored, into).trim_end())?;
+        line(plan.text().trim_end())?;
     }
-    let Some(into) = into.filter(|_into| !arguments.dry_run) else {
+    let Some(destination) = plan.destination.as_ref().filter(|_it| !arguments.dry_run) else {
         if output == Output::Json {
-            show_json(&summary::json(&restored, into, None))?;
+            show_json(&plan.json(None))?;
         }
         return Ok(Exit::Done);
     };
-    let question = format!("Make a new cluster in {}", into.display());
+    let question = format!("Make a new cluster in {}", destination.path().display());
     if !arguments.yes && !is_confirmed(&question)? {
         return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
     }
-    let name = arguments.name.unwrap_or_else(|| name_for(into));
+    let name = arguments.name.or(node.name()).unwrap_or_else(|| name_for(destination.path()));
     check_name("name", &name)?;
-    let new = Box::pin(restoration.create_cluster(into, name, &progress)).await?;
+    let new = Box::pin(restoration.create_cluster(destination, name, &progress)).await?;
     match output {
-        Output::Json => show_json(&summary::json(&restored, Some(into), Some(&new)))?,
-        Output::Simple | Output::Table => line(summary::done(&restored, &new, into).trim_end())?,
+        Output::Json => show_json(&plan.json(Some(&new)))?,
+        Output::Simple | Output::Table => {
+            let is_configured = arguments.into.is_none();
+            line(summary::done(&plan.restored, &new, destination, is_configured).trim_end())?;
+        }
     }
     Ok(Exit::Done)
+}
+
+/// The source that the options name. Of several clusters in an archive, the default is that of the node
+/// whose files are replaced.
+async fn wanted_state(
+    arguments: &RestoreArguments,
+    node: &OriginalNode,
+    destination: Option<&Destination>,
+) -> Result<WantedState, UsageError> {
+    let Some(from) = arguments.from.clone().or(node.archive.clone()) else {
+        let why = "the configuration file names no archive; give one, or a saved file, with --from";
+        return Err(UsageError(why.to_owned()));
+    };
+    let cluster = match (arguments.cluster, destination) {
+        (None, Some(destination)) => {
+            destination.present_cluster().await.map(ClusterName::preferring)
+        }
+        (given, _) => given,
+    };
+    let RestoreArguments { revision, time, .. } = *arguments;
+    Ok(WantedState { from, cluster, revision, time, keys: node.keys.clone() })
+}
+
+/// What the cluster's archive holds. That is read now unless it is the source of the restore.
+async fn compare_with_archive(
+    restoration: &mut RestoredCluster,
+    wanted: &WantedState,
+    node: &OriginalNode,
+) -> ArchiveComparison {
+    let is_source = node.archive.as_ref().is_none_or(|url| *url == wanted.from);
+    if let Some(findings) = restoration.findings().filter(|_findings| is_source) {
+        return ArchiveComparison::of(findings.clone(), &wanted.from, node);
+    }
+    let (original, cluster_id) = (restoration.original_archive(), restoration.summary().cluster_id);
+    let comparison = ArchiveComparison::read(node, original, cluster_id).await;
+    if let Some(findings) = comparison.findings() {
+        restoration.consider(findings.clone());
+    }
+    comparison
 }
 
 /// The name of a directory, if a node can have it.

@@ -24,7 +24,7 @@ use crate::{
     commands::recovery::{
         backup::{KeyFileArgument, archive_of},
         recover::{RecoveryProgressBar, is_confirmed},
-        restore::RestoreSourceArguments,
+        restore::WantedState,
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
@@ -213,8 +213,8 @@ async fn old_pairs(
             archive_lag::wait(client, reached, wall_ms).await?;
         }
     }
-    let key_file = arguments.key_file.clone();
-    let source = RestoreSourceArguments { from, cluster, revision, time, key_file };
+    let keys = arguments.key_file.read()?;
+    let source = WantedState { from, cluster, revision, time, keys };
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let restoration = Box::pin(source.restore(ValueScratch::temporary(), &progress)).await?;
     let restored = restoration.summary();

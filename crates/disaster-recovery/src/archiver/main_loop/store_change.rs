@@ -79,7 +79,7 @@ impl ArchiverLoop {
         let is_due = |record: &RulesRecord| {
             self.chain.state.tail().is_some() && self.recorded_rules.as_ref() != Some(record)
         };
-        if let Some(record) = RulesRecord::of(&pair.rules).filter(is_due) {
+        if let Some(record) = Some(RulesRecord::of(&pair.rules)).filter(is_due) {
             record.write(archive, self.site_record().home, pair.version).await?;
             self.recorded_rules = Some(record);
         }

@@ -57,6 +57,28 @@ pub(super) async fn move_witness(
     change(&state, context, PairChange::MoveWitness(body.endpoints), body.dry_run).await
 }
 
+/// `POST /v1/dr/pair/witness/check`.
+pub(super) async fn check_witness(
+    State(state): State<SharedState>,
+    Context(mut context): Context,
+    _: NoQuery,
+    Json(body): Json<WitnessRequest>,
+) -> JsonResult<PairPlan> {
+    context.dry_run = true;
+    let entry =
+        state.service.administer(&context, "change_pair", "CheckWitness".to_owned()).await?;
+    match state.pair.check_witness(&body.endpoints).await {
+        Ok(found) => {
+            entry.done();
+            Ok(Json(plan(vec![found], true)))
+        }
+        Err(error) => {
+            entry.refused(&error);
+            Err(refusal(&error))
+        }
+    }
+}
+
 /// `POST /v1/dr/pair/leave`.
 pub(super) async fn leave(
     State(state): State<SharedState>,
@@ -90,10 +112,14 @@ async fn change(
         }
         Err(error) => {
             entry.refused(&error);
-            let title = "The rules stay as they are";
-            Err(Problem::new(StatusCode::CONFLICT, "site_order_refused", title, error.to_string()))
+            Err(refusal(&error))
         }
     }
+}
+
+fn refusal(error: &PairChangeError) -> Problem {
+    let title = "The rules stay as they are";
+    Problem::new(StatusCode::CONFLICT, "site_order_refused", title, error.to_string())
 }
 
 pub(super) fn plan(steps: Vec<String>, dry_run: bool) -> PairPlan {

@@ -36,12 +36,13 @@ impl<'a> KeyedRoleChange<'a> {
     pub(super) async fn run_once(
         &self,
         sites: &Sites,
+        to: Option<&str>,
     ) -> Result<(Repeated, RoleChangePlan), RoleChangeError> {
         // The check can take seconds, which most retries need not wait for.
         if let Some(plan) = self.earlier_result(sites)? {
             return Ok((Repeated(true), plan));
         }
-        let checked = sites.check(self.change).await;
+        let checked = sites.check(self.change, to).await;
         // Only now does this node have every mark that is older than the state that was checked.
         if let Some(plan) = self.earlier_result(sites)? {
             return Ok((Repeated(true), plan));

@@ -28,6 +28,9 @@ const PAUSE_DEFAULT: Duration = Duration::from_secs(60 * 60);
 pub(super) struct RoleChangeQuery {
     /// Fails over whatever the witness says; only for a failover.
     force: bool,
+    /// The name or the cluster id of the site that is to be the primary. If it is the primary already,
+    /// the request succeeds and changes nothing. Only for a switchover or a failback.
+    to: Option<String>,
 }
 
 /// `GET /v1/dr`.
@@ -51,22 +54,34 @@ pub(super) async fn order(
 ) -> Result<(Repeated, Json<SitePlan>), Problem> {
     context.dry_run |= body.dry_run;
     let (dry_run, force) = (context.dry_run, query.force || body.force);
+    let bad_request = |why| Err(Problem::bad_request("bad_request", why));
+    let to = query.to;
+    let order = match (order, &to) {
+        (_, None) => order,
+        (RoleChange::Switchover | RoleChange::Failback, Some(_site)) => RoleChange::Switchover,
+        (_, Some(_site)) => return bad_request("only a switchover or a failback takes `to`"),
+    };
     let (order, operation) = match order {
         RoleChange::Failover if !force => (order, "failover"),
         RoleChange::Failover | RoleChange::ForcedFailover => {
             (RoleChange::ForcedFailover, "forced_failover")
         }
-        _ if force => {
-            return Err(Problem::bad_request("bad_request", "only a failover can be forced"));
-        }
+        _ if force => return bad_request("only a failover can be forced"),
         _planned => (order, "switchover"),
     };
     let operation = if dry_run { "site_dry_run" } else { operation };
     let audit = (operation, format!("{order:?}"));
     let keyed = KeyedRoleChange::of(&state.service, &context, order).await;
-    let run = async |sites| match &keyed {
-        Some(keyed) => keyed.run_once(sites).await,
-        None => Ok((Repeated(false), sites.order(order, dry_run).await?)),
+    let run = async |sites: &Sites| {
+        if let Some(to) = &to
+            && let Some(unchanged) = sites.plan_if_primary(to).await?
+        {
+            return Ok((Repeated(false), unchanged));
+        }
+        match &keyed {
+            Some(keyed) => keyed.run_once(sites, to.as_deref()).await,
+            None => Ok((Repeated(false), sites.order(order, to.as_deref(), dry_run).await?)),
+        }
     };
     let (repeated, plan) =
         administer(&state, &context, audit, |sites| Box::pin(run(sites))).await?;
@@ -87,7 +102,8 @@ pub(super) async fn cancel(
     context.dry_run |= body.dry_run;
     let order = if body.force { RoleChange::ForcedCancel } else { RoleChange::Cancel };
     let (audit, dry_run) = (("cancel_failover", format!("{order:?}")), context.dry_run);
-    let plan = administer(&state, &context, audit, |sites| sites.order(order, dry_run)).await?;
+    let plan =
+        administer(&state, &context, audit, |sites| sites.order(order, None, dry_run)).await?;
     Ok(Json(pair::plan(plan.steps, dry_run)))
 }
 

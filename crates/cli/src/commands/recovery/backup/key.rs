@@ -20,6 +20,10 @@ pub(crate) struct KeyFileArgument {
 }
 
 impl KeyFileArgument {
+    pub(crate) const fn path(&self) -> Option<&PathBuf> {
+        self.archive_key_file.as_ref()
+    }
+
     pub(crate) fn read(&self) -> Result<EncryptionKeys, UsageError> {
         let Some(path) = &self.archive_key_file else { return Ok(EncryptionKeys::default()) };
         let file = KeyFile::read(path);

@@ -1,10 +1,12 @@
 //! `mainstay dr pair`: the stored rules of the archive and of the pair of sites.
 
 use clap::{Args, Subcommand};
-use mainstay_client::{Client, PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest};
+use mainstay_client::{
+    Client, Failure, PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest,
+};
 use serde_json::{Value, json};
 
-use super::{DryRunArguments, name, numbered};
+use super::{DryRunArguments, label, name, numbered, router::SiteRouter};
 use crate::{
     commands::{node_timeout::ask_each_endpoint, recovery::recover::is_confirmed},
     exit::{CommandRefused, Exit},
@@ -63,25 +65,31 @@ impl PairArguments {
 
 pub(super) async fn run(
     arguments: PairArguments,
+    router: &SiteRouter,
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let nodes = ask_all(client).await?;
-    let client = &nodes[0].0;
-    let plan = match arguments.command {
-        None => return show(&nodes, output),
-        Some(PairCommand::Set { rules, rehearsal }) => {
+    let nodes = ask_all(client, router).await?;
+    let Some(command) = arguments.command else { return show(&nodes, output) };
+    let ProbedNode { client, cluster_id, rules } = &nodes[0];
+    router.check_not_replaced(*cluster_id).await?;
+    let warning = match new_witness(&command, rules).filter(|_urls| rules.is_primary) {
+        Some(urls) => check_witness_at_standby(router, rules, urls).await?,
+        None => None,
+    };
+    let mut plan = match command {
+        PairCommand::Set { rules, rehearsal } => {
             let mut request: RulesRequest = serde_json::from_value(rules.into_iter().collect())?;
             request.dry_run = rehearsal.dry_run;
             client.set_pair_rules(&request).await?
         }
-        Some(PairCommand::Apply(rehearsal)) => client.apply_pair_options(rehearsal.dry_run).await?,
-        Some(PairCommand::MoveWitness { urls, rehearsal }) => {
+        PairCommand::Apply(rehearsal) => client.apply_pair_options(rehearsal.dry_run).await?,
+        PairCommand::MoveWitness { urls, rehearsal } => {
             let mut request = WitnessRequest::default();
             (request.endpoints, request.dry_run) = (urls, rehearsal.dry_run);
             client.move_witness(&request).await?
         }
-        Some(PairCommand::Leave { rehearsal: DryRunArguments { dry_run }, force, yes }) => {
+        PairCommand::Leave { rehearsal: DryRunArguments { dry_run }, force, yes } => {
             if !yes && !dry_run {
                 let plan = client.leave_pair(SiteRequest { dry_run: true, force }).await?;
                 note(numbered(&plan.value.steps).trim_end());
@@ -92,7 +100,59 @@ pub(super) async fn run(
             client.leave_pair(SiteRequest { dry_run, force }).await?
         }
     };
+    plan.value.steps.extend(warning);
     print_plan(&plan.value, output)
+}
+
+/// The URLs of the witness that `command` would make the pair use, if it changes the witness.
+fn new_witness(command: &PairCommand, rules: &PairStatus) -> Option<Vec<String>> {
+    match command {
+        PairCommand::MoveWitness { urls, .. } => Some(urls.clone()),
+        PairCommand::Apply(_) => {
+            let option =
+                rules.differences.iter().find(|difference| difference.option == "witness")?;
+            Some(option.own.as_ref()?.split(',').map(str::to_owned).collect())
+        }
+        PairCommand::Set { .. } | PairCommand::Leave { .. } => None,
+    }
+}
+
+/// Fails if the standby cannot use the witness at `urls`. Returns a warning if it cannot be asked.
+async fn check_witness_at_standby(
+    router: &SiteRouter,
+    rules: &PairStatus,
+    urls: Vec<String>,
+) -> Result<Option<String>, CommandRefused> {
+    let unchecked = |why: &str| {
+        Ok(Some(format!(
+            "warning: whether the standby can use this witness was not checked, because {why}"
+        )))
+    };
+    let Some(standby) = router.standby() else {
+        let has_standby = rules.sites.len() > 1;
+        return if has_standby {
+            unchecked("none of its nodes has responded as an endpoint")
+        } else {
+            Ok(None)
+        };
+    };
+    let mut request = WitnessRequest::default();
+    request.endpoints = urls;
+    let Err(error) = standby.client.check_witness(&request).await else { return Ok(None) };
+    match &error.failure {
+        Failure::Refused(problem) if problem.code == "site_order_refused" => {
+            Err(CommandRefused(format!(
+                "the standby, {}, cannot use this witness: {}. Repair that, or name only the endpoints of the \
+             primary to go on without automatic failover until then",
+                label(&standby.status.site, standby.status.cluster_id),
+                problem.detail,
+            )))
+        }
+        Failure::Refused(problem) if problem.status == 404 => {
+            unchecked("it runs an earlier release")
+        }
+        failure => unchecked(&format!("asking it has failed: {failure}")),
+    }
 }
 
 /// A rule, with its value as the request has it. The node checks the value.
@@ -127,26 +187,37 @@ pub(super) fn print_plan(plan: &PairPlan, output: Output) -> anyhow::Result<Exit
     Ok(Exit::Done)
 }
 
-/// The rules at each endpoint that answers, first those of the primary's nodes that can lead; never
-/// empty.
-async fn ask_all(client: &Client) -> anyhow::Result<Vec<(Client, PairStatus)>> {
-    let responses = ask_each_endpoint(client, Client::pair).await.into_iter();
-    let mut nodes: Vec<_> = responses.map(|(node, response)| (node, response.value)).collect();
-    if nodes.is_empty() {
+/// A node, and the rules as it has them.
+struct ProbedNode {
+    client: Client,
+    cluster_id: u64,
+    rules: PairStatus,
+}
+
+/// The endpoints that respond, first those of the present primary that can lead; never empty.
+async fn ask_all(client: &Client, router: &SiteRouter) -> anyhow::Result<Vec<ProbedNode>> {
+    let mut responses = ask_each_endpoint(client, Client::pair).await;
+    if responses.is_empty() {
         // Retry with the regular client, for the same timeout and error as in any other command.
-        nodes.push((client.clone(), client.pair().await?.value));
+        responses.push((client.clone(), client.pair().await?));
     }
-    nodes.sort_by_key(|(_node, status)| {
-        let is_unable = status.differences.iter().any(|it| it.prevents_leading);
-        (!status.stored, !status.is_primary, is_unable)
+    let nodes = responses.into_iter().map(|(client, response)| ProbedNode {
+        client,
+        cluster_id: response.header.cluster_id,
+        rules: response.value,
+    });
+    let mut nodes: Vec<_> = nodes.collect();
+    nodes.sort_by_key(|ProbedNode { cluster_id, rules, .. }| {
+        let is_unable = rules.differences.iter().any(|difference| difference.prevents_leading);
+        (router.is_replaced(*cluster_id), !rules.stored, !rules.is_primary, is_unable)
     });
     Ok(nodes)
 }
 
-fn show(nodes: &[(Client, PairStatus)], output: Output) -> anyhow::Result<Exit> {
-    let rules = &nodes[0].1;
+fn show(nodes: &[ProbedNode], output: Output) -> anyhow::Result<Exit> {
+    let rules = &nodes[0].rules;
     if output == Output::Json {
-        let nodes: Vec<&PairStatus> = nodes.iter().map(|(_node, status)| status).collect();
+        let nodes: Vec<&PairStatus> = nodes.iter().map(|node| &node.rules).collect();
         return line(&json!({ "nodes": nodes }).to_string()).map(|()| Exit::Done);
     }
     let Some(archive) = &rules.archive else {
@@ -183,7 +254,7 @@ fn show(nodes: &[(Client, PairStatus)], output: Output) -> anyhow::Result<Exit> 
             rules.node
         )));
     }
-    for (_node, PairStatus { node, differences, .. }) in nodes {
+    for PairStatus { node, differences, .. } in nodes.iter().map(|node| &node.rules) {
         for it in differences {
             let own = it
                 .own

@@ -1,30 +1,62 @@
 //! The text and JSON that a recovery prints: its findings, the possible data loss and its
 //! decisions, and afterwards the next steps.
 
-use std::{fmt::Write as _, path::Path};
+use std::fmt::Write as _;
 
 use mainstay_disaster_recovery::{
-    NewCluster,
+    Destination, NewCluster, OriginalArchive,
     quorum_loss::{DirectoryReport, MemberReport, RecoveryReport},
 };
 use mainstay_node::LogPosition;
+use mainstay_world::Owner;
 use serde_json::{Value, json};
 
-use crate::output::{format::count, table::Table};
+use crate::{
+    commands::recovery::archive_comparison::{ArchiveComparison, ChosenState},
+    output::{format::count, table::Table},
+};
 
 /// The information on which the user decides.
-pub(super) fn text(findings: &RecoveryReport, into: &Path) -> String {
-    let best = &findings.directories[findings.best];
-    format!(
-        "Directories of cluster {}, epoch {}:\n{}\nMembers of the cluster as {} knew it:\n{}\n{}\n{}",
-        findings.cluster_id,
-        findings.epoch,
-        directories_table(findings),
-        best.name,
-        members_table(findings),
-        losses(findings),
-        plan(findings, into),
-    )
+pub(super) struct RecoveryPlan {
+    pub(super) findings: RecoveryReport,
+    pub(super) original: Option<OriginalArchive>,
+    pub(super) archive: ArchiveComparison,
+    pub(super) destination: Destination,
+}
+
+impl RecoveryPlan {
+    pub(super) fn text(&self) -> String {
+        let (findings, state) = (&self.findings, self.state());
+        let of_archive = [
+            self.archive.own_history(state),
+            self.archive.later_cluster(state),
+            self.archive.rules(self.original.as_ref()),
+        ];
+        let of_archive: String = of_archive.concat().into_iter().map(|line| line + "\n").collect();
+        format!(
+            "Directories of cluster {}, epoch {}:\n{}\nMembers of the cluster as {} knew it:\n{}\n{}{of_archive}\n{}",
+            findings.cluster_id,
+            findings.epoch,
+            directories_table(findings),
+            findings.directories[findings.best].name,
+            members_table(findings),
+            losses(findings),
+            new_cluster(findings, &self.destination),
+        )
+    }
+
+    /// The same as JSON.
+    pub(super) fn json(&self, new: Option<&NewCluster>) -> Value {
+        let mut document = findings_json(&self.findings);
+        document["archive"] = self.archive.json(self.state());
+        document["into"] = json!(self.destination.path().display().to_string());
+        document["new_cluster"] = json!(new.map(new_cluster_json));
+        document
+    }
+
+    const fn state(&self) -> ChosenState {
+        ChosenState { revision: self.findings.revision, wall_ms: self.findings.wall_ms }
+    }
 }
 
 fn directories_table(findings: &RecoveryReport) -> String {
@@ -83,13 +115,13 @@ fn losses(findings: &RecoveryReport) -> String {
     } else if missing(findings).is_empty() {
         say(format!(
             "What is given up: every write after revision {}, the last intact one.\n\
-             How many that are cannot be told from here.",
+             These directories do not show how many that is.",
             findings.revision
         ));
     } else {
         say(format!(
             "What may be lost: every write that the cluster acknowledged after {} of {}.\n\
-             How many that are cannot be told from here: {} may know.",
+             These directories do not show how many that is; {} may know.",
             place(best.last),
             best.name,
             missing(findings),
@@ -126,45 +158,70 @@ pub(super) fn damage(findings: &RecoveryReport) -> Option<String> {
 }
 
 /// A description of the new cluster.
-fn plan(findings: &RecoveryReport, into: &Path) -> String {
-    let best = &findings.directories[findings.best];
+fn new_cluster(findings: &RecoveryReport, destination: &Destination) -> String {
+    let source = match destination {
+        Destination::InPlace(_) => replaced_files(destination),
+        Destination::NewDirectory(_) => {
+            format!("\n{} stays as it is.", findings.directories[findings.best].path.display())
+        }
+    };
     format!(
         "The new cluster: {} as of revision {}, in epoch {}, with a new id and one node, in\n  {}\n\
          It begins at revision {} or above; everything below reads as compacted, leases get\n\
-         their whole time to live, and sessions and idempotency keys stay. {} stays as it is.\n",
+         their whole time to live, and sessions and idempotency keys stay.{source}\n",
         count(findings.keys, "key", "keys"),
         findings.revision,
-        findings.epoch + 1,
-        into.display(),
+        findings.epoch_new,
+        destination.path().display(),
         findings.revision_new,
-        best.path.display(),
     )
 }
 
-/// The result, and the next steps.
-pub(crate) fn done(new: &NewCluster, into: &Path) -> String {
+/// What happens to the files that are at `destination` now, as a further line of text; empty if there are
+/// none.
+pub(crate) fn replaced_files(destination: &Destination) -> String {
+    let Destination::InPlace(path) = destination else { return String::new() };
+    format!("\nThe node's earlier files are kept in {}.", path.join("before-forced-N").display())
+}
+
+/// The result, and the next steps. `is_configured` says that `destination` is the data directory of a
+/// configuration file.
+pub(crate) fn done(new: &NewCluster, destination: &Destination, is_configured: bool) -> String {
+    let (name, path) = (&new.name, destination.path());
+    let start = if is_configured {
+        format!(
+            "Start {name} with its usual configuration. Then start the other nodes with empty data \
+             directories;\nthey join by themselves if their configuration has the option join.\n"
+        )
+    } else {
+        format!(
+            "Start its first node, with the addresses that it is to have:\n  \
+             mainstay serve --name {name} --data-dir {} --client-addr HOST:PORT --peer-addr HOST:PORT\n\
+             Then let others join it, each with an empty directory:\n  \
+             mainstay serve --name NAME --data-dir DIR --client-addr HOST:PORT --peer-addr HOST:PORT \
+             --join URL\n\
+             Give each the other options that it had, such as those of TLS and the archive. With\n\
+             authentication enabled, a node also needs --join-user-file to join.\n",
+            path.display(),
+        )
+    };
+    let owner = Owner::of_nearest(path).filter(|_owner| Owner::of_process().is_root());
+    let owner = owner.map(|owner| {
+        format!("The directory belongs to {owner}. If the node runs as another user, change that with chown -R.\n")
+    });
     format!(
-        "Cluster {} is in {}: epoch {}, revision {}.\n\
-         Start its first node, with the addresses that it is to have:\n  \
-         mainstay serve --name {} --data-dir {} --client-addr HOST:PORT --peer-addr HOST:PORT\n\
-         Then let others join it, each with an empty directory:\n  \
-         mainstay serve --name NAME --data-dir DIR --client-addr HOST:PORT --peer-addr HOST:PORT \
-         --join URL\n\
-         Give each the other options that it had, such as those of TLS and the archive. With\n\
-         authentication enabled, a node also needs --join-user-file to join.\n\
+        "Cluster {} is in {}: epoch {}, revision {}.\n{}{start}\
          With the options of one of two sites it starts fenced; mainstay dr status says how to go on.\n\
-         Keep the old directories until you are sure that nothing in them is needed.\n",
+         Keep the old files until you are sure that nothing in them is needed.\n",
         new.cluster_id,
-        into.display(),
+        path.display(),
         new.epoch,
         new.revision,
-        new.name,
-        into.display(),
+        owner.unwrap_or_default(),
     )
 }
 
-/// The same as JSON.
-pub(super) fn json(findings: &RecoveryReport, into: &Path, new: Option<&NewCluster>) -> Value {
+fn findings_json(findings: &RecoveryReport) -> Value {
     let position = |position: Option<LogPosition>| {
         position.map(|at| json!({"index": at.index.to_string(), "term": at.term.to_string()}))
     };
@@ -204,8 +261,6 @@ pub(super) fn json(findings: &RecoveryReport, into: &Path, new: Option<&NewClust
         "keys": findings.keys.to_string(),
         "lost_keys": lost_keys,
         "revision": findings.revision.to_string(),
-        "into": into.display().to_string(),
-        "new_cluster": new.map(new_cluster_json),
     })
 }
 
@@ -281,16 +336,24 @@ pub(super) mod tests {
             lost_keys: Vec::new(),
             revision: 100,
             revision_new: 100 + (1 << 20),
+            epoch_new: 2,
             wall_ms: 0,
         }
     }
 
+    fn plan() -> RecoveryPlan {
+        let destination = Destination::NewDirectory("/data/n1.recovered".into());
+        let archive = ArchiveComparison::NoArchive;
+        RecoveryPlan { findings: findings(), original: None, archive, destination }
+    }
+
     #[test]
     fn the_text_states_the_possible_loss_and_the_decisions() {
-        let text = text(&findings(), Path::new("/data/n1.recovered"));
+        let text = plan().text();
         for wanted in [
             "index 812 of term 4",
             "n2 and n3 may know",
+            "add --archive URL",
             "the last 2 entries of the log, which may not be committed",
             "1 key as of revision 100, in epoch 2",
             "begins at revision 1048676",
@@ -310,7 +373,7 @@ pub(super) mod tests {
 
     #[test]
     fn ids_in_json_are_strings() {
-        let json = json(&findings(), Path::new("/new"), None);
+        let json = plan().json(None);
         assert_eq!(json["cluster_id"], "7");
         assert_eq!(json["folders"][0]["last"]["index"], "812");
         assert_eq!(json["new_cluster"], Value::Null);

@@ -1,18 +1,67 @@
 //! The text and JSON that a restore prints: what was restored, what the new cluster will be, and
 //! afterwards the next steps.
 
-use std::{fmt::Write as _, path::Path};
+use std::fmt::Write as _;
 
-use mainstay_disaster_recovery::{NewCluster, RestoreSourceKind, RestoreSummary, SavedFileKind};
+use mainstay_disaster_recovery::{
+    Destination, NewCluster, OriginalArchive, RestoreSourceKind, RestoreSummary, SavedFileKind,
+};
 use serde_json::{Value, json};
 
 use crate::{
-    commands::recovery::recover,
+    commands::recovery::{
+        archive_comparison::{ArchiveComparison, ChosenState},
+        recover,
+    },
     output::format::{count, legible_line, show_time},
 };
 
 /// The information on which the user decides.
-pub(super) fn text(restored: &RestoreSummary, into: Option<&Path>) -> String {
+pub(super) struct RestorePlan {
+    pub(super) restored: RestoreSummary,
+    pub(super) original: Option<OriginalArchive>,
+    pub(super) archive: ArchiveComparison,
+    pub(super) destination: Option<Destination>,
+}
+
+impl RestorePlan {
+    pub(super) fn text(&self) -> String {
+        let (restored, state) = (&self.restored, self.state());
+        let mut lines = Vec::new();
+        let has_other_archive = match &self.archive {
+            ArchiveComparison::NoArchive => false,
+            ArchiveComparison::NotRead { .. } => true,
+            // If it is the source, the description of the source says how far it goes.
+            ArchiveComparison::Read { findings, .. } => findings.location != restored.from,
+        };
+        if has_other_archive {
+            lines.extend(self.archive.own_history(state));
+        }
+        lines.extend(self.archive.later_cluster(state));
+        lines.extend(self.archive.rules(self.original.as_ref()));
+        lines.extend(
+            self.destination.as_ref().map(|destination| new_cluster(restored, destination)),
+        );
+        format!("{}{}", source(restored), lines.join("\n"))
+    }
+
+    /// The same as JSON.
+    pub(super) fn json(&self, new: Option<&NewCluster>) -> Value {
+        let mut document = source_json(&self.restored);
+        document["archive"] = self.archive.json(self.state());
+        document["into"] =
+            json!(self.destination.as_ref().map(|it| it.path().display().to_string()));
+        document["new_cluster"] = json!(new.map(recover::new_cluster_json));
+        document
+    }
+
+    const fn state(&self) -> ChosenState {
+        ChosenState { revision: self.restored.revision, wall_ms: self.restored.wall_ms }
+    }
+}
+
+/// Describes what was restored.
+fn source(restored: &RestoreSummary) -> String {
     let mut text = String::new();
     let mut say = |line: String| {
         writeln!(text, "{line}").expect("a string takes all that is written");
@@ -67,18 +116,20 @@ pub(super) fn text(restored: &RestoreSummary, into: Option<&Path>) -> String {
     for omitted in &restored.omitted {
         say(legible_line(&format!("  left out: {omitted}")));
     }
-    if let Some(into) = into {
-        say(format!(
-            "The new cluster: in epoch {}, with a new id and one node, in\n  {}\n\
-             It begins at revision {} or above, higher than any that clients can have seen; \
-             everything\nbelow reads as compacted, leases get their whole time to live, and \
-             sessions and idempotency\nkeys stay.",
-            restored.epoch + 1,
-            into.display(),
-            restored.revision_new,
-        ));
-    }
     text
+}
+
+fn new_cluster(restored: &RestoreSummary, destination: &Destination) -> String {
+    format!(
+        "The new cluster: in epoch {}, with a new id and one node, in\n  {}\n\
+         It begins at revision {} or above, higher than any that clients can have seen; \
+         everything\nbelow reads as compacted, leases get their whole time to live, and \
+         sessions and idempotency\nkeys stay.{}",
+        restored.epoch_new,
+        destination.path().display(),
+        restored.revision_new,
+        recover::replaced_files(destination),
+    )
 }
 
 /// Who will have access.
@@ -92,8 +143,13 @@ fn users(restored: &RestoreSummary) -> String {
 }
 
 /// The result, and the next steps.
-pub(super) fn done(restored: &RestoreSummary, new: &NewCluster, into: &Path) -> String {
-    format!("Restored: {}.\n{}", point(restored), recover::done(new, into))
+pub(super) fn done(
+    restored: &RestoreSummary,
+    new: &NewCluster,
+    destination: &Destination,
+    is_configured: bool,
+) -> String {
+    format!("Restored: {}.\n{}", point(restored), recover::done(new, destination, is_configured))
 }
 
 /// Describes the exact point that the restore reached.
@@ -106,12 +162,7 @@ fn point(restored: &RestoreSummary) -> String {
     format!("revision {revision}, sequence {sequence}{written}")
 }
 
-/// The same as JSON.
-pub(super) fn json(
-    restored: &RestoreSummary,
-    into: Option<&Path>,
-    new: Option<&NewCluster>,
-) -> Value {
+fn source_json(restored: &RestoreSummary) -> Value {
     let newest = match restored.kind {
         RestoreSourceKind::Archive { newest_revision, newest_wall_ms, .. } => json!({
             "revision": newest_revision.to_string(),
@@ -140,8 +191,6 @@ pub(super) fn json(
         "hashes_compared": comparisons.to_string(),
         "newest": newest,
         "omitted": restored.omitted,
-        "into": into.map(|into| into.display().to_string()),
-        "new_cluster": new.map(recover::new_cluster_json),
     })
 }
 
@@ -170,13 +219,20 @@ mod tests {
             is_after_archive: false,
             unreadable: None,
             revision_new: 5_000_000,
+            epoch_new: 2,
             omitted: Vec::new(),
         }
     }
 
+    fn text(restored: &RestoreSummary, into: Option<&str>) -> String {
+        let destination = into.map(|into| Destination::NewDirectory(into.into()));
+        let archive = ArchiveComparison::NoArchive;
+        RestorePlan { restored: restored.clone(), original: None, archive, destination }.text()
+    }
+
     #[test]
     fn the_text_states_the_restored_point_and_the_omitted_changes() {
-        let text = text(&summary(), Some(Path::new("/new")));
+        let text = text(&summary(), Some("/new"));
         for wanted in [
             "cluster 7 in epoch 1",
             "revision 812, sequence 901, last written 2026-12-19 17:30:00.250 UTC",

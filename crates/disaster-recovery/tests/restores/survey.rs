@@ -1,0 +1,141 @@
+//! What a restore learns from the whole store: which history to take, which numbers are used, and what
+//! that costs in an old archive.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use mainstay_disaster_recovery::{
+    Archive, Digest, EncryptionKeys, RestoreSource, RestoreTarget, RestoredCluster, ValueScratch,
+};
+use mainstay_kv::HighWaterMarks;
+use mainstay_storage::Identity;
+use mainstay_world::{
+    BoxFuture, FileSystemObjectStore, Instant, MemoryObjectStore, ObjectEntry, ObjectError,
+    ObjectStore, sleep,
+};
+
+use crate::{
+    CLUSTER, Recorded, encrypted::encrypt, point, role_changes::RoleChange, segment_name, small,
+};
+
+/// A store that takes 30 ms for each call.
+struct DistantStore(Arc<MemoryObjectStore>);
+
+async fn delayed<T>(call: impl Future<Output = T>) -> T {
+    sleep(Duration::from_millis(30)).await;
+    call.await
+}
+
+impl ObjectStore for DistantStore {
+    fn location(&self) -> &str {
+        self.0.location()
+    }
+
+    fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
+        Box::pin(delayed(self.0.create(name, bytes)))
+    }
+
+    fn get<'a>(
+        &'a self,
+        name: &'a str,
+        bytes_max: usize,
+    ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
+        Box::pin(delayed(self.0.get(name, bytes_max)))
+    }
+
+    fn list<'a>(
+        &'a self,
+        prefix: &'a str,
+        after: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<ObjectEntry>, ObjectError>> {
+        Box::pin(delayed(self.0.list(prefix, after)))
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
+        Box::pin(delayed(self.0.delete(name)))
+    }
+}
+
+async fn new_cluster(archive: &Archive, target: RestoreTarget) -> RestoredCluster {
+    let restored =
+        RestoredCluster::read_archive(archive, target, ValueScratch::none(), &|_step| {});
+    restored.await.expect("can be restored")
+}
+
+/// A pair whose sites have swapped their roles so many times, and have written a base since.
+async fn pair_after(switchovers: usize) -> Recorded {
+    let mut recorded = Recorded::begin().await;
+    recorded.record_sites();
+    for _switchover in 0..switchovers {
+        recorded.change_roles(RoleChange::Switchover).await;
+    }
+    recorded.work().await;
+    recorded.base().await;
+    recorded.work().await;
+    recorded
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_restore_after_300_drills_takes_at_most_twice_the_simulated_time_of_one_after_none() {
+    let mut times = Vec::new();
+    for drills in [0, 300] {
+        let recorded = pair_after(2 * drills).await;
+        let archive = Archive::new(Arc::new(DistantStore(Arc::clone(&recorded.objects))), CLUSTER);
+        let began = Instant::now();
+        let restored = new_cluster(&archive, RestoreTarget::Newest).await;
+        assert_eq!(restored.summary().revision, recorded.store.revision());
+        times.push(began.elapsed());
+    }
+    assert!(times[1] <= 2 * times[0], "{times:?}");
+}
+
+#[tokio::test]
+async fn a_new_cluster_begins_above_every_other_cluster_in_the_store() {
+    let mut recorded = small().await;
+    // Another cluster was restored from this one on a machine whose clock was far ahead.
+    let far_ahead = HighWaterMarks { sequence: 1 << 58, revision: 1 << 58 };
+    recorded.store.begin_epoch(far_ahead);
+    recorded.written_by = Identity { cluster_id: 9, node_id: 1, epoch: 6 };
+    (recorded.segments, recorded.previous) = (0, Digest::default());
+    recorded.cut = point(&recorded.store, recorded.last);
+    recorded.base().await;
+    recorded.work().await;
+
+    let restored = new_cluster(&recorded.archive, RestoreTarget::Revision(3)).await;
+    let summary = restored.summary();
+    assert_eq!((summary.revision, summary.epoch_new), (3, 7));
+    assert!(summary.revision_new > recorded.store.revision(), "{summary:?}");
+    let findings = restored.findings().expect("the archive was read");
+    let later = findings.other_written_after(findings.own.expect("it has points").wall_ms);
+    assert_eq!(later.map(|end| end.first_chain), Some(9));
+}
+
+#[tokio::test]
+async fn the_chains_of_a_pair_are_one_history_even_without_the_key() {
+    let recorded = pair_after(3).await;
+    encrypt(&recorded, &EncryptionKeys::generate_line(), |_name| true).await;
+    let directory = tempfile::tempdir().expect("a directory");
+    let copy = FileSystemObjectStore::new(directory.path());
+    for name in recorded.objects.names() {
+        let bytes = recorded.objects.get(&name, usize::MAX).await.expect("is there");
+        copy.create(&name, bytes).await.expect("is new");
+    }
+    let url = directory.path().display().to_string();
+    let found = RestoreSource::find(&url, None, &EncryptionKeys::default()).await;
+    let Ok(RestoreSource::Archive(archive)) = found else { panic!("{found:?}") };
+    assert_eq!(archive.cluster_id(), CLUSTER);
+}
+
+#[tokio::test]
+async fn a_base_is_continued_by_a_chain_that_has_restarted_at_a_higher_number() {
+    let mut recorded = small().await;
+    // The base names segment 5. But the primary then finds the store emptied, and skips that number.
+    recorded.base().await;
+    for number in 1..=4 {
+        recorded.spoil(&segment_name(number), Vec::clear).await;
+    }
+    (recorded.segments, recorded.unbroken_since) = (5, 6);
+    recorded.work().await;
+    let restored = recorded.restored(RestoreTarget::Newest).await;
+    assert_eq!(restored.store.hash(), recorded.store.hash());
+}
