@@ -89,7 +89,7 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         name: "failover-without-jump",
         summary: "a standby that takes over goes on with the next revision",
         scenario: "failovers",
-        rules: &[Rule::Revisions],
+        rules: &[Rule::Revisions, Rule::TokensGrow],
     },
     PlantedBug {
         name: "failover-not-resumed",

@@ -219,6 +219,8 @@ const SCENARIOS: &[Scenario] = &[
     sites::SHORT_PERMIT,
     sites::DISTANT_STANDBY,
     sites::ABANDONED_SWITCHOVERS,
+    sites::ADVISED_OPERATOR,
+    sites::REPEATED_RESTORES,
     sites::SLOW_STORE,
     sites::ARCHIVE_ACK,
     archive_damage::IDLE,

@@ -195,6 +195,7 @@ impl RoleRecord {
         coverage.add("failovers", failovers);
         coverage.add("forced-failovers", self.forced_periods_us().len() as u64);
         coverage.add("switchovers", self.promotions.len() as u64 - failovers);
+        violations.extend(self.first_reuse_of_revisions());
         for promotion in &self.promotions {
             let revisions = promotion.as_failover().lost_revisions();
             let is_lost = |it: &&CompletedCall| it.is_write && revisions.contains(&it.revision);
@@ -219,6 +220,26 @@ impl RoleRecord {
             }));
         }
         violations
+    }
+
+    /// Finds a site that has taken over at a revision that a client had seen before.
+    fn first_reuse_of_revisions(&self) -> Option<Violation> {
+        let (mut responses, mut seen) = (self.responses.iter().peekable(), 0);
+        for promotion in self.promotions.iter().filter(|it| it.kind != PromotionKind::Switchover) {
+            let opened_us = promotion.as_failover().opened_us;
+            while let Some(call) = responses.next_if(|call| call.completed_us < opened_us) {
+                seen = seen.max(call.revision);
+            }
+            if promotion.first_revision <= seen {
+                let SitePromotion { site, epoch, first_revision, at_us, .. } = *promotion;
+                let what = format!(
+                    "site {site} opened in epoch {epoch} at revision {first_revision}, and a client \
+                     had seen revision {seen}"
+                );
+                return Some(Violation { at_us, rule: Rule::TokensGrow, node: None, what });
+            }
+        }
+        None
     }
 
     fn first_answer_of_a_closed_site(&self) -> Option<Violation> {

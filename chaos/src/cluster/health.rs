@@ -96,7 +96,8 @@ impl Cluster {
         Deployment::of(&views, &unanswered, self.wall_ms())
     }
 
-    fn wall_ms(&self) -> u64 {
+    /// The true time, in milliseconds since 1970.
+    pub(crate) fn wall_ms(&self) -> u64 {
         EPOCH_MS + self.now_us() / 1_000
     }
 

@@ -102,7 +102,7 @@ fn require_complete_archive(driver: &mut ScenarioDriver) {
 /// compacted there, so that its watch fails instead of waiting or missing changes.
 fn no_revision_goes_back(driver: &mut ScenarioDriver, revision: u64) {
     let seen = driver.newest_revision();
-    match restore_cluster(driver.bucket().objects(), revision, driver.spec()) {
+    match restore_cluster(driver, revision) {
         Ok(store) => driver.require(store.compact_revision() > seen, Rule::Revisions, || {
             format!(
                 "clients have seen revision {seen}; a cluster restored to {revision} is at {} and \

@@ -10,8 +10,9 @@ use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 use mainstay_world::{Rng, whole_ms};
 
 use self::episodes::{
-    ABANDON_A_SWITCHOVER, ALLOW_A_LOSS, CLONE, FAILOVERS, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM,
-    LOSE_THE_SITE, MISTAKES_OF_ANY_SITE, OTHERS, WITHOUT_WITNESS, draw_episodes, run_episodes,
+    ABANDON_A_SWITCHOVER, ALLOW_A_LOSS, CLONE, END_AN_OUTAGE_BY_HAND, FAILOVERS,
+    LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE, MISTAKES_OF_ANY_SITE, OTHERS,
+    RESTORE_AGAIN_AND_AGAIN, WITHOUT_WITNESS, draw_episodes, run_episodes,
 };
 use super::{Scenario, archive_damage::require_price, default_workload, upgrade};
 use crate::{
@@ -96,6 +97,30 @@ pub(super) const ABANDONED_SWITCHOVERS: Scenario = Scenario {
     spec: |rng| with_long_steps(spec(*rng.pick(&[1, 1, 3]), any_ack(rng))),
     workload,
     script: |driver| with_pair(driver, |pair| run_episodes(pair, &[ABANDON_A_SWITCHOVER[0]; 3], 3)),
+};
+
+pub(super) const ADVISED_OPERATOR: Scenario = Scenario {
+    name: "advised-operator",
+    summary: "outages without automatic failover, in which an operator follows the advice of the status",
+    spec: |rng| {
+        let ack = *rng.pick(&[
+            ArchiveAck::Before,
+            ArchiveAck::Bounded,
+            ArchiveAck::After,
+            ArchiveAck::After,
+        ]);
+        with_short_permit(with_long_steps(spec(*rng.pick(&[1, 1, 1, 3]), ack)))
+    },
+    workload,
+    script: |driver| with_pair(driver, |pair| run_episodes(pair, &[END_AN_OUTAGE_BY_HAND; 3], 3)),
+};
+
+pub(super) const REPEATED_RESTORES: Scenario = Scenario {
+    name: "repeated-restores",
+    summary: "a site is restored and recovered again and again, from data of any age; tokens must only grow",
+    spec: |rng| with_short_permit(with_long_steps(spec(1, any_ack(rng)))),
+    workload: workload_without_users,
+    script: |driver| with_pair(driver, |pair| run_episodes(pair, &[RESTORE_AGAIN_AND_AGAIN], 1)),
 };
 
 pub(super) const SLOW_STORE: Scenario = Scenario {

@@ -2,17 +2,16 @@
 //! healthy pair, and ends with the remedy that the alarms and the runbook name.
 
 use mainstay_consensus::{ArchiveAck, Consensus};
-use mainstay_disaster_recovery::RestoreTarget;
 use mainstay_scenario::Fault;
 
 use crate::{
     checkers::Rule,
     cluster::SPARE_WITNESS,
-    driver::archive_check::{recovered_image, restored_image},
     simulated::bucket::{BucketFaults, InitialStoreContent},
     sites::{
         failure_episodes::{RTO_MS, lose_the_site},
         pair_driver::TwoSiteDriver,
+        repeated_restores::new_cluster,
     },
     timeline::FaultKind,
 };
@@ -28,18 +27,11 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1_000;
 pub(crate) fn restore_beside_the_standby(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.avoid_stale_data();
     let (nodes, since_us) = (pair.sites.cluster(primary), pair.now_us());
-    let (seed, chain) = (pair.rng().next_u64(), pair.chain(primary));
+    let chain = pair.chain(primary).id;
     nodes.iter().for_each(|node| pair.kill_process(*node));
-    let made = if pair.rng().percent(50) {
-        recovered_image(&pair.snapshot_disk(nodes[0]), seed, pair.spec(), nodes[0])
-    } else {
-        restored_image(&pair.archive(chain.id), RestoreTarget::Newest, seed, pair.spec(), nodes[0])
-    };
-    let (image, revision) = match made {
-        Ok(made) => made,
-        Err(why) => return pair.require(false, Rule::ArchiveTruth, || why),
-    };
-    pair.rebuild_from(nodes[0], &image);
+    let old_disk = pair.rng().percent(50).then(|| pair.snapshot_disk(nodes[0]));
+    let Some(made) = new_cluster(pair, nodes[0], chain, old_disk.as_ref()) else { return };
+    pair.rebuild_from(nodes[0], &made.disk);
     pair.restart(nodes[0]);
     let is_forced = pair.rng().percent(60);
     if !is_forced || pair.rng().percent(50) {
@@ -50,7 +42,7 @@ pub(crate) fn restore_beside_the_standby(pair: &mut TwoSiteDriver<'_>, primary: 
     if !is_forced {
         return make_the_standby(pair, primary);
     }
-    pair.allowances.restored_revision = Some(revision);
+    pair.allowances.restored_revision = Some(made.restored_revision);
     force_failover(pair, primary);
     nodes[1..].iter().for_each(|node| pair.start_to_join(*node, nodes[0]));
 }
@@ -66,16 +58,11 @@ pub(crate) fn force_after_a_replacement(pair: &mut TwoSiteDriver<'_>, primary: u
     standby.iter().for_each(|node| pair.kill_process(*node));
     pair.run_for(4_000);
     pair.kill_process(node);
-    let (seed, archive) = (pair.rng().next_u64(), pair.archive(chain));
-    let (image, revision) =
-        match restored_image(&archive, RestoreTarget::Newest, seed, pair.spec(), node) {
-            Ok(made) => made,
-            Err(why) => return pair.require(false, Rule::ArchiveTruth, || why),
-        };
-    pair.rebuild_from(node, &image);
+    let Some(made) = new_cluster(pair, node, chain, None) else { return };
+    pair.rebuild_from(node, &made.disk);
     pair.restart(node);
     pair.run_for(3_000);
-    pair.allowances.restored_revision = Some(revision);
+    pair.allowances.restored_revision = Some(made.restored_revision);
     force_failover(pair, primary);
     pair.allowances.restored_revision = None;
     let segments = format!("{chain:016x}/segments/");
@@ -112,7 +99,10 @@ pub(crate) fn rebuild_the_site(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.require_write(1 - primary, since_us, RTO_MS, FaultKind::LostSite);
     pair.run_for(3_000);
     pair.bucket().undo_diversion(None);
-    make_the_standby(pair, primary);
+    // With its unchanged options, it becomes the standby by itself.
+    if pair.rng().percent(30) {
+        make_the_standby(pair, primary);
+    }
 }
 
 /// All disks of the primary are put back to a snapshot.
@@ -331,7 +321,7 @@ fn make_the_standby(pair: &mut TwoSiteDriver<'_>, site: u32) {
 }
 
 /// Runs `dr failover --force` at a site, which must then take writes.
-fn force_failover(pair: &mut TwoSiteDriver<'_>, site: u32) {
+pub(super) fn force_failover(pair: &mut TwoSiteDriver<'_>, site: u32) {
     let since_us = pair.now_us();
     pair.force_failover(site);
     pair.require_write(site, since_us, RTO_MS, FaultKind::LostSite);

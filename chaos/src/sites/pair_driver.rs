@@ -123,7 +123,7 @@ impl<'a> TwoSiteDriver<'a> {
     }
 
     /// The time for a step that may take `ms` milliseconds with fast links and disks.
-    fn allowed_ms(&self, ms: u64) -> u64 {
+    pub(crate) fn allowed_ms(&self, ms: u64) -> u64 {
         ms + 2 * self.spec().slowest.failover_ms()
     }
 

@@ -143,6 +143,8 @@ rules! {
     /// A client that is given a lock held it at some moment of its call.
     GrantTruth => "grant-truth",
     /// A later holder of a lock has a higher token.
+    /// So a restored or recovered cluster, and a site that takes over, begin above every revision that
+    /// a client has seen.
     TokensGrow => "tokens-grow",
     /// A write that a lock guards never lands after one of a later holder.
     GuardedWrite => "guarded-write",
@@ -218,6 +220,8 @@ rules! {
     ClosedSiteRests => "closed-site-rests",
     /// After all faults have ended, there is one primary and one standby that has its writes.
     SitesConverge => "sites-converge",
+    /// If a command can end an outage of both sites without a loss, the headline's advice ends it.
+    AdviceEndsOutage => "advice-ends-outage",
     /// Every point of the archive can be restored, with the state that the cluster had there.
     ArchiveTruth => "archive-truth",
     /// After an outage, the archive has every acknowledged write within the bound.

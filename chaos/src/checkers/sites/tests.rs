@@ -10,6 +10,15 @@ const FORCED: PromotionKind =
 /// The rules that are broken if site 0 has acknowledged a lost write in each of these seconds, and a
 /// status has stated `(second, loss_ms_max)`.
 fn broken(kind: PromotionKind, seconds: &[u64], stated: Option<(u64, u64)>) -> Vec<Rule> {
+    broken_in(&record(kind, seconds, stated))
+}
+
+fn broken_in(record: &RoleRecord) -> Vec<Rule> {
+    let violations = record.check(&mut WriteLoss::default(), &mut Coverage::default());
+    violations.into_iter().map(|violation| violation.rule).collect()
+}
+
+fn record(kind: PromotionKind, seconds: &[u64], stated: Option<(u64, u64)>) -> RoleRecord {
     let write = |(revision, second): (u64, &u64)| CompletedCall {
         site: 0,
         is_write: true,
@@ -32,15 +41,22 @@ fn broken(kind: PromotionKind, seconds: &[u64], stated: Option<(u64, u64)>) -> V
         epoch: 0,
         loss_ms_max,
     });
-    let record = RoleRecord {
+    RoleRecord {
         topology: Topology::Sites { nodes_each: 1 },
         responses: (11..).zip(seconds).map(write).collect(),
         promotions: vec![promotion],
         stated_bounds: stated.into_iter().collect(),
         ..RoleRecord::default()
-    };
-    let violations = record.check(&mut WriteLoss::default(), &mut Coverage::default());
-    violations.into_iter().map(|violation| violation.rule).collect()
+    }
+}
+
+#[test]
+fn even_a_forced_failover_opens_above_every_revision_that_a_client_has_seen() {
+    let mut record = record(FORCED, &[1, 15], None);
+    for (first_revision, broken) in [(13, &[][..]), (12, &[Rule::TokensGrow])] {
+        record.promotions[0].first_revision = first_revision;
+        assert_eq!(broken_in(&record), broken);
+    }
 }
 
 #[test]

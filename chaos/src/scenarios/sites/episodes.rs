@@ -6,8 +6,8 @@ use crate::{
     driver::WaitTimeout,
     simulated::bucket::BucketQuirks,
     sites::{
-        failure_episodes, operator_episodes, operator_mistakes, option_episodes,
-        pair_driver::TwoSiteDriver, site_loss,
+        advised_operator, failure_episodes, operator_episodes, operator_mistakes, option_episodes,
+        pair_driver::TwoSiteDriver, repeated_restores, site_loss,
     },
 };
 
@@ -26,6 +26,12 @@ pub(super) const ALLOW_A_LOSS: &[Episode] = &[("allow-a-loss", option_episodes::
 
 pub(super) const ABANDON_A_SWITCHOVER: &[Episode] =
     &[("abandon-a-switchover", operator_episodes::abandon_a_switchover)];
+
+pub(super) const END_AN_OUTAGE_BY_HAND: Episode =
+    ("end-an-outage-by-hand", advised_operator::end_an_outage_by_hand);
+
+pub(super) const RESTORE_AGAIN_AND_AGAIN: Episode =
+    ("restore-again-and-again", repeated_restores::restore_again_and_again);
 
 pub(super) const FAILOVERS: &[Episode] = &[
     LOSE_THE_SITE[0],
@@ -86,6 +92,9 @@ const OPERATIONS: &[Episode] = &[
     ("outlast-the-log", site_loss::outlast_the_log),
     ("stay-quiet", site_loss::stay_quiet),
     ("damage-a-node", site_loss::damage_a_node),
+    END_AN_OUTAGE_BY_HAND,
+    END_AN_OUTAGE_BY_HAND,
+    RESTORE_AGAIN_AND_AGAIN,
 ];
 
 /// Only for sites of three nodes.
@@ -148,6 +157,9 @@ pub(super) fn draw_episodes(pair: &mut TwoSiteDriver<'_>) -> Result<(), WaitTime
             pair.draw_speeds();
         }
         run_episodes(pair, episodes, 1)?;
+        if pair.rng().percent(25) {
+            advised_operator::follow_the_advice(pair);
+        }
         if is_small {
             lose_primaries(pair)?;
         }
