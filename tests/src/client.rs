@@ -16,15 +16,16 @@ use crate::wait::{WAIT_TIMEOUT, until};
 /// If the system cannot create the client.
 #[must_use]
 pub fn http_client() -> reqwest::Client {
+    client_builder().build().expect("a client without TLS needs nothing that could be missing")
+}
+
+fn client_builder() -> reqwest::ClientBuilder {
     // The object stores' crate switches reqwest's TLS on for the whole build. Then reqwest creates
     // no client unless the process has chosen a cryptography library.
     #[cfg(feature = "programs")]
     #[expect(deprecated, reason = "ring lacks post-quantum algorithms, and the others need cmake")]
     let _chosen_already = rustls::crypto::ring::default_provider().install_default();
-    reqwest::Client::builder()
-        .no_proxy()
-        .build()
-        .expect("a client without TLS needs nothing that could be missing")
+    reqwest::Client::builder().no_proxy()
 }
 
 /// A client for one node; cheap to clone.
@@ -81,6 +82,24 @@ impl Client {
     #[must_use]
     pub fn new(url: &str) -> Self {
         Self { http: http_client(), url: url.to_owned() }
+    }
+
+    /// Creates a client that uses TLS, with the authority and the client certificate that `mainstay tls
+    /// init` has written to `directory`.
+    ///
+    /// # Panics
+    /// If those files cannot be used.
+    #[cfg(feature = "programs")]
+    #[must_use]
+    pub fn with_certificate(url: &str, directory: &std::path::Path) -> Self {
+        let read = |name| std::fs::read(directory.join(name)).expect("the file was made");
+        let authorities = reqwest::Certificate::from_pem_bundle(&read("ca.crt"));
+        let identity =
+            reqwest::Identity::from_pem(&[read("client.crt"), read("client.key")].concat());
+        let builder = client_builder()
+            .tls_certs_only(authorities.expect("it has certificates"))
+            .identity(identity.expect("they are a certificate and its key"));
+        Self { http: builder.build().expect("the files are valid"), url: url.to_owned() }
     }
 
     /// The URL of the node.

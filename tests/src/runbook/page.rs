@@ -2,8 +2,10 @@
 
 use std::{fs, path::PathBuf};
 
+use super::config_block::ConfigBlock;
+
 /// A fenced block of shell commands.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq)]
 pub struct CommandBlock {
     /// The heading of its section.
     pub section: String,
@@ -15,6 +17,10 @@ pub struct CommandBlock {
     pub exits: Vec<i32>,
     /// Whether each command is repeated until it succeeds.
     pub until: bool,
+    /// Whether it is repeated for the following nodes of the cluster whose node it names first.
+    pub each: bool,
+    /// The blocks of configuration since the block before it, which are written first.
+    pub(super) configs: Vec<ConfigBlock>,
     /// The block of text after it, in which the page shows what the commands print.
     pub shown: String,
     /// Words that its last command must print; a test chooses them, since the rest varies.
@@ -30,31 +36,37 @@ pub struct RunbookPage {
     pub sections: Vec<String>,
     /// Its blocks of commands, in order.
     pub steps: Vec<CommandBlock>,
-    /// Its configuration files, by the name in the comment on their first line.
-    pub files: Vec<(String, String)>,
 }
 
 impl RunbookPage {
     /// Reads the page `name` of the runbook.
     ///
     /// # Panics
-    /// If the page does not exist, or a block of commands has an info string other than `sh`, `sh
-    /// exit=N,...` or `sh until`.
+    /// If the page does not exist, or a block of commands has other words after `sh` than
+    /// `exit=N,...`, `until` and `each`.
     #[must_use]
     pub fn read(name: &str) -> Self {
-        let path = directory().join(name);
-        let text =
-            fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        Self::parse(name, &text)
+        Self::parse(name, &Self::text_of(name))
     }
 
-    fn parse(name: &str, text: &str) -> Self {
-        let mut page = Self {
-            name: name.to_owned(),
-            sections: Vec::new(),
-            steps: Vec::new(),
-            files: Vec::new(),
-        };
+    /// The text of the page `name`.
+    ///
+    /// # Panics
+    /// If the page does not exist.
+    #[must_use]
+    pub fn text_of(name: &str) -> String {
+        let path = directory().join(name);
+        fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+    }
+
+    /// Parses a text, which failures call `name`.
+    ///
+    /// # Panics
+    /// As [`Self::read`].
+    #[must_use]
+    pub fn parse(name: &str, text: &str) -> Self {
+        let mut page = Self { name: name.to_owned(), sections: Vec::new(), steps: Vec::new() };
+        let mut configs = Vec::new();
         let mut lines = text.lines().enumerate();
         while let Some((at, line)) = lines.next() {
             if let Some(section) = line.strip_prefix("## ") {
@@ -63,12 +75,9 @@ impl RunbookPage {
             let Some(info) = line.strip_prefix("```") else { continue };
             let block = lines.by_ref().map(|(_, line)| line).take_while(|line| *line != "```");
             let block: Vec<&str> = block.collect();
-            let file = block.first().and_then(|line| line.strip_prefix("# "));
-            match (info, file, page.steps.last_mut()) {
-                ("toml", Some(file), _) if file.ends_with(".toml") => {
-                    page.files.push((file.to_owned(), block.join("\n")));
-                }
-                ("text", _, Some(step)) => step.shown = block.join("\n"),
+            match (info, page.steps.last_mut()) {
+                ("toml", _) => configs.extend(ConfigBlock::parse(&block.join("\n"))),
+                ("text", Some(step)) => step.shown = block.join("\n"),
                 _other => {}
             }
             if info != "sh" && !info.starts_with("sh ") {
@@ -80,6 +89,8 @@ impl RunbookPage {
                 commands: commands(&block),
                 exits: vec![0],
                 until: false,
+                each: false,
+                configs: std::mem::take(&mut configs),
                 shown: String::new(),
                 prints: Vec::new(),
             };
@@ -87,6 +98,7 @@ impl RunbookPage {
                 match word.strip_prefix("exit=") {
                     Some(codes) => step.exits = codes.split(',').map(exit_code).collect(),
                     None if word == "until" => step.until = true,
+                    None if word == "each" => step.each = true,
                     None => panic!("{name}, line {}: a fence cannot be {word:?}", at + 1),
                 }
             }

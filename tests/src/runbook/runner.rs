@@ -1,11 +1,11 @@
-//! Executes the commands of the runbook on three simulated machines, which are directories.
+//! Executes the commands of the runbook on simulated machines, which share one directory.
 //!
 //! The commands run unchanged in a shell, except for machine-specific parts: addresses,
 //! `/etc/mainstay` and `/var/lib/mainstay` are replaced, and `systemctl` starts and stops real
-//! processes of the program under test.
+//! processes of the program under test. Blocks of configuration are written as the page describes them.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
 };
@@ -19,11 +19,15 @@ use crate::{
     command_line::{CommandLine, CommandOutput},
     free_ports::{free_port, free_port_range},
     process::{Process, Signal},
-    runbook::page::{CommandBlock, RunbookPage},
+    runbook::{
+        config_block::{ConfigBlock, RepeatedNode},
+        page::{CommandBlock, RunbookPage},
+        service_user::{self, NETWORK, SERVICE_ID},
+    },
     wait::until,
 };
 
-/// The node names in the runbook.
+/// The nodes of a runner that starts with its configuration files written.
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 /// The nodes of `mainstay dev --sites 2`.
@@ -46,7 +50,7 @@ fn working_directory(program: &str) -> TempDir {
     directory
 }
 
-/// Three machines with one node each.
+/// Machines with one node each.
 pub struct RunbookRunner {
     program: PathBuf,
     directory: TempDir,
@@ -54,11 +58,14 @@ pub struct RunbookRunner {
     processes: BTreeMap<String, Process>,
     /// Replacements for texts in the pages.
     replacements: Vec<(String, String)>,
-    ports: BTreeMap<String, u16>,
-    /// The `export` commands of the present page so far.
+    /// The first port of `mainstay dev`.
+    dev_port: u16,
+    /// The `export` commands with which every page begins.
+    environment: String,
+    /// Those of the present page so far.
     exports: String,
-    /// The number of nodes that commands use as endpoints.
-    endpoints: usize,
+    /// The command that runs a node as the service user; empty if nodes run as the operator.
+    as_service_user: Vec<String>,
     _permit: ClusterPermit,
 }
 
@@ -95,20 +102,63 @@ impl RunbookRunner {
     /// A machine without nodes, for pages that start their own on loopback. Its ports are replaced by
     /// free ones.
     pub async fn for_dev(program: &str) -> Self {
-        let permit = cluster_permit().await;
+        let mut runner = Self::without_nodes(program).await;
         let base_port = free_port_range(DEV_NODES, 10);
         let offsets = (0..DEV_NODES).flat_map(|node| [10 * node, 10 * node + 1]);
         let address = |port: u16| format!("127.0.0.1:{port}");
+        runner.replacements =
+            offsets.map(|it| (address(2379 + it), address(base_port + it))).collect();
+        runner.dev_port = base_port;
+        runner.environment = format!("export MAINSTAY_ENDPOINTS={}\n", address(base_port));
+        runner
+    }
+
+    /// Machines on which only the package is installed. Each has an address of its own, so that
+    /// certificates matter, and its node runs as a service user while the commands run as root.
+    ///
+    /// # Errors
+    /// The reason to skip, if this machine cannot do that.
+    pub async fn with_empty_machines(program: &str) -> Result<Self, String> {
+        let mut runner = Self::without_nodes(program).await;
+        let directory = runner.directory.path().to_owned();
+        runner.as_service_user = service_user::command_prefix(&directory)?;
+        runner.program =
+            service_user::reachable_program(&runner.as_service_user, &runner.program, &directory);
+        let as_service =
+            format!("{} {}", runner.as_service_user.join(" "), runner.program.display());
+        let port = free_port_range(2, 1);
+        for (there, here) in [
+            ("sudo -u mainstay mainstay", as_service),
+            ("-o mainstay", format!("-o {SERVICE_ID}")),
+            ("-g mainstay", format!("-g {SERVICE_ID}")),
+            ("10.0.", NETWORK.to_owned()),
+            (":2379", format!(":{port}")),
+            (":2380", format!(":{}", port + 1)),
+        ] {
+            runner.replace(there, &here);
+        }
+        runner.replace_directories();
+        Ok(runner)
+    }
+
+    async fn without_nodes(program: &str) -> Self {
         Self {
+            _permit: cluster_permit().await,
             program: PathBuf::from(program),
             directory: working_directory(program),
             shell: CommandLine::new("/bin/sh"),
             processes: BTreeMap::new(),
-            replacements: offsets.map(|it| (address(2379 + it), address(base_port + it))).collect(),
-            ports: BTreeMap::from([("dev".to_owned(), base_port)]),
+            replacements: Vec::new(),
+            dev_port: 0,
+            environment: String::new(),
             exports: String::new(),
-            endpoints: 1,
-            _permit: permit,
+            as_service_user: Vec::new(),
+        }
+    }
+
+    fn replace_directories(&mut self) {
+        for (there, here) in [("/etc/mainstay", "etc"), ("/var/lib/mainstay", "data")] {
+            self.replace(there, &self.file(here).display().to_string());
         }
     }
 
@@ -126,60 +176,59 @@ impl RunbookRunner {
     }
 
     async fn write_files(program: &str, options: [&str; 3], are_sites: bool) -> Self {
-        let permit = cluster_permit().await;
-        let directory = working_directory(program);
-        let (etc, data) = (directory.path().join("etc"), directory.path().join("data"));
-        let mut replacements = vec![
-            ("/etc/mainstay".to_owned(), etc.display().to_string()),
-            ("/var/lib/mainstay".to_owned(), data.display().to_string()),
-        ];
-        let mut ports = BTreeMap::new();
-        let mut bootstrap = Vec::new();
-        for (at, name) in NODES.iter().enumerate() {
-            let (client, peer) = (free_port(), free_port());
-            for (port, here) in [(2379, client), (2380, peer)] {
-                replacements
-                    .push((format!("10.0.0.{}:{port}", at + 1), format!("127.0.0.1:{here}")));
+        let mut runner = Self::without_nodes(program).await;
+        runner.replace_directories();
+        for host in 1..=NODES.len() {
+            for port in [2379, 2380] {
+                runner.replace(
+                    &format!("10.0.0.{host}:{port}"),
+                    &format!("127.0.0.1:{}", free_port()),
+                );
             }
-            ports.insert((*name).to_owned(), client);
-            bootstrap.push(format!("\"{name}=127.0.0.1:{peer}\""));
-            let file = format!(
-                "name = \"{name}\"\ndata_dir = \"{}\"\nclient_addr = \"127.0.0.1:{client}\"\n\
-                 peer_addr = \"127.0.0.1:{peer}\"\nlog = \"info,openraft=warn\"\n",
-                data.join(name).display(),
-            );
-            fs::write(etc.join(format!("{name}.toml")), file).expect("the directory is ours");
         }
+        let founders = [1, 2, 3].map(|host| format!("\"n{host}=10.0.0.{host}:2380\""));
         for (at, name) in NODES.iter().enumerate() {
-            let options = replacements
-                .iter()
-                .fold(options[at].to_owned(), |text, (there, here)| text.replace(there, here));
-            let founders = if are_sites { &bootstrap[at..=at] } else { &bootstrap };
-            let file = etc.join(format!("{name}.toml"));
-            let text = fs::read_to_string(&file).expect("it was written");
-            let list = format!("bootstrap = [{}]\n{text}{options}", founders.join(", "));
-            fs::write(&file, list).expect("the directory is ours");
+            let founders = if are_sites { &founders[at..=at] } else { &founders[..] };
+            let file = format!(
+                "bootstrap = [{}]\nname = \"{name}\"\ndata_dir = \"/var/lib/mainstay/{name}\"\n\
+                 client_addr = \"10.0.0.{host}:2379\"\npeer_addr = \"10.0.0.{host}:2380\"\n\
+                 log = \"info,openraft=warn\"\n{}",
+                founders.join(", "),
+                options[at],
+                host = at + 1,
+            );
+            fs::write(runner.config_file(name), runner.replaced(&file))
+                .expect("the directory is ours");
         }
-        Self {
-            program: PathBuf::from(program),
-            shell: CommandLine::new("/bin/sh"),
-            processes: BTreeMap::new(),
-            replacements,
-            ports,
-            exports: String::new(),
-            endpoints: NODES.len() - usize::from(are_sites),
-            directory,
-            _permit: permit,
-        }
+        let hosts = 1..=NODES.len() - usize::from(are_sites);
+        let endpoints: Vec<_> = hosts.map(|host| format!("10.0.0.{host}:2379")).collect();
+        runner.environment = format!("export MAINSTAY_ENDPOINTS={}\n", endpoints.join(","));
+        runner
     }
 
-    /// Creates a client for a node.
+    /// Creates a client for a node. If its configuration has a certificate, the client uses TLS and the
+    /// administrator's certificate in the directory `tls`.
     ///
     /// # Panics
     /// If the node does not exist.
     #[must_use]
     pub fn client(&self, name: &str) -> Client {
-        Client::new(&format!("http://127.0.0.1:{}", self.ports[name]))
+        let options = read_options(&self.config_file(name));
+        let address = options["client_addr"].as_str().expect("an address is a string");
+        #[cfg(feature = "programs")]
+        if options.contains_key("cert_file") {
+            return Client::with_certificate(&format!("https://{address}"), &self.file("tls"));
+        }
+        Client::new(&format!("http://{address}"))
+    }
+
+    fn config_file(&self, name: &str) -> PathBuf {
+        self.file(&format!("etc/{name}.toml"))
+    }
+
+    /// Makes the variables that the last page has exported those of all later pages.
+    pub fn keep_exports(&mut self) {
+        self.environment += &std::mem::take(&mut self.exports);
     }
 
     /// Replaces the placeholder `there` in the commands of the pages with `here`.
@@ -215,15 +264,33 @@ impl RunbookRunner {
     /// If a command does not end with the expected exit code.
     pub async fn follow(&mut self, page: &RunbookPage) {
         self.exports.clear();
-        for (name, text) in &page.files {
-            fs::write(self.file(name), self.replaced(text)).expect("the directory is ours");
-        }
         for step in &page.steps {
-            self.take(page, step).await;
+            step.configs.iter().for_each(|config| self.write_config(config));
+            if !step.each {
+                self.take(page, step).await;
+                continue;
+            }
+            for node in RepeatedNode::all_after_first_in(&step.commands.join("\n")) {
+                let commands = step.commands.iter().map(|command| node.adapt(command)).collect();
+                self.take(page, &CommandBlock { commands, ..step.clone() }).await;
+            }
+        }
+    }
+
+    fn write_config(&self, config: &ConfigBlock) {
+        for (path, options) in config.files() {
+            let path = self.file(&self.replaced(&path));
+            let mut all =
+                if config.is_whole_file { toml::Table::new() } else { read_options(&path) };
+            let options = self.replaced(&options.to_string());
+            all.extend(options.parse::<toml::Table>().expect("a replacement keeps it valid"));
+            fs::write(path, all.to_string()).expect("the directory is ours");
         }
     }
 
     async fn take(&mut self, page: &RunbookPage, step: &CommandBlock) {
+        let prints = step.prints.iter().map(|words| self.replaced(words)).collect();
+        let step = &CommandBlock { prints, ..step.clone() };
         for command in &step.commands {
             let what = format!("{}, line {}: {command}", page.name, step.line);
             let is_right = |finished: &CommandOutput| {
@@ -267,6 +334,18 @@ impl RunbookRunner {
         self.shell.run(&["-euc", &self.script(command)]).await
     }
 
+    /// Repeats a command until it succeeds, and returns its output.
+    ///
+    /// # Panics
+    /// If it does not succeed.
+    pub async fn succeeds(&self, command: &str) -> String {
+        until(command, async || {
+            let done = self.run(command).await;
+            if done.exit == 0 { Ok(done.stdout) } else { Err(done.stdout + &done.stderr) }
+        })
+        .await
+    }
+
     fn replaced(&self, text: &str) -> String {
         let replacements = self.replacements.iter();
         replacements.fold(text.to_owned(), |text, (there, here)| text.replace(there, here))
@@ -274,18 +353,15 @@ impl RunbookRunner {
 
     /// The script that runs `command` in the directory and with the variables of the page.
     fn script(&self, command: &str) -> String {
-        let command = self.replaced(&format!("{}{command}", self.exports));
-        let endpoints: Vec<_> = self
-            .ports
-            .values()
-            .take(self.endpoints)
-            .map(|port| format!("127.0.0.1:{port}"))
-            .collect();
+        // A node's own machine has none of the variables of the operator's.
+        let environment = if command.contains("--config ") { "" } else { &self.environment };
+        // The file `.curlrc` has an option with the same effect, and curl rejects both together.
+        let command = command.replace("curl --fail ", "curl ");
+        let command = self.replaced(&format!("{environment}{}{command}", self.exports));
         format!(
-            "cd '{}'\nexport {PROFILE} CURL_HOME=. PATH='{}':\"$PATH\" MAINSTAY_ENDPOINTS={}\n{command}",
+            "cd '{}'\nexport {PROFILE} CURL_HOME=. PATH='{}':\"$PATH\"\n{command}",
             self.directory.path().display(),
             self.directory.path().join("bin").display(),
-            endpoints.join(",")
         )
     }
 
@@ -300,7 +376,7 @@ impl RunbookRunner {
     /// Starts `mainstay dev` in the background, and waits until it invites the user to go on.
     async fn start_dev(&mut self, sites: &str) {
         let data = self.file("mainstay-dev").display().to_string();
-        let port = self.ports["dev"].to_string();
+        let port = self.dev_port.to_string();
         let args = ["dev", "--sites", sites, "--base-port", &port, "--data-dir", &data];
         let process = self.start_program("dev", &args);
         until("the start of dev", async || {
@@ -315,7 +391,7 @@ impl RunbookRunner {
         let args: Vec<_> = args.split_whitespace().collect();
         let [verb, unit] = args[..] else { panic!("{what}: a verb and a unit") };
         let name = unit.strip_prefix("mainstay@").unwrap_or_else(|| panic!("{what}: which unit?"));
-        assert!(NODES.contains(&name), "{what}: there is no node {name}");
+        assert!(self.config_file(name).exists(), "{what}: there is no node {name}");
         match verb {
             "start" => self.start(name),
             "stop" => self.stop(name).await,
@@ -332,7 +408,7 @@ impl RunbookRunner {
     /// # Panics
     /// If it is running.
     pub fn start(&mut self, name: &str) {
-        let file = self.directory.path().join("etc").join(format!("{name}.toml"));
+        let file = self.config_file(name);
         let process = self.start_program(name, &["serve", "--config", &file.display().to_string()]);
         let before = self.processes.insert(name.to_owned(), process);
         assert!(before.is_none(), "{name} runs already");
@@ -341,11 +417,13 @@ impl RunbookRunner {
     /// Starts the program with the log of `name`.
     fn start_program(&self, name: &str, args: &[&str]) -> Process {
         let (program, log) = (self.program.display().to_string(), self.log(name));
-        Process::start(Path::new("env"), [&[PROFILE, &program], args].concat(), &log, &log)
+        let as_user: Vec<&str> = self.as_service_user.iter().map(String::as_str).collect();
+        let words = [&[PROFILE], &as_user[..], &[&program], args].concat();
+        Process::start(Path::new("env"), words, &log, &log)
     }
 
     async fn stop(&mut self, name: &str) {
-        let mut process = self.processes.remove(name).expect("a unit that is stopped runs");
+        let Some(mut process) = self.processes.remove(name) else { return };
         process.signal(Signal::Terminate);
         process.end().await;
     }
@@ -358,9 +436,17 @@ impl RunbookRunner {
 impl Drop for RunbookRunner {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            for name in BTreeSet::from_iter(self.ports.keys().chain(self.processes.keys())) {
-                print_end_of(&self.log(name));
-            }
+            let files = fs::read_dir(self.directory.path()).into_iter().flatten().flatten();
+            let mut logs: Vec<PathBuf> = files.map(|entry| entry.path()).collect();
+            logs.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+            logs.sort();
+            logs.iter().for_each(|log| print_end_of(log));
         }
     }
+}
+
+fn read_options(file: &Path) -> toml::Table {
+    let text =
+        fs::read_to_string(file).unwrap_or_else(|error| panic!("{}: {error}", file.display()));
+    text.parse().unwrap_or_else(|error| panic!("{}: {error}", file.display()))
 }

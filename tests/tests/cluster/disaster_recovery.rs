@@ -10,5 +10,6 @@ pub(crate) mod point_in_time;
 pub(crate) mod quorum_loss;
 pub(crate) mod restore_across_roles;
 pub(crate) mod site_clients;
+pub(crate) mod site_commands;
 pub(crate) mod sites;
 pub(crate) mod snapshot_restore;

@@ -15,7 +15,7 @@ async fn follow(page: &RunbookPage) -> RunbookRunner {
 }
 
 /// A guide whose commands must print exactly what it shows, unless they are meant to fail.
-fn guide(name: &str) -> RunbookPage {
+pub(crate) fn guide(name: &str) -> RunbookPage {
     let mut page = RunbookPage::read(&format!("../guides/{name}"));
     for step in page.steps.iter_mut().filter(|step| step.exits != [1]) {
         step.prints = vec![step.shown.split_whitespace().collect::<Vec<_>>().join(" ")];
@@ -43,24 +43,6 @@ async fn the_guide_to_transactions_and_watches_prints_what_it_shows() {
     let last = page.steps.last().expect("there are steps");
     let refused = runner.run(&last.commands[0]).await;
     assert!(refused.stderr.starts_with(&last.shown), "{}", refused.stderr);
-}
-
-#[tokio::test]
-#[ignore = "second tier"]
-async fn the_guide_to_production_leads_from_nothing_to_a_cluster_with_tls_and_users() {
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
-    let mut page = guide("production.md");
-    let (_path, file) = page.files.pop().expect("it shows the file of n1");
-    let (own, common) = file.split_once("\n\n").expect("it has a first block");
-    for node in 1..=3 {
-        let own = own.replace("n1", &format!("n{node}"));
-        let own = own.replace("10.0.0.1", &format!("10.0.0.{node}"));
-        page.files.push((format!("etc/n{node}.toml"), format!("{own}\n{common}\n")));
-    }
-    let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
-    std::os::unix::fs::symlink(runner.file("tls"), runner.file("etc/tls")).expect("is linked");
-    runner.follow(&page).await;
-    assert_eq!(runner.run("mainstay get shop/stock").await.stdout, "9\n");
 }
 
 #[tokio::test]
@@ -172,6 +154,14 @@ async fn every_command_has_a_curl_example_or_is_said_to_have_no_route() {
             assert!(named.contains(&name.as_str()), "{name} is missing");
         }
     }
+}
+
+/// The tests of pages make curl fail at any error, which a reader's curl does not.
+#[test]
+fn no_example_saves_an_error_response_as_a_snapshot() {
+    let saving = HTTP_API.lines().filter(|line| line.starts_with("curl ") && line.contains(" -o "));
+    let saving: Vec<_> = saving.collect();
+    assert!(!saving.is_empty() && saving.iter().all(|line| line.contains("--fail")), "{saving:?}");
 }
 
 #[tokio::test]

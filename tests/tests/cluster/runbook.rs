@@ -1,22 +1,19 @@
-//! Tests the runbook: every command on every page is executed against a cluster in the described
-//! state.
+//! Tests the runbook: every command on every page is executed on the deployment of the production guide,
+//! in the state that the page describes.
 
 mod damaged_data;
+mod deployment;
 mod new_addresses;
 mod security;
+mod sites;
 
 use std::{collections::BTreeSet, fs};
 
-use mainstay_tests::{
-    BackgroundWriter, Client, RunbookPage, RunbookRunner, WriteHistory, pages, until,
-};
+use mainstay_tests::{BackgroundWriter, RunbookPage, pages, until};
 
-use crate::PROGRAM;
+use self::deployment::{SITE_A, SOME, archived, destroy, production};
 
-/// The options of nodes that archive.
-const ARCHIVED: &str = "archive = \"/var/lib/mainstay/archive\"\n";
-
-/// The pages that are tested below, or with the sites.
+/// The pages that are tested here and in the modules.
 const TESTED: [&str; 23] = [
     "archive-unreachable.md",
     "damaged-data.md",
@@ -43,10 +40,8 @@ const TESTED: [&str; 23] = [
     "wiped-node.md",
 ];
 
-const SOME: usize = 100;
-
 /// Reads a page and checks that it has all required sections.
-pub(crate) fn page(name: &str) -> RunbookPage {
+fn page(name: &str) -> RunbookPage {
     let page = RunbookPage::read(name);
     assert_eq!(page.sections, ["Symptom", "Check", "Act", "Verify"], "{name}");
     for section in ["Check", "Act"] {
@@ -57,27 +52,10 @@ pub(crate) fn page(name: &str) -> RunbookPage {
 
 /// A page without the blocks that have any of these `words`, which are for another case or a later
 /// time.
-pub(crate) fn page_without(name: &str, words: &[&str]) -> RunbookPage {
+fn page_without(name: &str, words: &[&str]) -> RunbookPage {
     let mut page = page(name);
     page.steps.retain(|step| !words.iter().any(|word| step.commands.concat().contains(word)));
     page
-}
-
-/// Starts a cluster of three nodes and writes data that all nodes have. Returns the history of the
-/// writes.
-async fn written(options: &str) -> (RunbookRunner, WriteHistory) {
-    let runner = RunbookRunner::three(PROGRAM, options).await;
-    let clients = ["n1", "n2", "n3"].map(|name| runner.client(name));
-    // The default of ten seconds before a promotion would make the tests too long.
-    clients[0].configure(r#"{"learner_stable_ms":"100"}"#).await;
-    let writer = BackgroundWriter::start(&clients, "load", 8);
-    writer.acknowledges(SOME).await;
-    let history = writer.stop().await;
-    for client in &clients {
-        // After a linearizable read, the node has all acknowledged writes.
-        client.get("operator/serves").until_available().await.expect_status(200);
-    }
-    (runner, history)
 }
 
 #[test]
@@ -93,30 +71,33 @@ fn every_page_with_commands_has_a_test_and_every_page_is_on_the_list() {
     }
 }
 
-#[tokio::test]
-#[ignore = "second tier"]
-async fn a_node_that_is_down_is_brought_back() {
-    let (mut runner, history) = written("").await;
-    runner.kill("n3").await;
-    runner.follow(&page("lost-node.md")).await;
-    history.assert_kept_by(&runner.client("n3")).await;
+#[test]
+fn no_page_edits_a_file_with_sed() {
+    for name in pages() {
+        assert!(!RunbookPage::text_of(&name).contains("sed -i"), "{name}");
+    }
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn a_node_whose_data_is_lost_rejoins_the_cluster() {
-    let (mut runner, history) = written("").await;
+async fn a_node_that_is_down_is_brought_back_and_one_whose_data_is_lost_rejoins() {
+    let Some((mut runner, history)) = production().await else { return };
+    runner.kill("n3").await;
+    runner.follow(&page("lost-node.md")).await;
+    history.assert_kept_by(&runner.client("n3")).await;
+
     runner.kill("n3").await;
     runner.follow(&page("wiped-node.md")).await;
-    assert!(runner.data_dir("n3.lost").exists());
+    runner.run("ls /var/lib/mainstay/n3.lost-*/folder").await.expect_exit(0);
     history.assert_kept_by(&runner.client("n3")).await;
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
-    let (mut runner, history) = written("quota_bytes = 16777216\n").await;
+    let Some((mut runner, history)) = production().await else { return };
     let client = runner.client("n1");
+    client.configure(r#"{"quota_bytes":"16777216"}"#).await;
     let mut written = 0;
     loop {
         let value = vec![b'x'; 1024 * 1024];
@@ -136,58 +117,77 @@ async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn a_lost_majority_is_recovered() {
-    let (mut runner, history) = written("").await;
-    for name in ["n2", "n3"] {
-        runner.kill(name).await;
-        fs::remove_dir_all(runner.data_dir(name)).expect("is removed");
-    }
+async fn a_lost_majority_is_recovered_and_then_restored_with_its_rules_and_rising_revisions() {
+    let Some((mut runner, history)) = production().await else { return };
+    runner.succeeds("mainstay dr pair set archive_ack=after archive_days=90").await;
+    let has_rules =
+        "mainstay dr pair | tr -d ' \\t' | grep -c 'archive_ackafter\\|archive_days90' | grep 2";
+    destroy(&mut runner, &["n2", "n3"]).await;
     runner.follow(&page("lost-quorum.md")).await;
-    history.assert_newest_kept_by(&runner.client("n1")).await;
-    assert!(runner.data_dir("n1.lost").exists(), "what was left is kept");
+    history.assert_newest_kept_by(&runner.client("n3")).await;
+    runner.run("ls /var/lib/mainstay/n1/before-forced-1/folder").await.expect_exit(0);
+    runner.succeeds(has_rules).await;
+
+    // n1 misses a write that the archive has, and then the other two are lost.
+    runner.kill("n1").await;
+    let recovered_revision =
+        runner.client("n2").put("late", "1").until_available().await.revision();
+    destroy(&mut runner, &["n2", "n3"]).await;
+    let plan = runner.run("mainstay recover --config /etc/mainstay/n1.toml --dry-run").await;
+    for words in ["The archive has more", "mainstay restore --config", "archive_ack=after"] {
+        assert!(plan.expect_exit(0).stdout.contains(words), "{}", plan.stdout);
+    }
+    runner.follow(&page("restored-cluster.md")).await;
+    history.assert_newest_kept_by(&runner.client("n2")).await;
+    let late = runner.client("n3").get("late").until_available().await;
+    assert!(late.expect_status(200).number("Mainstay-Revision") > recovered_revision);
+    runner.succeeds(has_rules).await;
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn a_cluster_is_measured_and_a_directory_is_moved_to_another_disk() {
-    let (mut runner, history) = written("").await;
+async fn a_directory_that_root_has_taken_over_is_refused_with_its_owner_and_the_remedy() {
+    let Some((mut runner, history)) = production().await else { return };
+    runner.kill("n3").await;
+    let start = "sudo -u mainstay mainstay serve --config /etc/mainstay/n3.toml";
+    for taken in ["n3/folder", "n3"] {
+        runner.run(&format!("chown root /var/lib/mainstay/{taken}")).await.expect_exit(0);
+        let refusal = runner.run(start).await.expect_exit(1).stderr.clone();
+        assert!(refusal.contains("belongs to root") && !refusal.contains("etcd"), "{refusal}");
+        let (_cause, remedy) = refusal.split_once("As root, run ").expect("it names the remedy");
+        runner.run(remedy.lines().next().expect("a command")).await.expect_exit(0);
+    }
+    runner.start("n3");
+    runner.succeeds("mainstay health").await;
+    history.assert_kept_by(&runner.client("n3")).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_cluster_is_measured_upgraded_under_load_and_a_directory_is_moved_to_another_disk() {
+    let Some((mut runner, before)) = production().await else { return };
     runner.follow(&page("tuning.md")).await;
     runner.follow(&page("failing-link.md")).await;
-    runner.follow(&page("slow-disk.md")).await;
-    history.assert_kept_by(&runner.client("n1")).await;
-    assert!(!runner.data_dir("n1").exists());
-}
 
-#[tokio::test]
-#[ignore = "second tier"]
-async fn all_nodes_are_restarted_one_after_the_other_while_clients_write() {
-    let (mut runner, before) = written("").await;
-    let clients = ["n1", "n2", "n3"].map(|name| runner.client(name));
+    let clients = SITE_A.map(|name| runner.client(name));
     let writer = BackgroundWriter::start(&clients, "upgrade", 8);
     runner.follow(&page("rolling-upgrade.md")).await;
     writer.acknowledges(SOME).await;
     let history = writer.stop().await;
+
+    fs::create_dir(runner.data_dir("fast")).expect("is made");
+    runner.follow(&page("slow-disk.md")).await;
+    assert!(!runner.data_dir("n1").exists());
     for client in &clients {
         history.assert_kept_by(client).await;
         before.assert_kept_by(client).await;
     }
 }
 
-/// Waits until the archive has everything that was written before.
-async fn archived(client: &Client) {
-    let revision = client.put("last", "1").response().await.revision();
-    until("the archive of the last write", async || {
-        let state = client.request("GET", "/v1/backup").response().await.json();
-        let newest = state["newest"]["revision"].as_str().and_then(|text| text.parse().ok());
-        if newest.is_some_and(|newest: u64| newest >= revision) { Ok(()) } else { Err(state) }
-    })
-    .await;
-}
-
 #[tokio::test]
 #[ignore = "second tier"]
-async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
-    let (mut runner, _history) = written(ARCHIVED).await;
+async fn deleted_keys_are_put_back_from_the_archive_and_a_lost_archive_is_replaced() {
+    let Some((mut runner, history)) = production().await else { return };
     let client = runner.client("n1");
     for number in 0..10 {
         client.put(&format!("config/{number}"), "good").response().await.expect_status(200);
@@ -199,33 +199,16 @@ async fn keys_that_were_deleted_by_mistake_are_put_back_from_the_archive() {
     }
     let compact = serde_json::json!({ "revision": (good + 1).to_string() });
     client.post("/v1/compact", &compact).response().await.expect_status(200);
-    runner.replace("4711", &good.to_string());
+    runner.replace("--revision 4711", &format!("--revision {good}"));
     runner.follow(&page("deleted-keys.md")).await;
     assert_eq!(client.pairs("config/").await.len(), 10);
-}
 
-#[tokio::test]
-#[ignore = "second tier"]
-async fn a_whole_cluster_is_restored_from_its_archive() {
-    let (mut runner, history) = written(ARCHIVED).await;
-    archived(&runner.client("n1")).await;
-    runner.follow(&page("restored-cluster.md")).await;
-    for name in ["n1", "n2", "n3"] {
-        history.assert_newest_kept_by(&runner.client(name)).await;
-    }
-}
-
-#[tokio::test]
-#[ignore = "second tier"]
-async fn an_archive_that_stays_unavailable_is_replaced_by_another() {
-    let (mut runner, history) = written(ARCHIVED).await;
-    let client = runner.client("n1");
     archived(&client).await;
     let archive = runner.data_dir("archive");
     fs::rename(&archive, runner.data_dir("archive-away")).expect("is moved");
     fs::write(&archive, "in the way").expect("is written");
     until("the failure in the state of every node", async || {
-        for name in ["n1", "n2", "n3"] {
+        for name in SITE_A {
             let client = runner.client(name);
             client.put("more", "1").response().await.expect_status(200);
             let state = client.request("GET", "/v1/backup").response().await.json();
@@ -237,5 +220,5 @@ async fn an_archive_that_stays_unavailable_is_replaced_by_another() {
     })
     .await;
     runner.follow(&page("archive-unreachable.md")).await;
-    history.assert_kept_by(&client).await;
+    history.assert_newest_kept_by(&client).await;
 }

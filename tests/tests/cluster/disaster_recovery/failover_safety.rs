@@ -4,7 +4,7 @@
 use mainstay_tests::{Cluster, RunbookRunner, base64, until};
 use serde_json::json;
 
-use super::sites::{is_refused, sites, succeeds, take_the_archive_away};
+use super::sites::{is_refused, sites, take_the_archive_away};
 use crate::{PROGRAM, cluster::cli::doctor::diagnosed};
 
 const PUT_THE_ARCHIVE_BACK: &str = "cd /var/lib/mainstay && rm archive && mv archive.moved archive";
@@ -15,29 +15,29 @@ const BLOCK: &str = "cd /var/lib/mainstay/archive/*/ && mv sites sites.kept && l
 const UNBLOCK: &str = "cd /var/lib/mainstay/archive/*/ && rm sites && mv sites.kept sites";
 
 async fn events(runner: &RunbookRunner) -> String {
-    succeeds(runner, "mainstay dr history --endpoints 10.0.0.2:2379").await
+    runner.succeeds("mainstay dr history --endpoints 10.0.0.2:2379").await
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_forced_failover_that_cannot_finish_is_cancelled_or_given_up_and_does_not_happen_later() {
     let mut runner = sites("permit_ttl_ms = 20000\n").await;
-    succeeds(&runner, "mainstay put kept 1 && mainstay dr switchover --dry-run").await;
+    runner.succeeds("mainstay put kept 1 && mainstay dr switchover --dry-run").await;
     is_refused(&runner, "mainstay dr cancel", "no operator's order").await;
     runner.kill("n1").await;
-    succeeds(&runner, BLOCK).await;
+    runner.succeeds(BLOCK).await;
     let force = "mainstay dr failover --force --yes";
     let (forced, _cancelled) =
-        tokio::join!(runner.run(force), succeeds(&runner, "mainstay dr cancel"));
+        tokio::join!(runner.run(force), runner.succeeds("mainstay dr cancel"));
     let said = ["gives up all writes after revision", "an operator cancelled it"];
     assert!(said.iter().all(|words| forced.stderr.contains(words)), "{forced:?}");
     // The permit has not expired yet, so this one is forced, too.
     is_refused(&runner, force, "the change was given up").await;
 
-    succeeds(&runner, UNBLOCK).await;
+    runner.succeeds(UNBLOCK).await;
     runner.start("n1");
-    succeeds(&runner, "mainstay put later 1 --endpoints 10.0.0.1:2379").await;
-    succeeds(&runner, "mainstay get later --consistency stale --endpoints 10.0.0.2:2379").await;
+    runner.succeeds("mainstay put later 1 --endpoints 10.0.0.1:2379").await;
+    runner.succeeds("mainstay get later --consistency stale --endpoints 10.0.0.2:2379").await;
     let events = events(&runner).await;
     assert!(
         events.matches("failover_abandoned").count() == 2 && !events.contains("took over"),
@@ -49,18 +49,19 @@ async fn a_forced_failover_that_cannot_finish_is_cancelled_or_given_up_and_does_
 #[ignore = "second tier"]
 async fn a_witness_that_is_put_back_does_not_make_an_ineligible_standby_take_over() {
     let mut runner = sites("failover = \"on\"\n").await;
-    succeeds(&runner, "mainstay put first 1 && mainstay dr switchover --dry-run").await;
-    succeeds(&runner, "cd /var/lib/mainstay && rm -rf earlier && cp -a n3 earlier").await;
+    runner.succeeds("mainstay put first 1 && mainstay dr switchover --dry-run").await;
+    runner.succeeds("cd /var/lib/mainstay && rm -rf earlier && cp -a n3 earlier").await;
     take_the_archive_away(&runner).await;
-    succeeds(&runner, "mainstay dr status --endpoints 10.0.0.2:2379 | grep 'could not archive'")
+    runner
+        .succeeds("mainstay dr status --endpoints 10.0.0.2:2379 | grep 'could not archive'")
         .await;
     for name in ["n1", "n3"] {
         runner.kill(name).await;
     }
-    succeeds(&runner, PUT_THE_ARCHIVE_BACK).await;
-    succeeds(&runner, "cd /var/lib/mainstay && rm -r n3 && mv earlier n3").await;
+    runner.succeeds(PUT_THE_ARCHIVE_BACK).await;
+    runner.succeeds("cd /var/lib/mainstay && rm -r n3 && mv earlier n3").await;
     runner.start("n3");
-    succeeds(&runner, "mainstay dr failover 2>&1 | grep 'no current report of the primary'").await;
+    runner.succeeds("mainstay dr failover 2>&1 | grep 'no current report of the primary'").await;
     diagnosed(runner.client("n2").url(), "primary_lost", &["would lose is not known"]).await;
     assert!(!events(&runner).await.contains("took over"));
 }
@@ -90,7 +91,7 @@ async fn a_failover_keeps_the_release_by_which_a_waiter_was_told_that_it_has_the
     let told = waiting.await.expect("it does not panic").expect_status(200).json();
     runner.kill("n1").await;
 
-    succeeds(&runner, "mainstay dr failover --force --yes").await;
+    runner.succeeds("mainstay dr failover --force --yes").await;
     let keys = runner.client("n2").pairs("L/").await;
     assert_eq!(keys.len(), 1, "{told} alone holds it: {keys:?}");
 }
@@ -101,13 +102,12 @@ async fn a_standby_with_a_stale_copy_of_the_archive_does_not_take_over_when_the_
     let mut runner = sites("failover = \"on\"\n").await;
     let witness = Cluster::one(PROGRAM).await;
     runner.kill("n2").await;
-    succeeds(&runner, "cd /var/lib/mainstay && ln -s archive mount").await;
-    succeeds(&runner, "sed -i '/^standby_of/s|archive\"|mount\"|' /etc/mainstay/n2.toml").await;
+    runner.succeeds("cd /var/lib/mainstay && ln -s archive mount").await;
+    runner.succeeds("sed -i '/^standby_of/s|archive\"|mount\"|' /etc/mainstay/n2.toml").await;
     runner.start("n2");
-    succeeds(&runner, "mainstay dr switchover --dry-run").await;
-    succeeds(&runner, "cd /var/lib/mainstay && cp -a archive copy && ln -sfn copy mount").await;
-    succeeds(&runner, &format!("mainstay dr pair move-witness {}", witness[0].client().url()))
-        .await;
-    succeeds(&runner, "mainstay dr failover 2>&1 | grep 'could not archive'").await;
+    runner.succeeds("mainstay dr switchover --dry-run").await;
+    runner.succeeds("cd /var/lib/mainstay && cp -a archive copy && ln -sfn copy mount").await;
+    runner.succeeds(&format!("mainstay dr pair move-witness {}", witness[0].client().url())).await;
+    runner.succeeds("mainstay dr failover 2>&1 | grep 'could not archive'").await;
     assert!(!events(&runner).await.contains("took over"));
 }

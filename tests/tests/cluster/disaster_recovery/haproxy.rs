@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use mainstay_tests::{Client, Process, RunbookRunner, find_program, free_port, or_skip, until};
 
-use super::sites::{sites, succeeds};
+use super::sites::sites;
 
 /// The first letter of each site's servers in the manual, and the node that stands for them.
 const SITES: [(char, &str); 2] = [('a', "n1"), ('b', "n2")];
@@ -96,6 +96,6 @@ async fn haproxy_follows_the_primary_as_the_manual_configures_it_and_with_its_de
         }
     };
     lead_to(SITES[0]).await;
-    succeeds(&runner, "mainstay dr switchover").await;
+    runner.succeeds("mainstay dr switchover").await;
     lead_to(SITES[1]).await;
 }

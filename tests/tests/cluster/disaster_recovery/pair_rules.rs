@@ -3,11 +3,8 @@
 use mainstay_tests::{Client, Cluster, CommandLine, Signal, until};
 use serde_json::{Value, json};
 
-use super::sites::{endpoints, is_refused, sites, succeeds};
-use crate::{
-    PROGRAM,
-    cluster::{cli::doctor::diagnosed, runbook::page_without},
-};
+use super::sites::{endpoints, is_refused, sites};
+use crate::{PROGRAM, cluster::cli::doctor::diagnosed};
 
 async fn until_rule(client: &Client, rule: &str, wanted: Value) {
     until(&format!("{rule} = {wanted}"), async || {
@@ -72,15 +69,15 @@ async fn a_primary_that_restarts_without_its_options_takes_no_writes_until_it_le
     let mut runner = sites("").await;
     until_rule(&runner.client("n2"), "stored", json!(true)).await;
     runner.kill("n1").await;
-    succeeds(&runner, "sed -i '/^archive =/d;/^witness =/d' /etc/mainstay/n1.toml").await;
+    runner.succeeds("sed -i '/^archive =/d;/^witness =/d' /etc/mainstay/n1.toml").await;
     runner.start("n1");
     diagnosed(runner.client("n1").url(), "options_differ", &["No voter can use the archive"]).await;
     is_refused(&runner, "mainstay put a b --endpoints 10.0.0.1:2379", "disaster_recovery").await;
     assert_eq!(runner.client("n1").request("GET", "/readyz/primary").status().await, 503);
-    is_refused(&runner, "mainstay dr pair leave --yes", "stop the standby for good").await;
+    is_refused(&runner, "mainstay dr pair leave --yes", "stop it for good").await;
     runner.kill("n2").await;
-    succeeds(&runner, "mainstay dr pair leave --force --yes").await;
-    succeeds(&runner, "mainstay put a b --endpoints 10.0.0.1:2379").await;
+    runner.succeeds("mainstay dr pair leave --force --yes").await;
+    runner.succeeds("mainstay put a b --endpoints 10.0.0.1:2379").await;
 }
 
 #[tokio::test]
@@ -88,19 +85,17 @@ async fn a_primary_that_restarts_without_its_options_takes_no_writes_until_it_le
 async fn a_standby_with_other_options_keeps_the_rules_as_the_primary_until_they_are_applied() {
     let mut runner = sites("archive_ack = \"after\"\narchive_days = 30\n").await;
     runner.kill("n2").await;
-    succeeds(&runner, "sed -i '/^archive_ack/d;/^witness/d;s/^archive_days.*/archive_days = 2/' /etc/mainstay/n2.toml").await;
+    runner.succeeds("sed -i '/^archive_ack/d;/^witness/d;s/^archive_days.*/archive_days = 2/' /etc/mainstay/n2.toml").await;
     runner.start("n2");
     let said = ["archive_days = 2; in force is 30", "has no witness"];
     diagnosed(&endpoints(&runner).await, "options_differ", &said).await;
-    succeeds(&runner, "mainstay dr switchover").await;
-    succeeds(&runner, "mainstay dr status | grep 'loses no acknowledged write'").await;
-    succeeds(
-        &runner,
-        "mainstay dr pair apply --dry-run | grep 'archive_days changes from 30 to 2'",
-    )
-    .await;
+    runner.succeeds("mainstay dr switchover").await;
+    runner.succeeds("mainstay dr status | grep 'loses no acknowledged write'").await;
+    runner
+        .succeeds("mainstay dr pair apply --dry-run | grep 'archive_days changes from 30 to 2'")
+        .await;
     until_rule(&runner.client("n2"), "archive_days", json!(30)).await;
-    succeeds(&runner, "mainstay dr pair apply").await;
+    runner.succeeds("mainstay dr pair apply").await;
     until_rule(&runner.client("n1"), "archive_days", json!(2)).await;
     until_rule(&runner.client("n1"), "archive_ack", json!("after")).await;
 }
@@ -112,26 +107,30 @@ async fn the_standby_follows_a_moved_witness_and_does_not_take_over_from_a_prima
     let witness = Cluster::one(PROGRAM).await;
     runner.replace("http://10.0.1.3:2379", witness[0].client().url());
     is_refused(&runner, "mainstay dr pair move-witness 10.0.0.1:2379", "one of the sites").await;
-    runner.follow(&page_without("lost-witness.md", &["has no permit", "systemctl start"])).await;
+    runner.succeeds("mainstay dr pair move-witness http://10.0.1.3:2379").await;
+    runner.kill("n3").await;
+    runner
+        .succeeds("mainstay dr switchover --dry-run && mainstay dr status | grep 'at most'")
+        .await;
     runner.kill("n1").await;
-    succeeds(&runner, "mainstay put after failover").await;
+    runner.succeeds("mainstay put after failover").await;
     runner.start("n1");
-    succeeds(&runner, "mainstay dr failback").await;
+    runner.succeeds("mainstay dr failback").await;
 
-    succeeds(&runner, "mainstay dr pair leave --yes").await;
+    runner.succeeds("mainstay dr pair leave --yes").await;
     until("the end of the permit", async || {
         let keys = witness[0].client().pairs("mainstay/sites/").await;
         (keys.len() == 2).then_some(()).ok_or(format!("{keys:?}"))
     })
     .await;
     until_rule(&runner.client("n2"), "witness", json!([])).await;
-    succeeds(&runner, "mainstay put alone 1 --endpoints 10.0.0.1:2379").await;
+    runner.succeeds("mainstay put alone 1 --endpoints 10.0.0.1:2379").await;
     is_refused(&runner, "mainstay put alone 2 --endpoints 10.0.0.2:2379", "disaster_recovery")
         .await;
 
-    succeeds(&runner, "mainstay dr status | grep 'form a pair again'").await;
-    succeeds(&runner, "mainstay dr pair move-witness http://10.0.1.3:2379").await;
-    succeeds(&runner, "mainstay dr switchover").await;
+    runner.succeeds("mainstay dr status | grep 'form a pair again'").await;
+    runner.succeeds("mainstay dr pair move-witness http://10.0.1.3:2379").await;
+    runner.succeeds("mainstay dr switchover").await;
 }
 
 #[tokio::test]
@@ -141,18 +140,17 @@ async fn a_rule_is_set_by_a_command_and_one_that_protects_less_than_all_options_
     is_refused(&runner, "mainstay dr pair set archive_ack=never", "one of before, bounded, after")
         .await;
     is_refused(&runner, "mainstay dr pair set permit_ttl_ms=1", "3000 to 20000").await;
-    succeeds(&runner, "mainstay dr pair set archive_days=2 --dry-run | grep 'from 7 to 2'").await;
-    succeeds(&runner, "mainstay dr pair set archive_ack=before permit_ttl_ms=3000").await;
+    runner.succeeds("mainstay dr pair set archive_days=2 --dry-run | grep 'from 7 to 2'").await;
+    runner.succeeds("mainstay dr pair set archive_ack=before permit_ttl_ms=3000").await;
     until_rule(&runner.client("n2"), "archive_ack", json!("before")).await;
     until_rule(&runner.client("n2"), "archive_days", json!(7)).await;
-    succeeds(&runner, "mainstay dr status | grep 'archive_ack=after, and the rules in force'")
-        .await;
+    runner.succeeds("mainstay dr status | grep 'archive_ack=after, and the rules in force'").await;
 
-    succeeds(&runner, "mainstay dr pause 10m").await;
-    succeeds(&runner, "mainstay dr status | grep 'failover = paused'").await;
+    runner.succeeds("mainstay dr pause 10m").await;
+    runner.succeeds("mainstay dr status | grep 'failover = paused'").await;
     runner.kill("n1").await;
-    succeeds(&runner, "mainstay dr history | grep would_fail_over").await;
-    succeeds(&runner, "mainstay dr resume && mainstay put after pause").await;
+    runner.succeeds("mainstay dr history | grep would_fail_over").await;
+    runner.succeeds("mainstay dr resume && mainstay put after pause").await;
 }
 
 #[tokio::test]
@@ -160,17 +158,16 @@ async fn a_rule_is_set_by_a_command_and_one_that_protects_less_than_all_options_
 async fn a_witness_that_is_named_by_one_node_is_known_by_all_and_a_restored_cluster_asks_it() {
     let mut runner = sites("permit_ttl_ms = 3000\n").await;
     let witness = Cluster::three(PROGRAM).await;
-    succeeds(&runner, &format!("mainstay dr pair move-witness {}", witness[0].client().url()))
-        .await;
+    runner.succeeds(&format!("mainstay dr pair move-witness {}", witness[0].client().url())).await;
     let mut urls: Vec<String> = witness.clients().iter().map(|it| it.url().to_owned()).collect();
     urls.sort();
     until_rule(&runner.client("n2"), "witness", json!(urls)).await;
 
     runner.kill("n1").await;
     let restore = "cd /var/lib/mainstay && rm -rf n1 && mainstay restore --from archive --into n1 --name n1 --yes";
-    succeeds(&runner, restore).await;
+    runner.succeeds(restore).await;
     runner.start("n1");
-    succeeds(&runner, "mainstay dr failover --force --yes --endpoints 10.0.0.1:2379").await;
+    runner.succeeds("mainstay dr failover --force --yes --endpoints 10.0.0.1:2379").await;
     let claim = format!("mainstay get mainstay/sites/ --prefix --endpoints {}", urls[0]);
-    succeeds(&runner, &format!(r#"{claim} | grep '"epoch":3'"#)).await;
+    runner.succeeds(&format!(r#"{claim} | grep '"epoch":3'"#)).await;
 }

@@ -9,7 +9,7 @@ use std::{
 use mainstay_tests::{RunbookRunner, until};
 use serde_json::Value;
 
-use crate::cluster::disaster_recovery::sites::{sites, succeeds};
+use crate::cluster::disaster_recovery::sites::sites;
 
 const RESTORE: &str = "mainstay restore --from /var/lib/mainstay/archive --output json";
 
@@ -61,7 +61,7 @@ async fn assert_every_point_is_restored(runner: &RunbookRunner, writes: &[Write]
         assert!(possible.contains(&keys), "{keys} keys at {second}, not {possible:?}");
     }
     assert_eq!(keys_at(runner, "").await, writes.len());
-    succeeds(runner, "mainstay backup verify --from /var/lib/mainstay/archive").await;
+    runner.succeeds("mainstay backup verify --from /var/lib/mainstay/archive").await;
 }
 
 #[tokio::test]
@@ -70,27 +70,26 @@ async fn every_point_is_restored_across_a_switchover_a_failover_and_a_replacemen
     let mut runner = sites("failover = \"on\"\narchive_ack = \"after\"\n").await;
     let mut writes = Vec::new();
     write(&runner, "n1", &mut writes).await;
-    tokio::join!(succeeds(&runner, "mainstay dr switchover"), write(&runner, "n2", &mut writes));
-    succeeds(&runner, "mainstay dr switchover --dry-run").await;
+    tokio::join!(runner.succeeds("mainstay dr switchover"), write(&runner, "n2", &mut writes));
+    runner.succeeds("mainstay dr switchover --dry-run").await;
     runner.kill("n2").await;
     write(&runner, "n1", &mut writes).await;
 
     runner.kill("n1").await;
-    succeeds(&runner, "rm -r /var/lib/mainstay/n1; sed -i /^bootstrap/d /etc/mainstay/n1.toml")
-        .await;
-    succeeds(&runner, &format!("{RESTORE} --into /var/lib/mainstay/n1 --yes")).await;
+    runner.succeeds("rm -r /var/lib/mainstay/n1; sed -i /^bootstrap/d /etc/mainstay/n1.toml").await;
+    runner.succeeds(&format!("{RESTORE} --into /var/lib/mainstay/n1 --yes")).await;
     runner.start("n1");
-    succeeds(&runner, "mainstay dr status --endpoints 10.0.0.1:2379 | grep 'is fenced'").await;
+    runner.succeeds("mainstay dr status --endpoints 10.0.0.1:2379 | grep 'is fenced'").await;
     let replace = "mainstay dr failover --force --yes --endpoints 10.0.0.1:2379";
-    tokio::join!(succeeds(&runner, replace), write(&runner, "n1", &mut writes));
-    succeeds(&runner, "ls /var/lib/mainstay/archive/*/initial/bases/*").await;
-    succeeds(&runner, "mainstay backup status --endpoints 10.0.0.1:2379").await;
+    tokio::join!(runner.succeeds(replace), write(&runner, "n1", &mut writes));
+    runner.succeeds("ls /var/lib/mainstay/archive/*/initial/bases/*").await;
+    runner.succeeds("mainstay backup status --endpoints 10.0.0.1:2379").await;
     runner.kill("n1").await;
     assert_every_point_is_restored(&runner, &writes).await;
 
     // As if each new primary had been lost before its first base.
     let verify = "mainstay backup verify --from /var/lib/mainstay/archive --output json";
-    let verified: Value = serde_json::from_str(&succeeds(&runner, verify).await).expect("is JSON");
+    let verified: Value = serde_json::from_str(&runner.succeeds(verify).await).expect("is JSON");
     let chains = verified["chains"].as_array().expect("is a list");
     assert_eq!(chains.len(), 4, "{verified}");
     for chain in chains[1..].iter().filter_map(Value::as_str) {

@@ -23,7 +23,6 @@ use tokio::{
 };
 use tonic::{Status, Streaming, body::Body};
 
-use super::sites::succeeds;
 use crate::PROGRAM;
 
 const KEY: Bytes = Bytes::from_static(b"k");
@@ -114,7 +113,7 @@ async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
         |role| format!("{role} = \"/var/lib/mainstay/archive\"\nwitness = [\"10.0.0.3:2379\"]\n");
     let runner =
         RunbookRunner::sites(PROGRAM, [&of_site("archive"), &of_site("standby_of"), ""]).await;
-    succeeds(&runner, "mainstay dr switchover --dry-run").await;
+    runner.succeeds("mainstay dr switchover --dry-run").await;
     let (writer, watcher) =
         (BalancedClient::to(&runner, "n1").await, BalancedClient::to(&runner, "n1").await);
     until("a write", async || writer.put().await).await;
@@ -133,7 +132,7 @@ async fn clients_leave_the_old_primary_and_those_of_the_standby_stay() {
             (keys == 2).then_some(()).ok_or(keys)
         })
         .await;
-        succeeds(&runner, "mainstay dr switchover").await;
+        runner.succeeds("mainstay dr switchover").await;
     });
     ended.expect_problem(503, "read_only");
     let release = format!("/v1/locks/jobs?token={}", holder.as_str().expect("is text"));

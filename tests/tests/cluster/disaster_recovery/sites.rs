@@ -1,4 +1,4 @@
-//! Tests a primary and a standby site as real processes, and their pages of the runbook.
+//! Tests a primary and a standby site of one node each, as real processes.
 
 use std::fs;
 
@@ -10,10 +10,7 @@ use serde_json::Value;
 
 use crate::{
     PROGRAM,
-    cluster::{
-        cli::{dev::start_dev, doctor::diagnosed},
-        runbook::{page, page_without},
-    },
+    cluster::cli::{dev::start_dev, doctor::diagnosed},
 };
 
 const PRIMARY: &str = "archive = \"/var/lib/mainstay/archive\"\n";
@@ -22,9 +19,15 @@ const WITNESS: &str = "witness = [\"10.0.0.3:2379\"]\n";
 
 /// A primary (n1), its standby (n2) and their witness (n3), ready for a switchover.
 pub(super) async fn sites(options: &str) -> RunbookRunner {
-    let of_site = |role| format!("{role}{WITNESS}{options}");
-    let runner = RunbookRunner::sites(PROGRAM, [&of_site(PRIMARY), &of_site(STANDBY), ""]).await;
-    succeeds(&runner, "mainstay dr switchover --dry-run").await;
+    sites_with([options; 2]).await
+}
+
+/// As [`sites`], with other options at each site.
+pub(super) async fn sites_with([of_primary, of_standby]: [&str; 2]) -> RunbookRunner {
+    let primary = format!("{PRIMARY}{WITNESS}{of_primary}");
+    let standby = format!("{STANDBY}{WITNESS}{of_standby}");
+    let runner = RunbookRunner::sites(PROGRAM, [&primary, &standby, ""]).await;
+    runner.succeeds("mainstay dr switchover --dry-run").await;
     // A switchover is possible before the rules are stored.
     for site in ["n1", "n2"] {
         until("the stored rules with both sites", async || {
@@ -35,22 +38,13 @@ pub(super) async fn sites(options: &str) -> RunbookRunner {
         })
         .await;
     }
-    succeeds(&runner, "mainstay dr switchover --dry-run").await;
+    runner.succeeds("mainstay dr switchover --dry-run").await;
     runner
-}
-
-/// Repeats a command until it succeeds, and returns its output.
-pub(super) async fn succeeds(runner: &RunbookRunner, command: &str) -> String {
-    until(command, async || {
-        let done = runner.run(command).await;
-        if done.exit == 0 { Ok(done.stdout) } else { Err(done.stdout + &done.stderr) }
-    })
-    .await
 }
 
 /// The endpoints of both sites.
 pub(super) async fn endpoints(runner: &RunbookRunner) -> String {
-    succeeds(runner, "echo $MAINSTAY_ENDPOINTS").await.trim().to_owned()
+    runner.succeeds("echo $MAINSTAY_ENDPOINTS").await.trim().to_owned()
 }
 
 pub(super) async fn is_refused(runner: &RunbookRunner, command: &str, words: &str) {
@@ -83,18 +77,20 @@ async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_ther
     writer.acknowledges(100).await;
     runner.kill("n1").await;
     let history = writer.stop().await;
-    diagnosed(&standby, "primary_lost", &["is lost", "dr failover --dry-run", "lost-site.md"])
-        .await;
-    succeeds(&runner, "mainstay dr history | grep would_fail_over").await;
-    runner.follow(&page_without("lost-site.md", &["systemctl", "failback"])).await;
+    diagnosed(&standby, "primary_lost", &["is lost", "mainstay dr failover", "lost-site.md"]).await;
+    runner.succeeds("mainstay dr history | grep would_fail_over").await;
+    runner.succeeds("mainstay dr failover && mainstay put after failover").await;
     diagnosed(&both, "failed_over", &["took over", "has no standby", "lost-site.md"]).await;
     history.assert_newest_kept_by(&runner.client("n2")).await;
     is_refused(&runner, "mainstay watch load --prefix --from-revision 2", "compacted").await;
-    runner.follow(&page_without("lost-site.md", &["dr failover"])).await;
+    runner.start("n1");
+    runner.succeeds("mainstay dr history | grep deposed").await;
+    runner.succeeds("mainstay dr failback").await;
     history.assert_newest_kept_by(&runner.client("n1")).await;
-    succeeds(&runner, "mainstay restore --from /var/lib/mainstay/archive --revision 50 --dry-run")
+    runner
+        .succeeds("mainstay restore --from /var/lib/mainstay/archive --revision 50 --dry-run")
         .await;
-    succeeds(&runner, "mainstay backup verify").await;
+    runner.succeeds("mainstay backup verify").await;
 }
 
 #[tokio::test]
@@ -104,21 +100,24 @@ async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
     let both = endpoints(&runner).await;
     runner.kill("n3").await;
     diagnosed(&both, "witness_away", &["The witness cannot be used", "lost-witness.md"]).await;
-    runner.follow(&page_without("lost-witness.md", &["move-witness"])).await;
+    runner.succeeds("mainstay dr status | grep 'has no permit' && mainstay put witness away").await;
+    runner.start("n3");
+    runner.succeeds("mainstay dr switchover --dry-run").await;
     take_the_archive_away(&runner).await;
     diagnosed(&both, "archive_away", &["do not force", "sites-without-archive.md"]).await;
-    runner.follow(&page_without("sites-without-archive.md", &["standby_of"])).await;
-    succeeds(&runner, "mainstay get late --consistency stale --endpoints 10.0.0.2:2379").await;
+    runner.succeeds("ln -sfT archive.moved /var/lib/mainstay/archive").await;
+    runner.succeeds("mainstay dr switchover --dry-run").await;
+    runner.succeeds("mainstay get late --consistency stale --endpoints 10.0.0.2:2379").await;
 }
 
 /// Returns when the primary has acknowledged the key `late`, which it cannot archive.
 pub(super) async fn take_the_archive_away(runner: &RunbookRunner) {
-    succeeds(runner, "mainstay put early write").await;
-    succeeds(runner, "mainstay get early --consistency stale --endpoints 10.0.0.2:2379").await;
+    runner.succeeds("mainstay put early write").await;
+    runner.succeeds("mainstay get early --consistency stale --endpoints 10.0.0.2:2379").await;
     let archive = runner.data_dir("archive");
     fs::rename(&archive, archive.with_extension("moved")).expect("the directory is ours");
     fs::write(&archive, "").expect("nothing was left to archive");
-    succeeds(runner, "mainstay put late write").await;
+    runner.succeeds("mainstay put late write").await;
 }
 
 #[tokio::test]
@@ -127,56 +126,52 @@ async fn writes_that_a_forced_failover_gives_up_are_listed_when_the_primary_is_b
     let mut runner = sites("").await;
     take_the_archive_away(&runner).await;
     runner.kill("n1").await;
-    succeeds(&runner, "cd /var/lib/mainstay && rm archive && mv archive.moved archive").await;
-    succeeds(&runner, "mainstay dr failover --force --yes").await;
+    runner.succeeds("cd /var/lib/mainstay && rm archive && mv archive.moved archive").await;
+    runner.succeeds("mainstay dr failover --force --yes").await;
     runner.start("n1");
-    succeeds(&runner, "mainstay dr history | grep 'lost writes: '").await;
-    let report = succeeds(&runner, "cat /var/lib/mainstay/archive/*/lost-writes/*").await;
+    runner.succeeds("mainstay dr history | grep 'lost writes: '").await;
+    let report = runner.succeeds("cat /var/lib/mainstay/archive/*/lost-writes/*").await;
     assert!(report.contains(r#"put "late" "write""#), "{report}");
-    succeeds(&runner, "mainstay dr failback").await;
-    assert_eq!(succeeds(&runner, "mainstay get late --prefix --count-only").await.trim(), "0");
+    runner.succeeds("mainstay dr failback").await;
+    assert_eq!(runner.succeeds("mainstay get late --prefix --count-only").await.trim(), "0");
 }
 
-/// Follows a page that makes a new cluster at n1, as far as it concerns that node, and then the page
-/// for a fenced site. The standby has taken over meanwhile, or is still the standby.
-async fn replace_the_primary(name: &str, options: &str) {
+/// Makes a new cluster at n1 with `command`, and lets it replace the primary. The standby has taken over
+/// meanwhile, or is still the standby.
+async fn replace_the_primary(command: &str, options: &str) {
     let mut runner = sites(options).await;
-    succeeds(&runner, "mainstay put kept 1").await;
-    succeeds(&runner, "mainstay get kept --consistency stale --endpoints 10.0.0.2:2379").await;
-    let mut making = page(name);
-    for step in &mut making.steps {
-        step.commands.retain(|command| command.contains("n1") && !command.contains("status"));
-        // One node is a majority here, which `recover` otherwise refuses.
-        step.commands.iter_mut().for_each(|command| {
-            *command = command.replace("recover --data-dir", "recover --force --data-dir");
-        });
-    }
-    runner.follow(&making).await;
-    succeeds(&runner, "mainstay dr status | grep 'is fenced'").await;
+    runner.succeeds("mainstay put kept 1").await;
+    runner.succeeds("mainstay get kept --consistency stale --endpoints 10.0.0.2:2379").await;
+    runner.kill("n1").await;
+    runner.run(&format!("{command} --config /etc/mainstay/n1.toml --yes")).await.expect_exit(0);
+    runner.start("n1");
+    runner.succeeds("mainstay dr status | grep 'is fenced'").await;
     is_refused(&runner, "mainstay put a b --endpoints 10.0.0.1:2379", "disaster_recovery").await;
     is_refused(&runner, "mainstay dr failover --force --yes", "Name only the endpoints").await;
     if !options.is_empty() {
-        succeeds(&runner, "mainstay put lost 1 --endpoints 10.0.0.2:2379").await;
+        runner.succeeds("mainstay put lost 1 --endpoints 10.0.0.2:2379").await;
     }
-    succeeds(&runner, "(mainstay doctor; true) | grep 'is fenced.*fenced-site.md'").await;
-    runner.follow(&page("fenced-site.md")).await;
-    succeeds(&runner, "mainstay dr switchover").await;
-    let keys = succeeds(&runner, "mainstay get '' --prefix --endpoints 10.0.0.2:2379").await;
+    runner.succeeds("(mainstay doctor; true) | grep 'is fenced.*fenced-site.md'").await;
+    runner.succeeds("mainstay dr failover --force --yes --endpoints 10.0.0.1:2379").await;
+    runner.succeeds("mainstay dr switchover").await;
+    let keys = runner.succeeds("mainstay get '' --prefix --endpoints 10.0.0.2:2379").await;
     assert!(keys.contains("kept") && !keys.contains("lost"), "{keys}");
-    succeeds(&runner, "mainstay backup status --endpoints 10.0.0.2:2379 | grep also_restorable")
+    runner
+        .succeeds("mainstay backup status --endpoints 10.0.0.2:2379 | grep also_restorable")
         .await;
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_cluster_that_is_restored_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
-    replace_the_primary("restored-cluster.md", "failover = \"on\"\n").await;
+    replace_the_primary("mainstay restore", "failover = \"on\"\n").await;
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_cluster_that_is_recovered_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
-    replace_the_primary("lost-quorum.md", "").await;
+    // One node is a majority here, which `recover` otherwise refuses.
+    replace_the_primary("mainstay recover --force", "").await;
 }
 
 #[tokio::test]
@@ -184,17 +179,18 @@ async fn a_cluster_that_is_recovered_beside_a_standby_is_fenced_until_it_replace
 async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write() {
     let mut runner = sites("archive_ack = \"after\"\n").await;
     runner.kill("n1").await;
-    succeeds(&runner, "cd /var/lib/mainstay && cp -a n1 snapshot").await;
+    runner.succeeds("cd /var/lib/mainstay && cp -a n1 snapshot").await;
     runner.start("n1");
     let writer = BackgroundWriter::start(&[runner.client("n1")], "load", 2);
     writer.acknowledges(20).await;
     let history = writer.stop().await;
-    succeeds(&runner, "mainstay dr switchover --dry-run").await;
+    runner.succeeds("mainstay dr switchover --dry-run").await;
     runner.kill("n1").await;
-    succeeds(&runner, "cd /var/lib/mainstay && rm -r n1 && mv snapshot n1").await;
+    runner.succeeds("cd /var/lib/mainstay && rm -r n1 && mv snapshot n1").await;
     runner.start("n1");
-    succeeds(&runner, "(mainstay doctor; true) | grep 'has lost entries.*forked-cluster.md'").await;
-    runner.follow(&page("forked-cluster.md")).await;
+    runner.succeeds("(mainstay doctor; true) | grep 'has lost entries.*forked-cluster.md'").await;
+    runner.succeeds("mainstay dr failover").await;
+    runner.succeeds("mainstay dr switchover --dry-run").await;
     history.assert_newest_kept_by(&runner.client("n2")).await;
 }
 
@@ -203,9 +199,9 @@ async fn a_primary_whose_disk_is_put_back_closes_and_the_standby_has_every_write
 async fn a_standby_that_reads_another_archive_does_not_take_over() {
     let mut runner = sites("archive_ack = \"after\"\n").await;
     runner.kill("n1").await;
-    succeeds(&runner, "sed -i '/^archive =/s|archive\"|archive-2\"|' /etc/mainstay/n1.toml").await;
+    runner.succeeds("sed -i '/^archive =/s|archive\"|archive-2\"|' /etc/mainstay/n1.toml").await;
     runner.start("n1");
-    succeeds(&runner, "mainstay put moved 1").await;
+    runner.succeeds("mainstay put moved 1").await;
     until("the primary's report of that write", async || {
         let site =
             async |name| runner.client(name).request("GET", "/v1/dr").response().await.json();
@@ -216,11 +212,15 @@ async fn a_standby_that_reads_another_archive_does_not_take_over() {
     })
     .await;
     runner.kill("n1").await;
-    succeeds(&runner, "mainstay dr failover 2>&1 | grep 'use the same archive'").await;
-    succeeds(&runner, "mainstay dr status | grep 'may lose all later ones'").await;
+    runner.succeeds("mainstay dr failover 2>&1 | grep 'use the same archive'").await;
+    runner.succeeds("mainstay dr status | grep 'may lose all later ones'").await;
     runner.start("n1");
-    runner.follow(&page_without("sites-without-archive.md", &["archive.moved"])).await;
-    succeeds(&runner, "mainstay get moved --consistency stale --endpoints 10.0.0.2:2379").await;
+    runner.succeeds("mainstay dr status | grep 'will not take over'").await;
+    runner.kill("n2").await;
+    runner.succeeds("sed -i '/^standby_of/s|archive\"|archive-2\"|' /etc/mainstay/n2.toml").await;
+    runner.start("n2");
+    runner.succeeds("mainstay dr switchover --dry-run").await;
+    runner.succeeds("mainstay get moved --consistency stale --endpoints 10.0.0.2:2379").await;
 }
 
 #[tokio::test]
@@ -231,7 +231,7 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
     let endpoints = endpoints(&runner).await;
     let watch = commands.start(&["watch", "k", "--from-revision", "1", "--endpoints", &endpoints]);
     for command in ["put k first", "dr drill", "put k second", "dr switchover", "put k third"] {
-        succeeds(&runner, &format!("mainstay {command}")).await;
+        runner.succeeds(&format!("mainstay {command}")).await;
     }
     until("all three events", async || {
         let seen = watch.stdout();
@@ -251,12 +251,10 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
         (first == second && first[2].is_object()).then_some(()).ok_or(format!("{first} {second}"))
     })
     .await;
-    succeeds(
-        &runner,
-        "mainstay dr history | cut -f 3,5,6 | grep 'switchover_drill.[0-9]* ms.0 ms$'",
-    )
-    .await;
-    succeeds(&runner, "mainstay backup drills --start --endpoints 10.0.0.1:2379; mainstay dr history | grep promotion_drill").await;
+    runner
+        .succeeds("mainstay dr history | cut -f 3,5,6 | grep 'switchover_drill.[0-9]* ms.0 ms$'")
+        .await;
+    runner.succeeds("mainstay backup drills --start --endpoints 10.0.0.1:2379; mainstay dr history | grep promotion_drill").await;
 }
 
 #[tokio::test]
@@ -264,12 +262,12 @@ async fn drills_lose_nothing_and_watches_go_on_through_them() {
 async fn a_witness_inside_a_site_and_a_standby_with_data_are_refused() {
     let primary = format!("{PRIMARY}{WITNESS}site = \"a\"\n");
     let mut runner = RunbookRunner::sites(PROGRAM, [&primary, "", "site = \"a\"\n"]).await;
-    succeeds(&runner, "mainstay dr status | grep 'voters are in the site a'").await;
-    succeeds(&runner, "mainstay put own data --endpoints 10.0.0.2:2379").await;
+    runner.succeeds("mainstay dr status | grep 'voters are in the site a'").await;
+    runner.succeeds("mainstay put own data --endpoints 10.0.0.2:2379").await;
     runner.kill("n2").await;
-    succeeds(&runner, &format!("echo '{STANDBY}' >> /etc/mainstay/n2.toml")).await;
+    runner.succeeds(&format!("echo '{STANDBY}' >> /etc/mainstay/n2.toml")).await;
     runner.start("n2");
-    succeeds(&runner, "mainstay dr status | grep 'has data of its own'").await;
+    runner.succeeds("mainstay dr status | grep 'has data of its own'").await;
 }
 
 #[tokio::test]

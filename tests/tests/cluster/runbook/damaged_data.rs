@@ -4,8 +4,7 @@ use std::{fs, os::unix::fs::FileExt as _, path::Path};
 
 use mainstay_tests::{RunbookRunner, until};
 
-use super::{page, written};
-use crate::cluster::security::users::enable_for_root_and_ann;
+use super::{deployment::production, page};
 
 fn flip(file: &Path, offset: u64) {
     let file = fs::OpenOptions::new().read(true).write(true).open(file).expect("opens");
@@ -14,10 +13,10 @@ fn flip(file: &Path, offset: u64) {
     file.write_all_at(&[!byte[0]], offset).expect("writes");
 }
 
-/// Waits until n3 has recorded `step` so many times. `flags` are those of the command.
-async fn has_recorded(runner: &RunbookRunner, flags: &str, step: &str, times: usize) {
+/// Waits until n3 has recorded `step` so many times.
+async fn has_recorded(runner: &RunbookRunner, step: &str, times: usize) {
     until(&format!("the step {step}, {times} times"), async || {
-        let listed = runner.run(&format!("mainstay repairs --node n3 -o simple {flags}")).await;
+        let listed = runner.run("mainstay repairs --node n3 -o simple").await;
         let count = listed.stdout.matches(&format!("\t{step}\t")).count();
         if count >= times { Ok(()) } else { Err(listed.stdout + &listed.stderr) }
     })
@@ -25,9 +24,11 @@ async fn has_recorded(runner: &RunbookRunner, flags: &str, step: &str, times: us
 }
 
 /// The holder names the loss as the phase of its repair, and the other members as a fact.
-async fn reports_lost_writes(runner: &RunbookRunner, host: &str) {
-    until(&format!("the loss in the report of {host}"), async || {
-        let report = runner.run(&format!("curl -s http://{host}:2379/v1/node/report")).await.stdout;
+async fn reports_lost_writes(runner: &RunbookRunner, name: &str) {
+    let client = runner.client(name);
+    until(&format!("the loss in the report of {name}"), async || {
+        let report = client.request("GET", "/v1/node/report").send().await;
+        let report = report.map_err(|error| error.to_string())?.text();
         if report.contains(r#""lost_writes""#) { Ok(()) } else { Err(report) }
     })
     .await;
@@ -36,12 +37,12 @@ async fn reports_lost_writes(runner: &RunbookRunner, host: &str) {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_node_that_has_given_up_after_three_failed_repairs_is_replaced() {
-    let (mut runner, history) = written("").await;
+    let Some((mut runner, history)) = production().await else { return };
     let record = runner.data_dir("n3").join("folder");
     for times in 1..=4 {
         flip(&record, 20);
         runner.run("mainstay scrub").await;
-        has_recorded(&runner, "", "repaired", times).await;
+        has_recorded(&runner, "repaired", times).await;
     }
     until("the kept files in the status", async || {
         let status = runner.run("mainstay status").await.stdout;
@@ -53,7 +54,7 @@ async fn a_node_that_has_given_up_after_three_failed_repairs_is_replaced() {
     flip(&record, 20);
     runner.run("mainstay scrub").await;
     for (step, times) in [("failed", 1), ("failed", 2), ("failed", 3), ("gave_up", 1)] {
-        has_recorded(&runner, "", step, times).await;
+        has_recorded(&runner, step, times).await;
     }
     let status = runner.run("mainstay status").await.stdout;
     assert!(status.contains("n3 has given up repairing itself"), "{status}");
@@ -70,30 +71,23 @@ async fn a_node_that_has_given_up_after_three_failed_repairs_is_replaced() {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_node_without_its_vote_rejoins_a_cluster_with_users_and_founds_no_other() {
-    let (mut runner, history) = written("").await;
-    enable_for_root_and_ann(&runner.client("n1")).await;
+    let Some((mut runner, history)) = production().await else { return };
     runner.kill("n3").await;
     runner.run("rm /var/lib/mainstay/n3/vote-*").await.expect_exit(0);
     // With an empty directory, this list would found a cluster. The peers come from the history.
-    let list = "sed -i 's|^bootstrap.*\\(\"n3=.*\"\\).*|bootstrap = [\\1]|' /etc/mainstay/n3.toml";
+    let list = "sed -i '/^join/d; s|^bootstrap.*\\(\"n3=.*\"\\).*|bootstrap = [\\1]|' /etc/mainstay/n3.toml";
     runner.run(list).await.expect_exit(0);
     runner.start("n3");
-    has_recorded(&runner, "--user root:top", "repaired", 1).await;
+    has_recorded(&runner, "repaired", 1).await;
     runner.run("ls /var/lib/mainstay/n3/damaged-*-folder").await.expect_exit(0);
-    until("a cluster of three without users", async || {
-        let command = "mainstay status --user root:top | grep 'failures tolerated now: 1'
-            mainstay auth disable --user root:top";
-        let finished = runner.run(command).await;
-        if finished.exit == 0 { Ok(()) } else { Err(finished.stderr) }
-    })
-    .await;
+    runner.succeeds("mainstay status | grep 'failures tolerated now: 1'").await;
     history.assert_kept_by(&runner.client("n3")).await;
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
 async fn writes_that_were_lost_with_a_directory_are_reported_kept_and_listed() {
-    let (mut runner, history) = written("").await;
+    let Some((mut runner, history)) = production().await else { return };
     let (client, directory) = (runner.client("n3"), "/var/lib/mainstay/n2");
     runner.kill("n1").await;
     runner.kill("n2").await;
@@ -134,10 +128,10 @@ async fn writes_that_were_lost_with_a_directory_are_reported_kept_and_listed() {
     .await;
     for _start in 1..=2 {
         runner.start("n3");
-        reports_lost_writes(&runner, "10.0.0.3").await;
-        has_recorded(&runner, "", "gave_up", 1).await;
+        reports_lost_writes(&runner, "n3").await;
+        has_recorded(&runner, "gave_up", 1).await;
         client.get("only/here").response().await.expect_problem(503, "not_ready");
-        reports_lost_writes(&runner, "10.0.0.1").await;
+        reports_lost_writes(&runner, "n1").await;
         runner.kill("n3").await;
     }
     let without_holder = runner.run("mainstay status").await.stdout;

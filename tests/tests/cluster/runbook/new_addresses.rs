@@ -2,25 +2,16 @@
 
 use std::{collections::BTreeMap, fs};
 
-use mainstay_tests::{Client, RunbookRunner, free_port, until};
+use mainstay_tests::{Client, RunbookRunner, until};
 
-use super::{page, written};
-
-const NODES: [&str; 3] = ["n1", "n2", "n3"];
+use super::{
+    deployment::{SITE_A as NODES, production},
+    page,
+};
 
 /// The peer addresses of the page, before and after.
 const OLD: &str = "n1=10.0.0.1:2380,n2=10.0.0.2:2380,n3=10.0.0.3:2380";
 const NEW: &str = "n1=10.0.1.1:2380,n2=10.0.1.2:2380,n3=10.0.1.3:2380";
-
-/// Gives the new addresses of the page free ports. Returns a client for each.
-fn new_network(runner: &mut RunbookRunner) -> [Client; 3] {
-    [1, 2, 3].map(|at| {
-        let [client, peer] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port()));
-        runner.replace(&format!("10.0.1.{at}:2379"), &client);
-        runner.replace(&format!("10.0.1.{at}:2380"), &peer);
-        Client::new(&format!("http://{client}"))
-    })
-}
 
 /// The id of the cluster, and those of the members by name.
 async fn ids(client: &Client) -> (u64, BTreeMap<String, String>) {
@@ -54,11 +45,14 @@ async fn until_all_addresses_are_stored(runner: &RunbookRunner) {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn nodes_that_all_have_new_addresses_keep_their_ids_and_writes() {
-    let (mut runner, history) = written("").await;
+    let Some((mut runner, history)) = production().await else { return };
     let before = ids(&runner.client("n1")).await;
-    let clients = new_network(&mut runner);
     runner.follow(&page("new-addresses.md")).await;
     until_all_addresses_are_stored(&runner).await;
+    let clients = NODES.map(|name| runner.client(name));
+    let certificates = "mainstay tls init --dir tls n1=10.0.1.1,10.0.1.2 n2=10.0.1.1,10.0.1.2 \
+        && install -g mainstay -m 640 -t /etc/mainstay/tls tls/n[12].*";
+    ends(&runner, certificates, 0, "").await;
 
     // After a crash of all, n1 and n2 return with each other's peer address.
     let swapped = "n1=10.0.1.2:2380,n2=10.0.1.1:2380,n3=10.0.1.3:2380";
@@ -89,8 +83,7 @@ async fn nodes_that_all_have_new_addresses_keep_their_ids_and_writes() {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_copy_does_not_start_at_new_addresses_beside_its_original() {
-    let (mut runner, _history) = written("").await;
-    new_network(&mut runner);
+    let Some((mut runner, _history)) = production().await else { return };
     ends(&runner, &relocate("n1", NEW), 1, "in use").await;
     runner.kill("n1").await;
     ends(&runner, "cp -a /var/lib/mainstay/n1 /var/lib/mainstay/copy", 0, "").await;
@@ -109,8 +102,9 @@ async fn a_copy_does_not_start_at_new_addresses_beside_its_original() {
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
-    let copy = "exec mainstay serve --name n1 --data-dir /var/lib/mainstay/copy \
-                --client-addr 10.0.1.1:2379 --peer-addr 10.0.1.1:2380";
+    let copy = "exec mainstay serve --config /etc/mainstay/n1.toml --data-dir /var/lib/mainstay/copy \
+                --client-addr 10.0.1.1:2379 --peer-addr 10.0.1.1:2380 \
+                --bootstrap n1=10.0.1.1:2380,n2=10.0.1.2:2380,n3=10.0.1.3:2380";
     ends(&runner, copy, 1, "n1 of this cluster still runs at its former address").await;
     fs::write(runner.data_dir("copy").join("addresses"), "damaged").expect("the file is ours");
     ends(&runner, copy, 1, "the file addresses in the data directory cannot be read").await;
