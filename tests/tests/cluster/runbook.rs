@@ -137,11 +137,18 @@ async fn a_lost_majority_is_recovered_and_then_restored_with_its_rules_and_risin
     for words in ["The archive has more", "mainstay restore --config", "archive_ack=after"] {
         assert!(plan.expect_exit(0).stdout.contains(words), "{}", plan.stdout);
     }
+    let restore = "mainstay restore --config /etc/mainstay/n1.toml";
+    let before_recovery = runner.run(&format!("{restore} --revision 5 --dry-run")).await;
+    assert!(before_recovery.expect_exit(1).stderr.contains("--cluster "), "{before_recovery:?}");
     runner.follow(&page("restored-cluster.md")).await;
     history.assert_newest_kept_by(&runner.client("n2")).await;
     let late = runner.client("n3").get("late").until_available().await;
     assert!(late.expect_status(200).number("Mainstay-Revision") > recovered_revision);
     runner.succeeds(has_rules).await;
+
+    runner.kill("n1").await;
+    let too_early = runner.run(&format!("{restore} --yes")).await;
+    assert!(too_early.expect_exit(1).stderr.contains("still running: n2"), "{too_early:?}");
 }
 
 #[tokio::test]

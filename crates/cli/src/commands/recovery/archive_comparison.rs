@@ -103,7 +103,11 @@ impl ArchiveComparison {
                 end.revision
             )],
             (None, None, None) => {
-                vec![format!("The archive at {location} has nothing of this cluster.")]
+                vec![
+                    format!("The archive at {location} has nothing of this cluster."),
+                    "If you expected a backup there, check its mount or URL before you go on."
+                        .to_owned(),
+                ]
             }
         };
         if let Some(why) = &findings.unreadable {
@@ -127,7 +131,7 @@ impl ArchiveComparison {
                 end.first_chain,
                 show_time(end.wall_ms)
             ),
-            "If it was recovered or restored from this one, it is the better source:".to_owned(),
+            "If it was recovered or restored from this one, it has later writes. To use it instead:".to_owned(),
             restore_command(options, end),
         ]
     }
@@ -141,7 +145,7 @@ impl ArchiveComparison {
                 format!("The new cluster inherits them only if it archives to {}.", findings.location),
             ],
             (None, Some(OriginalArchive { rules, .. })) => vec![
-                "No record of the stored rules was found, so the options of the new cluster may weaken them."
+                "The stored rules were not found in an archive, so the new cluster may not inherit them."
                     .to_owned(),
                 "To be sure that it keeps them, run this when it has started:".to_owned(),
                 format!("  mainstay dr pair set {rules}"),

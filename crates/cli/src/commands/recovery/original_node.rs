@@ -1,16 +1,21 @@
 //! The options by which `recover` and `restore` learn of the node and the archive that a cluster had.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use clap::Args;
+use futures_util::future::join_all;
 use mainstay_disaster_recovery::{Destination, EncryptionKeys};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_node::{Config, Options};
+use mainstay_world::{Net as _, RealNet, timeout, with_causes};
 
 use crate::{
     commands::{recovery::backup::KeyFileArgument, serve::configuration},
     exit::UsageError,
 };
+
+/// How long a connection to another member may take.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Args)]
 pub(crate) struct OriginalNodeArguments {
@@ -41,7 +46,7 @@ impl OriginalNodeArguments {
     pub(crate) fn read(&self, key_file: &KeyFileArgument) -> Result<OriginalNode, UsageError> {
         let read = |file: &PathBuf| {
             let config = configuration(Options::default(), Some(file), std::env::vars_os());
-            config.map_err(|error| UsageError(mainstay_world::with_causes(&error)))
+            config.map_err(|error| UsageError(with_causes(&error)))
         };
         let config = self.config.as_ref().map(read).transpose()?;
         let configured = config.as_ref().and_then(|config| config.archive.as_ref());
@@ -66,6 +71,18 @@ impl OriginalNode {
     /// Its data directory, if there is a configuration file.
     pub(crate) fn data_dir(&self) -> Option<PathBuf> {
         self.config.as_ref().map(|config| config.data_dir.clone())
+    }
+
+    /// The other nodes of its bootstrap list at whose peer addresses something is listening.
+    pub(crate) async fn running_peers(&self) -> Vec<String> {
+        let Some(config) = &self.config else { return Vec::new() };
+        let others = config.birth.founders().iter().filter(|peer| peer.name != config.name);
+        let probes = others.map(async |peer| {
+            let connected = timeout(PROBE_TIMEOUT, RealNet.connect(&peer.peer_address)).await;
+            matches!(connected, Ok(Ok(_stream)))
+                .then(|| format!("{} ({})", peer.name, peer.peer_address))
+        });
+        join_all(probes).await.into_iter().flatten().collect()
     }
 
     /// The options with which `mainstay restore` reads the archive at `url`.

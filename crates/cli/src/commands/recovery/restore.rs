@@ -14,8 +14,8 @@ use std::{
 
 use clap::Args;
 use mainstay_disaster_recovery::{
-    ClusterName, Destination, EncryptionKeys, ProgressReporter, RestoreSource, RestoreTarget,
-    RestoredCluster, ValueScratch,
+    ArchiveFindings, ClusterName, Destination, EncryptionKeys, ProgressReporter, RestoreFailure,
+    RestoreSource, RestoreTarget, RestoredCluster, ValueScratch,
 };
 use mainstay_etcd_migration::data_dir::fence;
 use mainstay_node::check_name;
@@ -31,7 +31,8 @@ use crate::{
     exit::{CommandRefused, Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
     output::{
-        Output,
+        Output, error_report,
+        format::show_time,
         stdio::{BufferedStdout, line},
     },
 };
@@ -149,12 +150,20 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
             destination.check()?;
         }
     }
+    if !arguments.dry_run && arguments.into.is_none() {
+        check_old_cluster_is_stopped(&node).await?;
+    }
     let wanted = wanted_state(&arguments, &node, destination.as_ref()).await?;
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
     let into = destination.as_ref().map(Destination::path);
     let scratch = into.map_or_else(ValueScratch::temporary, ValueScratch::beside);
     // Boxed, because the futures contain a whole store.
-    let mut restoration = Box::pin(wanted.restore(scratch, &progress)).await?;
+    let restoration = Box::pin(wanted.restore(scratch, &progress)).await;
+    let is_point_refused = restoration.as_ref().is_err_and(|error| error.is::<RestoreFailure>());
+    if is_point_refused && let Some(hint) = name_all_clusters(&wanted).await {
+        error_report::note(&hint, output);
+    }
+    let mut restoration = restoration?;
     let archive = compare_with_archive(&mut restoration, &wanted, &node).await;
     let plan = RestorePlan {
         restored: restoration.summary().clone(),
@@ -186,6 +195,32 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
         }
     }
     Ok(Exit::Done)
+}
+
+/// A node cannot start as the first one of a new cluster while its old peers run, and those may still
+/// acknowledge writes.
+async fn check_old_cluster_is_stopped(node: &OriginalNode) -> Result<(), CommandRefused> {
+    let running = node.running_peers().await;
+    if running.is_empty() {
+        return Ok(());
+    }
+    Err(CommandRefused(format!(
+        "other nodes of the old cluster are still running: {}. Nothing was done. Stop them first, or \
+         write the new cluster to another directory with --into",
+        running.join(", ")
+    )))
+}
+
+/// A list of the clusters in the archive, if it has several. A point that one of them lacks may be in
+/// another, as after an earlier recovery.
+async fn name_all_clusters(wanted: &WantedState) -> Option<String> {
+    // No cluster has the id 0, so all of them count as others.
+    let ends = ArchiveFindings::at_url(&wanted.from, 0, &wanted.keys).await.ok()?.others;
+    let clusters = ends.iter().map(|end| {
+        format!("\n  --cluster {}, last written {} UTC", end.first_chain, show_time(end.wall_ms))
+    });
+    let text = "note: the archive has several clusters, and another one may have this point:";
+    (ends.len() > 1).then(|| text.to_owned() + &clusters.collect::<String>())
 }
 
 /// The source that the options name. Of several clusters in an archive, the default is that of the node
