@@ -25,9 +25,10 @@ pub(super) fn new_cluster(
     };
     let made = made.map_err(|why| pair.require(false, Rule::ArchiveTruth, || why)).ok()?;
     let seen = pair.roles(|roles| roles.responses.iter().map(|call| call.revision).max());
-    pair.require(Some(made.first_revision) > seen, Rule::TokensGrow, || {
+    let seen = seen.unwrap_or_default();
+    pair.require(made.first_revision > seen, Rule::TokensGrow, || {
         format!(
-            "clients have seen revision {seen:?}, and a new cluster begins at {}",
+            "clients have seen revision {seen}, and a new cluster begins at {}",
             made.first_revision
         )
     });
