@@ -191,15 +191,10 @@ impl Run<'_> {
             window.fault.kind.step().is_some_and(Fault::is_of_clients)
                 && window.touches(since_us, until_us)
         };
-        // While a whole cluster is paused, none of its nodes can notice anything.
-        let pauses_cluster = |window: &FaultWindow| {
-            window.fault.kind.step() == Some(Fault::Pause)
-                && window.fault.nodes.contains(&verdict.node)
-                && window.fault.nodes.len() >= verdict.voters.len()
-                && window.touches(since_us, verdict.at_us)
-        };
-        let is_excused = |window| is_of_clients(window) || pauses_cluster(window);
-        if self.faults.iter().any(is_excused) || self.keeps_up(verdict, since_us) {
+        if self.faults.iter().any(is_of_clients)
+            || self.keeps_up(verdict, since_us)
+            || self.was_paused_with_its_cluster(verdict, since_us)
+        {
             return None;
         }
         let claims = [
@@ -210,6 +205,21 @@ impl Run<'_> {
         let (_holds, claim) = claims.into_iter().find(|(holds, _claim)| *holds)?;
         let (calls, from) = (outage.calls, SecondsDisplay(outage.from_us));
         Some(format!("{claim}, and all {calls} through it have failed since {from}"))
+    }
+
+    /// Whether all nodes of the cluster were paused together at some time after `since_us`. None of
+    /// them can notice anything until they wake.
+    fn was_paused_with_its_cluster(&self, verdict: &Verdict, since_us: u64) -> bool {
+        let pauses = self.faults.iter().filter(|window| {
+            window.fault.kind.step() == Some(Fault::Pause)
+                && window.touches(since_us, verdict.at_us)
+        });
+        let Some(own) = pauses.clone().find(|pause| pause.fault.nodes.contains(&verdict.node))
+        else {
+            return false;
+        };
+        let together = pauses.filter(|pause| pause.began_us == own.began_us);
+        together.map(|pause| pause.fault.nodes.len()).sum::<usize>() >= verdict.voters.len()
     }
 
     /// Whether the node has applied new entries since `since_us`, and all that were committed then.
