@@ -9,7 +9,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use futures_util::Stream;
+use futures_util::{FutureExt as _, Stream};
 use mainstay_world::PollWhenWoken;
 use tokio::sync::watch;
 use tonic::Status;
@@ -22,14 +22,15 @@ pub(crate) type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>>
 /// Ends `stream` with the error "server stopped" once `stopping` is true.
 pub(crate) fn until_stopped<T: 'static>(
     stream: impl Stream<Item = Result<T, Status>> + Send + 'static,
-    mut stopping: watch::Receiver<bool>,
+    stopping: watch::Receiver<bool>,
 ) -> ResponseStream<T> {
-    let stopped = async move {
-        // The API also stops when its sender is dropped.
-        let _either = stopping.wait_for(|stopping| *stopping).await;
-        error::server_stopped()
-    };
-    until(Box::pin(stream), stopped)
+    until(Box::pin(stream), stopped(stopping).map(|()| error::server_stopped()))
+}
+
+/// Waits until `stopping` is true.
+pub(crate) async fn stopped(mut stopping: watch::Receiver<bool>) {
+    // The API also stops when its sender is dropped.
+    let _either = stopping.wait_for(|stopping| *stopping).await;
 }
 
 /// Ends a `stream` of the store's data once the store is damaged.

@@ -45,13 +45,16 @@ use crate::{
         leader_loss::until_leaderless,
         limits::MESSAGE_BYTES_MAX,
         message::{EncodedWatchResponse, OutgoingMessage, encoded_event},
-        shutdown::{ResponseStream, until_damaged, until_stopped},
+        shutdown::{ResponseStream, stopped, until_damaged},
     },
     state::ApiState,
 };
 
 /// The interval at which a pending progress request checks whether all watchers have caught up.
 const PROGRESS_CHECK: Duration = Duration::from_millis(5);
+
+/// The longest that a stream goes on after the node has begun to stop.
+const STOPPING_MAX: Duration = Duration::from_secs(1);
 
 /// The watcher id in responses that concern all watchers or none.
 const NO_WATCHER: i64 = -1;
@@ -61,9 +64,19 @@ type Requests = BoxStream<'static, Result<WatchRequest, Status>>;
 /// The next request and the rest. Requests are rare beside events, and polling for one is costly.
 type NextRequest = PollWhenWoken<'static, (Option<Result<WatchRequest, Status>>, Requests)>;
 
+/// Whether a stream is ending because the node stops.
+enum Phase {
+    /// The node serves, until this future is ready.
+    Serving(PollWhenWoken<'static, ()>),
+    /// The node stops. Each watcher sends what it still has, unless this timer expires first.
+    Stopping(Pin<Box<Sleep>>),
+    Ended,
+}
+
 /// One stream of watchers.
 struct WatchStream {
     api: Arc<ApiState>,
+    phase: Phase,
     context: RequestContext,
     /// `None` once the client has closed its half of the stream. Watchers continue then: clients of
     /// the JSON gateway do that at once.
@@ -86,8 +99,7 @@ pub(crate) fn watch(
     let requires_leader = requests.requires_leader;
     let stream = WatchStream::new(Arc::clone(api), context, requests.decoded());
     let stream = stream.map(crate::services::auth::until_enabled(api));
-    let responses =
-        until_stopped(stream.map(|response| response.map(OutgoingMessage::Watch)), api.stopping());
+    let responses = Box::pin(stream.map(|response| response.map(OutgoingMessage::Watch)));
     until_leaderless(until_damaged(responses, api), api, requires_leader)
 }
 
@@ -99,6 +111,13 @@ impl Stream for WatchStream {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<EncodedWatchResponse, Status>>> {
         while self.responses.is_empty() {
+            if matches!(self.phase, Phase::Ended) {
+                return Poll::Ready(None);
+            }
+            if self.poll_stopped(context).is_ready() {
+                self.phase = Phase::Ended;
+                return Poll::Ready(Some(Err(error::server_stopped())));
+            }
             ready!(self.poll_inputs(context))?;
         }
         Poll::Ready(self.responses.pop_front().map(Ok))
@@ -109,6 +128,7 @@ impl WatchStream {
     fn new(api: Arc<ApiState>, context: RequestContext, requests: Requests) -> Self {
         Self {
             watches: api.service.watch_set(),
+            phase: Phase::Serving(PollWhenWoken::new(stopped(api.stopping()))),
             api,
             context,
             requests: Some(PollWhenWoken::new(requests.into_future())),
@@ -116,6 +136,19 @@ impl WatchStream {
             responses: VecDeque::new(),
             progress_check: None,
             sent_revision: 0,
+        }
+    }
+
+    /// Ready once the node stops and the watchers have ended, or their time is up.
+    fn poll_stopped(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if let Phase::Serving(stopped) = &mut self.phase {
+            ready!(Pin::new(stopped).poll(context));
+            (self.requests, self.progress_check) = (None, None);
+            self.phase = Phase::Stopping(Box::pin(mainstay_world::sleep(STOPPING_MAX)));
+        }
+        match &mut self.phase {
+            Phase::Stopping(timer) if !self.watches.is_empty() => timer.as_mut().poll(context),
+            _ => Poll::Ready(()),
         }
     }
 
@@ -218,7 +251,11 @@ impl WatchStream {
             ServiceError::Denied(denied) => error::as_cancel_reason(&error::from_denied(&denied)),
             other => text(error::from_service(other)),
         })?;
-        let options = WatcherOptions { previous: request.prev_kv, fragment: request.fragment };
+        let options = WatcherOptions {
+            previous: request.prev_kv,
+            fragment: request.fragment,
+            progress: request.progress_notify,
+        };
         self.watchers.insert(id, options);
         Ok(id)
     }
@@ -239,6 +276,13 @@ impl WatchStream {
                     compact_revision: signed(compact_revision),
                     ..self.response_at(0)
                 });
+            }
+            // Clients give up a cancelled watcher, but resume those of a stream that has ended.
+            WatchMessage::Cancelled { reason: CancelReason::ShuttingDown, resume_revision }
+                if self.api.is_stopping() =>
+            {
+                self.send_last_progress(id, resume_revision);
+                self.watchers.remove(id);
             }
             WatchMessage::Cancelled { reason, .. } => {
                 self.watchers.remove(id);
@@ -276,7 +320,9 @@ impl WatchStream {
 
     fn send_changes(&mut self, id: i64, changes: &[WatchEventBatch]) {
         let Some(last) = changes.last() else { return };
-        let Some(WatcherOptions { previous, fragment }) = self.watchers.options(id) else { return };
+        let Some(WatcherOptions { previous, fragment, .. }) = self.watchers.options(id) else {
+            return;
+        };
         let encode = |event: &Event| encoded_event(event, previous);
         let mut events = Vec::with_capacity(changes.len());
         for revision in changes {
@@ -320,6 +366,17 @@ impl WatchStream {
             None => {
                 self.progress_check = Some(Box::pin(mainstay_world::sleep(PROGRESS_CHECK)));
             }
+        }
+    }
+
+    /// Tells a watcher that has caught up how far it is, if it takes progress events. Otherwise a watcher
+    /// of quiet keys would resume at another node from a revision that may be compacted by now.
+    fn send_last_progress(&mut self, id: i64, resume_revision: u64) {
+        let revision = self.api.service.watched_revision();
+        let has_caught_up =
+            resume_revision == revision + 1 && signed(revision) >= self.sent_revision;
+        if has_caught_up && self.watchers.options(id).is_some_and(|options| options.progress) {
+            self.push(WatchResponse { watch_id: id, ..self.response_at(revision) });
         }
     }
 

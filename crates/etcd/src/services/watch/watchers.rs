@@ -9,6 +9,8 @@ pub(crate) struct WatcherOptions {
     pub(crate) previous: bool,
     /// Large revisions may be split.
     pub(crate) fragment: bool,
+    /// It takes progress events.
+    pub(crate) progress: bool,
 }
 
 /// The watchers of one stream.

@@ -372,3 +372,25 @@ fn a_stream_ends_with_an_error_when_the_node_stops() {
         node
     });
 }
+
+#[test]
+fn a_watcher_that_takes_progress_events_gets_one_before_the_node_stops() {
+    with_node(async |mut node| {
+        let mut api = Api::of(&node);
+        let mut stream = Stream::open(&mut api).await;
+        let quiet = WatchCreateRequest { progress_notify: true, watch_id: 5, ..watch("a") };
+        stream.create(quiet).await;
+        let revision = api.put("other", "1").await;
+        stream.create(watch("b")).await;
+        // The response comes when the watchers have seen that write.
+        stream.ask(RequestUnion::ProgressRequest(WatchProgressRequest {})).await;
+        stream.next().await;
+
+        node.begin_to_stop();
+        let last = stream.next().await;
+        assert_eq!((last.watch_id, last.header.expect("has a header").revision), (5, revision));
+        let ended = stream.responses.message().await.expect_err("has ended");
+        assert_eq!(ended.message(), "etcdserver: server stopped");
+        node
+    });
+}
