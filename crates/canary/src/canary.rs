@@ -210,7 +210,7 @@ fn history_text(prefix: &str, record: &RoundRecord, violations: &[Violation]) ->
     }
     violations.iter().for_each(|violation| line(format!("violation: {violation}")));
     record.history.operations.iter().for_each(|operation| line(operation.to_string()));
-    record.history.lock_holds.iter().for_each(|hold| line(format!("{hold:?}")));
+    record.history.lock_holds.iter().for_each(|hold| line(hold.to_string()));
     for watched in &record.history.watched {
         let content = match &watched.message {
             WatchMessage::Changed { revision, events } => {

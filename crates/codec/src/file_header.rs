@@ -130,7 +130,11 @@ pub enum FileHeaderError {
         computed: u32,
     },
     /// A file of another type.
-    #[error("a file of kind {found:?} where {expected:?} was expected")]
+    #[error(
+        "a file of kind \"{}\" where \"{}\" was expected",
+        .found.escape_ascii(),
+        .expected.tag().escape_ascii()
+    )]
     Kind {
         /// The expected type.
         expected: FileKind,

@@ -40,6 +40,7 @@
 //! | [`lock_key`] | how the keys of locks are named |
 //! | `settings`, `quota`, `site` | limits, used space, and the role as primary or standby |
 //! | `pair` | the stored rules of an archive and of a pair of sites |
+//! | [`text`] | keys and commands in words |
 //! | `state_hash` | the hash by which replicas are compared |
 //!
 //! Start reading at `store/apply.rs`, then `mvcc.rs`.
@@ -63,6 +64,7 @@ mod settings;
 mod site;
 mod state_hash;
 mod store;
+pub mod text;
 mod txn_depth;
 mod version_log;
 

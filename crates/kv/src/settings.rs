@@ -140,6 +140,32 @@ impl Settings {
         Some(std::mem::replace(number, value))
     }
 
+    /// All settings that can be changed, by name.
+    #[must_use]
+    pub fn values(&self) -> SettingValues {
+        let values = [
+            ("quota_bytes", self.quota_bytes),
+            ("quota_warning_percent", self.quota_warning_percent),
+            ("key_bytes_max", self.key_bytes_max),
+            ("value_bytes_max", self.value_bytes_max),
+            ("txn_operations_max", self.txn_operations_max),
+            ("lease_ttl_ms_min", self.lease_ttl_ms_min),
+            ("session_ttl_ms", self.session_ttl_ms),
+            ("idempotency_ttl_ms", self.idempotency_ttl_ms),
+            ("idempotency_share_percent", self.idempotency_share_percent),
+            ("heartbeat_ms", self.heartbeat_ms),
+            ("election_timeout_ms_min", self.election_timeout_ms_min),
+            ("election_timeout_ms_max", self.election_timeout_ms_max),
+            ("compaction_revisions", self.compaction_revisions),
+            ("compaction_age_ms", self.compaction_age_ms),
+            ("learner_stable_ms", self.learner_stable_ms),
+            ("dead_after_ms", self.dead_after_ms),
+            ("autopilot", self.autopilot.into()),
+            ("read_only", self.read_only.into()),
+        ];
+        values.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
+    }
+
     /// These settings with other `values`.
     ///
     /// # Errors

@@ -12,7 +12,7 @@ pub(crate) mod refusals;
 
 use std::{fmt, net::SocketAddr};
 
-use mainstay_kv::{Command, Import, KeyRange, Operation, RangeEnd, SiteCommand, Txn};
+use mainstay_kv::{Command, Import, KeyRange, Operation, RangeEnd, SiteCommand, Txn, text};
 use tracing::{debug, info};
 
 use crate::context::RequestContext;
@@ -104,7 +104,7 @@ const fn is_write(command: &Command) -> bool {
 
 /// Describes the subject of a command, such as its keys.
 pub(crate) fn subject(command: &Command) -> String {
-    let text = match command {
+    let subject = match command {
         Command::Put(put) => put.key.escape_ascii().to_string(),
         Command::Delete(delete) => range_text(&delete.range),
         Command::Txn(txn) => {
@@ -114,14 +114,17 @@ pub(crate) fn subject(command: &Command) -> String {
         }
         Command::Compact { revision } => format!("revision {revision}"),
         Command::LeaseGrant { id, .. } | Command::LeaseRevoke { id } => format!("lease {id}"),
-        // Secrets have a `Debug` form without their bytes.
-        Command::Auth(command) => format!("{command:?}"),
-        Command::Configure(settings) => format!("{settings:?}"),
-        Command::Site(command) => format!("{command:?}"),
+        Command::Auth(command) => text::auth_change(command),
+        Command::Configure(settings) => text::settings(&settings.values()),
+        Command::Site(command) => match &**command {
+            SiteCommand::ChangeSettings(values) => text::settings(values),
+            SiteCommand::ExtendLease { id, .. } => format!("lease {id}"),
+            _ => String::new(),
+        },
         Command::Import(step) => import_text(step),
         _ => String::new(),
     };
-    bounded(&text, TEXT_BYTES_MAX)
+    bounded(&subject, TEXT_BYTES_MAX)
 }
 
 fn import_text(step: &Import) -> String {
@@ -195,8 +198,7 @@ mod tests {
         assert_eq!(subject(&Command::Txn(txn)), "a\\n [b/, b0)");
         let password = Some(Secret::new(key("hidden")));
         let add = Command::Auth(AuthCommand::AddUser { name: "ann".to_owned(), password });
-        let text = subject(&add);
-        assert!(text.contains("ann") && !text.contains("hidden"), "{text}");
+        assert_eq!(subject(&add), "add the user 'ann'");
         assert!(!is_write(&add));
     }
 }

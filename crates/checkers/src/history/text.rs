@@ -3,7 +3,8 @@
 use std::fmt;
 
 use super::{
-    Call, CasExpectation, Consistency, Operation, Outcome, Response, Staleness, WriteIdentity,
+    Call, CasExpectation, Consistency, LockHold, Operation, Outcome, Response, Staleness,
+    WriteIdentity,
 };
 
 impl fmt::Display for Operation {
@@ -18,6 +19,24 @@ impl fmt::Display for Operation {
             Some(returned_us) => write!(formatter, "{}], {outcome}", SecondsDisplay(*returned_us)),
             None => write!(formatter, "...], {outcome}"),
         }
+    }
+}
+
+impl fmt::Display for LockHold {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [asked, from, until] = [self.asked_us, self.from_us, self.until_us].map(SecondsDisplay);
+        write!(
+            formatter,
+            "client {} asked for the lock {} at {asked}, and held it [{from}, {until}] with the key {}",
+            self.client,
+            EscapedBytes(&self.name),
+            EscapedBytes(&self.key)
+        )?;
+        self.token.iter().try_for_each(|token| write!(formatter, ", token {token}"))?;
+        let mut writes = self.guarded_writes.iter();
+        writes.try_for_each(|revision| write!(formatter, ", wrote revision {revision}"))?;
+        let mut denied = self.denied_us.map(SecondsDisplay).into_iter();
+        denied.try_for_each(|at| write!(formatter, ", was denied a write at {at}"))
     }
 }
 
