@@ -33,8 +33,9 @@ ROUTE_SECTIONS = {
     "Keys": ["keys", "watches", "sessions", "key-use", "restore-keys"],
     "Leases and locks": ["leases", "locks"],
     "Cluster": ["cluster"],
-    "Health and diagnosis": ["health", "doctor", "integrity", "scrub", "repairs", "refusals"],
+    "Health and diagnosis": ["health", "status", "doctor", "integrity", "scrub", "repairs", "refusals"],
     "Archive": ["backup", "snapshot"],
+    "Jobs": ["jobs"],
     "Sites": ["dr"],
     "Users and roles": ["auth"],
 }

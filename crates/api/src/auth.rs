@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     encoding::{As, Base64, Decimal, encoding_of_remote},
-    store::txn::{MalformedTxn, is_false, range, range_fields},
+    store::text_fields::{MalformedTxn, object_with_range},
 };
 
 /// A password. Its `Debug` form does not contain it.
@@ -209,6 +209,12 @@ struct PermissionJson {
 
 encoding_of_remote!(PermissionJson for Permission);
 
+/// A request to add a permission to a role.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
+#[serde(transparent)]
+pub struct PermissionRequest(#[serde(with = "PermissionJson")] pub Permission);
+
 /// `read` includes watching, `write` includes deleting.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "KeyAccess"))]
@@ -219,31 +225,21 @@ enum KeyAccessJson {
     ReadWrite,
 }
 
-/// `key` alone, `key` and `range_end`, `key` and `from_key`, or `prefix` alone.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Keys {
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    key: Option<Bytes>,
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    range_end: Option<Bytes>,
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    prefix: Option<Bytes>,
-    #[serde(default, skip_serializing_if = "is_false")]
-    from_key: bool,
+object_with_range! {
+    /// `key` alone, `key` and `range_end`, `key` and `from_key`, or `prefix` alone.
+    #[derive(Debug, Default, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct Keys {}
 }
 
 impl crate::encoding::Encoding<KeyRange> for Keys {
     fn encode<S: serde::Serializer>(keys: &KeyRange, to: S) -> Result<S::Ok, S::Error> {
-        let (key, range_end, from_key) = range_fields(keys);
-        Self { key, range_end, prefix: None, from_key }.serialize(to)
+        Self::with_range(keys).serialize(to)
     }
 
     fn decode<'de, D: serde::Deserializer<'de>>(from: D) -> Result<KeyRange, D::Error> {
-        let Self { key, range_end, prefix, from_key } = Self::deserialize(from)?;
-        let mut keys = range(key, range_end, prefix, from_key)
-            .map_err(|MalformedTxn(why)| serde::de::Error::custom(why))?;
+        let keys = Self::deserialize(from)?.take_range();
+        let mut keys = keys.map_err(|MalformedTxn(why)| serde::de::Error::custom(why))?;
         if keys.start.is_empty() && keys.end != RangeEnd::Single {
             // The smallest key; with an empty start, as of the empty prefix, there is none.
             keys.start = Bytes::from_static(b"\0");

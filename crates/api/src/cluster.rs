@@ -4,6 +4,7 @@ pub(crate) mod autopilot;
 pub(crate) mod failure_detector;
 pub(crate) mod membership;
 pub(crate) mod settings;
+pub(crate) mod status;
 pub(crate) mod times;
 
 use serde::{Deserialize, Serialize};

@@ -1,5 +1,6 @@
 //! The archive, its restore drills, and the primary and standby sites.
 
+pub(crate) mod archive_contents;
 pub(crate) mod backup;
 pub(crate) mod drills;
 pub(crate) mod pair;

@@ -102,7 +102,8 @@ impl Encoding<Bytes> for Base64 {
             type Value = Bytes;
 
             fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("a string of base64")
+                formatter
+                    .write_str("a string of base64; for plain text, add _text to the field's name")
             }
 
             fn visit_str<E: Error>(self, text: &str) -> Result<Bytes, E> {

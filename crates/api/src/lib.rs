@@ -8,7 +8,7 @@
 //! [`OPENAPI`] describes the operations. `scripts/generate-openapi.sh` generates it from the node's
 //! routes and these types, to which the feature `schema` adds their JSON Schema.
 //!
-//! The modules follow the routes: `store`, `auth`, `cluster`, `node`, `disaster_recovery` and
+//! The modules follow the routes: `store`, `auth`, `cluster`, `node`, `disaster_recovery`, `jobs` and
 //! `doctor`. `report` joins those about one node, `problem` has the errors, and `encoding` the
 //! encodings of fields. This crate does no I/O.
 
@@ -28,15 +28,17 @@ mod disaster_recovery;
 mod doctor;
 mod encoding;
 pub mod error_advice;
+mod jobs;
 mod node;
 mod problem;
 mod released_routes;
 mod report;
 mod store;
+mod understood;
 
 pub use auth::{
-    AuthChange, AuthChanged, AuthStatus, Keys, LoggedIn, LoginRequest, Password, Role, Roles, User,
-    Users,
+    AuthChange, AuthChanged, AuthStatus, Keys, LoggedIn, LoginRequest, Password, PermissionRequest,
+    Role, Roles, User, Users,
 };
 pub use cluster::times::{RoundTrip, Times};
 pub use cluster::{
@@ -47,8 +49,10 @@ pub use cluster::{
     },
     membership::{LeaderChange, LeaderRequest, MemberChange, NewMember},
     settings::{AllSettings, SettingsChange},
+    status::{ClusterStatus, ConditionReport, MemberResults, MemberSummary, SiteSummary},
 };
 pub use disaster_recovery::{
+    archive_contents::{BackupVerification, BaseList, ListedBase, LostWrite, LostWritePage},
     backup::{Backup, BackupPoint, BackupRange},
     drills::{Drill, DrillStarted, Drills},
     pair::{PairPlan, PairSite, PairStatus, PauseRequest, RulesRequest, WitnessRequest},
@@ -59,6 +63,7 @@ pub use encoding::{
     As, Base64, Decimal, Encoding,
     lenient_base64::{FOR_URLS, decode as decode_base64},
 };
+pub use jobs::{Job, JobList, JobProgress, JobState};
 pub use node::{
     CertificateReport, DiskReport, FormatReport, HeldUpFormat, NodeReport, PeerReport, Span,
     StoreReport,
@@ -81,14 +86,17 @@ pub use released_routes::{Content, Kind, Operation, Parameter, ROUTES, Route};
 pub use report::{Fact, Report};
 pub use store::{
     import::{ImportProgress, ImportRequest, ImportState},
+    key_restore::{KeyChange, KeyRestoreRequest, KeyRestoreResult},
     keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, RestoreKeysRequest, Written},
     lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened},
     lock::{LockGranted, LockHolder, LockList, LockStatus},
     pair::Pair,
-    txn::{MalformedTxn, TxnForm},
+    text_fields::MalformedTxn,
+    txn::TxnForm,
     txn_result::{TxnResponse, TxnResult},
     watch::{Cancelled, Change, EventForm, InitialState, Progress, StartCompacted, WatchProgress},
 };
+pub use understood::Understood;
 
 /// The former name of [`TxnResponse`].
 #[deprecated(note = "renamed to `TxnResponse`")]

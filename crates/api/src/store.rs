@@ -1,10 +1,12 @@
 //! The requests and responses of the store: keys, transactions, leases, locks, watches and imports.
 
 pub(crate) mod import;
+pub(crate) mod key_restore;
 pub(crate) mod keys;
 pub(crate) mod lease;
 pub(crate) mod lock;
 pub(crate) mod pair;
+pub(crate) mod text_fields;
 pub(crate) mod txn;
 pub(crate) mod txn_result;
 pub(crate) mod watch;

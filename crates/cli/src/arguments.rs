@@ -167,6 +167,9 @@ pub(crate) enum Command {
     /// Write the manual pages
     #[command(hide = true)]
     Man(ManArguments),
+    /// Read the archive for a job of a node
+    #[command(hide = true)]
+    ReadArchive,
 }
 
 /// The flags that only commands with a cluster have.
@@ -299,6 +302,7 @@ impl Command {
             | Self::Bench(_)
             | Self::Completion(_)
             | Self::Config(_)
+            | Self::ReadArchive
             | Self::Man(_) => false,
         }
     }

@@ -3,6 +3,8 @@
 use std::future::Future;
 
 use anyhow::Context as _;
+use futures_util::FutureExt as _;
+use mainstay_disaster_recovery::run_archive_reader;
 use tokio::runtime::Builder;
 
 use crate::{
@@ -40,6 +42,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Completion(completion) => completion::run(&completion, command_line()),
         Command::Config(config) => config::run(&config),
         Command::Man(man) => man::run(&man, command_line()),
+        Command::ReadArchive => {
+            run_archive_reader(|reading| on_one_thread(reading.map(|()| Ok(Exit::Done))))
+        }
         Command::LostWrites(lost) => on_one_thread(lost_writes::run(lost)),
         Command::Recover(recover) => on_one_thread(recover::run(recover, &cluster)),
         Command::Restore(restore) => on_all_cores(restore::run(restore, cluster.output)),
@@ -96,6 +101,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         | Command::Completion(_)
         | Command::Config(_)
         | Command::Man(_)
+        | Command::ReadArchive
         | Command::Recover(_)
         | Command::LostWrites(_)
         | Command::Restore(_)

@@ -94,5 +94,10 @@ fn refuse(mut error: clap::Error) -> ! {
         let tip = StyledStr::from(format!("it comes from the environment variable {variable}"));
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip]));
     }
+    // The standard error of a node goes to its log.
+    if let Some(ContextValue::String(value)) = error.get(ContextKind::InvalidValue) {
+        let shown = mainstay_world::without_url_secrets(value);
+        error.insert(ContextKind::InvalidValue, ContextValue::String(shown));
+    }
     error.exit()
 }

@@ -7,6 +7,7 @@ pub(crate) mod cluster_status;
 pub(crate) mod failure_detector;
 pub(crate) mod import;
 pub(crate) mod integrity;
+pub(crate) mod jobs;
 pub(crate) mod leader_transfer;
 pub(crate) mod membership;
 pub(crate) mod node_report;

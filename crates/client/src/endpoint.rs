@@ -2,7 +2,7 @@
 
 use std::{fmt, io, str::FromStr};
 
-use mainstay_world::{Net, Stream, UNIX_PREFIX};
+use mainstay_world::{Net, Stream, UNIX_PREFIX, without_url_secrets};
 
 /// The default port for clients.
 const PORT: u16 = 2379;
@@ -93,7 +93,7 @@ impl FromStr for Endpoint {
     /// either host or port: a number alone is a port on this machine. A Unix socket needs its scheme.
     /// With a path, the default port is that of the scheme, because a proxy listens there.
     fn from_str(text: &str) -> Result<Self, EndpointError> {
-        let malformed = || EndpointError::Malformed { text: text.to_owned() };
+        let malformed = || EndpointError::Malformed { text: without_url_secrets(text) };
         let trimmed = text.trim();
         let (secured, host_and_port) = match trimmed.split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("http") => (false, rest),
@@ -109,7 +109,7 @@ impl FromStr for Endpoint {
                 });
             }
             Some((scheme, _rest)) => {
-                return Err(EndpointError::Scheme { scheme: scheme.to_owned() });
+                return Err(EndpointError::Scheme { scheme: without_url_secrets(scheme) });
             }
             None => (false, trimmed),
         };
@@ -173,7 +173,7 @@ pub enum EndpointError {
     /// Not of the form `http://host:port`.
     #[error("'{text}' is not an endpoint; write http://HOST:PORT, as in http://127.0.0.1:2379")]
     Malformed {
-        /// The text.
+        /// The text, without any password or query.
         text: String,
     },
     /// A protocol other than HTTP.

@@ -129,6 +129,23 @@ impl Client {
         self.call_json_until(call, self.deadline()).await
     }
 
+    /// Sends any request with a JSON `body`, for a node that passes a request on to another member.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    #[doc(hidden)]
+    pub async fn forward<T: DeserializeOwned>(
+        &self,
+        method: http::Method,
+        path_and_query: &str,
+        body: Vec<u8>,
+    ) -> Result<Response<T>, CallError> {
+        let path = path_and_query.to_owned();
+        let call =
+            if method.is_safe() { Call::read(path) } else { Call::write(method, path).json(body) };
+        self.call_json(&call).await
+    }
+
     /// As [`Self::call_json`], with the deadline of the whole request.
     pub(crate) async fn call_json_until<T: DeserializeOwned>(
         &self,

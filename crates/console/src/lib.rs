@@ -40,7 +40,7 @@ use mainstay_service::{Authorized, RequestContext};
 
 use self::{
     journal::Journal,
-    pages::{admin, events, keys, leases, members, overview, recovery, runbook, users},
+    pages::{admin, backups, events, keys, leases, members, overview, recovery, runbook, users},
     samples::ChartSamples,
 };
 
@@ -125,6 +125,7 @@ fn routes() -> Router<SharedState> {
         .route("/console/value", read(get(keys::download)))
         .route("/console/leases", read(get(leases::page)))
         .route("/console/recovery", read(get(recovery::page)))
+        .route("/console/backups", read(get(backups::page)))
         .route("/console/events", read(get(events::page)))
         .route("/console/users", read(get(users::page)))
         .route("/console/admin", form(get(admin::page).post(admin::page)))

@@ -1,6 +1,7 @@
 //! The pages of the console, one module each. A handler returns only the content of its page.
 
 pub(super) mod admin;
+pub(super) mod backups;
 pub(super) mod events;
 pub(super) mod keys;
 pub(super) mod leases;

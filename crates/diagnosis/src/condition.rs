@@ -2,6 +2,8 @@
 
 use std::{fmt, iter};
 
+use mainstay_api::ConditionReport;
+
 use crate::{
     deployment::Site,
     state::{Severity, State},
@@ -101,6 +103,21 @@ impl Condition {
     #[must_use]
     pub fn code(&self) -> &'static str {
         self.fact.map_or(self.state.as_str(), FactKind::code)
+    }
+
+    /// Its form in JSON.
+    #[must_use]
+    pub fn report(&self) -> ConditionReport {
+        let mut report = ConditionReport::default();
+        report.severity = self.severity.as_str().to_owned();
+        report.state = self.code().to_owned();
+        report.subject = self.subject.clone();
+        report.headline = self.headline.clone();
+        report.consequences = self.consequences.clone();
+        if let Some(Advice { text, command, page }) = self.advice.clone() {
+            (report.advice, report.command, report.page) = (Some(text), command, page);
+        }
+        report
     }
 
     /// The headline and the consequences in one line.

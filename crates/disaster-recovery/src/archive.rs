@@ -13,6 +13,7 @@
 //! log_copy           finds an entry for a node whose log is damaged
 //! lineage            how one chain leads to the next; `reports` lists their lost writes
 //! survey             all histories in a store, and their chains
+//! contents           the bases and lost writes of a history, as lists for people
 //! inventory          whether the objects are there that a restore needs
 //! retention          which objects have expired; `cleanup` deletes them
 //! site_record        which cluster archives here as which site
@@ -24,6 +25,7 @@
 pub(crate) mod base;
 pub(crate) mod cleanup;
 pub(crate) mod compression;
+pub(crate) mod contents;
 pub(crate) mod create_only_check;
 pub(crate) mod digest;
 pub(crate) mod hedging;

@@ -36,7 +36,10 @@ use self::{
     status::ArchiveStatus,
     writer_identity::chain_writer,
 };
-use crate::archive::{base::BaseSnapshot, hedging::StoreLatency};
+use crate::archive::{
+    ArchiveError, base::BaseSnapshot, contents::ArchiveContents, hedging::StoreLatency,
+    lineage::history_id, survey::ArchiveSurvey,
+};
 
 /// The usual time between two segments.
 pub const ARCHIVE_INTERVAL_DEFAULT: Duration = Duration::from_secs(1);
@@ -115,6 +118,21 @@ impl Archiver {
                     || state.status.chain == 0
             };
             let _slow = world::timeout(INVENTORY_WAIT_MAX, state.wait_for(is_done)).await;
+        })
+    }
+
+    /// The history of this cluster, or of its pair of sites, read with the node's own access.
+    ///
+    /// # Errors
+    /// [`ArchiveError`] if the store cannot be listed.
+    pub fn contents(&self) -> BoxFuture<'_, Result<ArchiveContents, ArchiveError>> {
+        Box::pin(async move {
+            let home = history_id(&self.shared.options.consensus);
+            let survey = ArchiveSurvey::take(&self.shared.archive(home)).await?;
+            let oldest = survey.history_of(home).and_then(|history| history.chains.first());
+            let first = survey.chain(oldest.map_or(home, |chain| chain.id));
+            let current_chain = Some(self.status().chain).filter(|chain| *chain != 0);
+            Ok(ArchiveContents { first, current_chain })
         })
     }
 

@@ -16,6 +16,7 @@
 //! archive        the objects of a chain: formats, names, listing, inventory, retention
 //! archiver       the task that writes the chain on the leader, and follows it on other nodes
 //! restore        the state at any point of an archive or of a saved file, as a new cluster
+//! archive_reader the child process that verifies or restores for a job of the node
 //! quorum_loss    a new cluster from the data directories that are left of a lost majority
 //! used_numbers   the revisions and epochs that such a new cluster must stay above
 //! sites          a standby site, failover and switchover
@@ -32,6 +33,7 @@
 //! Start reading at [`Archive`] and [`Segment`], then [`Archiver`] and [`Sites`].
 
 mod archive;
+mod archive_reader;
 mod archiver;
 mod drills;
 mod encryption;
@@ -49,7 +51,9 @@ mod write_text;
 pub use archive::{
     Archive, ArchiveError, BaseReader,
     base::{BaseSnapshot, BaseSnapshotPart},
+    contents::{ArchiveContents, LostWritesCursor, lost_archive_end},
     digest::Digest,
+    lineage::history_id,
     log_copy::ArchivedLogCopy,
     object_frame::InvalidObject,
     object_names::BaseSnapshotName,
@@ -58,6 +62,9 @@ pub use archive::{
     rules_record::InheritedRules,
     segment::{ChainEnd, ChainEndKind, Segment, SegmentContent},
     survey::ArchiveSurvey,
+};
+pub use archive_reader::{
+    ArchiveMessage, ArchiveReader, ArchiveReaderOptions, ArchiveTask, PastPoint, run_archive_reader,
 };
 pub use archiver::{
     ARCHIVE_INTERVAL_DEFAULT, Archiver, BOUNDED_INTERVAL_MAX, base_writer::BaseWriteError,

@@ -18,6 +18,7 @@
 //! read_ahead        fetches and decodes the next segments meanwhile
 //! failure           why a point cannot be restored, and which ones can
 //! scratch           keeps large values in temporary files
+//! shortage          whether a restore fits beside a running node
 //! saved_file        reads a saved snapshot in place of an archive
 //! restored_cluster  writes the restored state as a new cluster
 //! verification      whether everything in an archive can be restored
@@ -37,6 +38,7 @@ pub(crate) mod restored_cluster;
 mod role_change;
 pub(crate) mod saved_file;
 pub(crate) mod scratch;
+pub(crate) mod shortage;
 pub(crate) mod source;
 mod target;
 mod time_search;

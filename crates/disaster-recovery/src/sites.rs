@@ -310,6 +310,15 @@ impl Sites {
         }
     }
 
+    /// Why a restore from the archive would not be one of this cluster.
+    pub(crate) fn fork(&self) -> Option<String> {
+        let consensus = self.consensus();
+        consensus.gate().facts(consensus.site().chain.epoch).is_forked.then(|| {
+            "the archive holds another history than this cluster's; see mainstay backup status"
+                .to_owned()
+        })
+    }
+
     /// The archive of a chain, without retries: a failed call is retried in the next step.
     pub(crate) fn archive(&self, chain_id: u64) -> Archive {
         self.options.archiver.shared.archive(chain_id).without_retries()

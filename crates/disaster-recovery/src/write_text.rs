@@ -2,7 +2,8 @@
 
 use chrono::{DateTime, SecondsFormat};
 use mainstay_kv::{
-    Command, Envelope, KeyRange, Operation, Proposal, Put, RangeEnd, SiteCommand, Txn,
+    Command, Compare, Envelope, KeyRange, Operand, Operation, Proposal, Put, RangeEnd, Relation,
+    SiteCommand, Txn, text,
 };
 
 /// The line for an envelope; `None` unless it [is a client's write](Proposal::is_client_write).
@@ -17,14 +18,13 @@ pub(crate) fn line(envelope: &Envelope) -> Option<String> {
         Command::Txn(transaction) => txn(transaction),
         Command::LeaseGrant { ttl_ms, .. } => format!("grant a lease of {ttl_ms} ms"),
         Command::LeaseRevoke { id } => format!("revoke lease {id}"),
-        Command::Configure(settings) => format!("configure {settings:?}"),
-        // Its `Debug` hides passwords.
-        Command::Auth(change) => format!("auth {change:?}"),
+        Command::Configure(settings) => format!("configure {}", text::settings(&settings.values())),
+        Command::Auth(change) => format!("auth {}", text::auth_change(change)),
         Command::Site(command) if let SiteCommand::ChangeSettings(values) = &**command => {
-            format!("configure {values:?}")
+            format!("configure {}", text::settings(values))
         }
         Command::Import(_) => "import".to_owned(),
-        other => format!("{other:?}"),
+        _not_a_client_write => return None,
     };
     let time = DateTime::from_timestamp_millis(envelope.wall_ms.cast_signed()).unwrap_or_default();
     Some(format!("{} user={principal:?} {what}", time.to_rfc3339_opts(SecondsFormat::Millis, true)))
@@ -46,15 +46,29 @@ fn txn(transaction: &Txn) -> String {
         });
         texts.collect::<Vec<_>>().join("; ")
     };
-    let compares = transaction.compares.iter().map(|compare| {
-        format!("{} {:?} {:?}", range(&compare.range), compare.relation, compare.operand)
-    });
-    let compares = compares.collect::<Vec<_>>().join("; ");
+    let compares = transaction.compares.iter().map(compare).collect::<Vec<_>>().join("; ");
     format!(
         "if ({compares}) then ({}) else ({})",
         branch(&transaction.success),
         branch(&transaction.failure)
     )
+}
+
+fn compare(compare: &Compare) -> String {
+    let relation = match compare.relation {
+        Relation::Equal => "=",
+        Relation::NotEqual => "!=",
+        Relation::Greater => ">",
+        Relation::Less => "<",
+    };
+    let (target, operand) = match &compare.operand {
+        Operand::Version(number) => ("version", number.to_string()),
+        Operand::CreateRevision(number) => ("create_revision", number.to_string()),
+        Operand::ModRevision(number) => ("mod_revision", number.to_string()),
+        Operand::Lease(number) => ("lease", number.to_string()),
+        Operand::Value(value) => ("value", quoted(value)),
+    };
+    format!("{target}({}) {relation} {operand}", range(&compare.range))
 }
 
 fn range(range: &KeyRange) -> String {
@@ -67,4 +81,24 @@ fn range(range: &KeyRange) -> String {
 
 fn quoted(bytes: &[u8]) -> String {
     format!("\"{}\"", bytes.escape_ascii())
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use mainstay_kv::Delete;
+
+    use super::*;
+
+    #[test]
+    fn a_transaction_is_written_with_its_conditions_in_plain_words() {
+        let range = KeyRange::key(Bytes::from_static(b"a"));
+        let operand = Operand::Value(Bytes::from_static(b"1"));
+        let transaction = Txn {
+            compares: vec![Compare { range: range.clone(), relation: Relation::NotEqual, operand }],
+            success: vec![Operation::Delete(Delete { range, want_previous: false })],
+            failure: Vec::new(),
+        };
+        assert_eq!(txn(&transaction), r#"if (value("a") != "1") then (delete "a") else ()"#);
+    }
 }

@@ -86,6 +86,7 @@ impl Dispatcher {
                 report_matched_path(refuse, path, request, next)
             }))
             .layer(Extension(Arc::new(RecentCommands::new(Arc::clone(&state)))))
+            .layer(Extension(Arc::clone(&state)))
             .with_state(Arc::clone(&state));
         let etcd_counts = state.requests.route("etcd".to_owned());
         let key_counts = state.requests.route(fast_path::PATH.to_owned());
@@ -126,7 +127,7 @@ impl Dispatcher {
                 native = Box::pin(async move {
                     let response =
                         native.await.unwrap_or_else(|it| it.respond(state.port.headers.now()));
-                    Ok(dry_run::mark(response).await)
+                    Ok(dry_run::mark(response).await.map(Body::full))
                 });
             }
             native.right_future()

@@ -1,19 +1,21 @@
-//! `?dry_run=true`, which every request that may change something takes.
+//! `?dry_run=true`, which every request that may change something takes, also in its body.
 //!
 //! It becomes part of the request context. `mainstay_service` honours it for its operations; a
 //! handler that changes something by itself must look at it.
 
+use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Response, header::CONTENT_LENGTH};
+use http_body::Body;
 use http_body_util::BodyExt as _;
 use serde_json::{Map, Value};
 
-use crate::{json_writer, response_body::Body};
+use crate::json_writer;
 
 const DRY_RUN: HeaderName = HeaderName::from_static("mainstay-dry-run");
 
 /// Marks the response to a dry run by a header, and its JSON by a field, so that nobody takes it
 /// for that to a change.
-pub(crate) async fn mark(response: Response<Body>) -> Response<Body> {
+pub(crate) async fn mark(response: Response<impl Body<Data = Bytes>>) -> Response<Bytes> {
     let (mut head, body) = response.into_parts();
     head.headers.insert(DRY_RUN, HeaderValue::from_static("true"));
     head.headers.remove(CONTENT_LENGTH);
@@ -23,5 +25,5 @@ pub(crate) async fn mark(response: Response<Body>) -> Response<Body> {
         object.insert("dry_run".to_owned(), true.into());
         content = json_writer::to_bytes(&object);
     }
-    Response::from_parts(head, Body::full(content))
+    Response::from_parts(head, content)
 }

@@ -3,7 +3,6 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use http::HeaderValue;
 use mainstay_client::{
     Client, ClientOptions, Credentials, Endpoint,
@@ -73,9 +72,6 @@ impl Examiner {
         {
             return Arc::clone(examined);
         }
-        let bearer =
-            |token: Bytes| HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok();
-        let header = authorized.delegation_token().and_then(bearer);
         // TCP, TLS and the call take up to four round trips.
         let times = authorized.consensus().measured_times();
         let round_trip = times.and_then(|times| times.round_trips.into_values().max());
@@ -84,7 +80,7 @@ impl Examiner {
             ClientOptions { timeout, attempt_timeout: timeout, ..self.client.options().clone() };
         let is_near = timeout < NODE_TIMEOUT + NODE_TIMEOUT / 10;
         let client = if is_near { self.client.clone() } else { self.client.with_options(options) };
-        let client = client.with_credentials(header.map(Credentials::of_header));
+        let client = client.with_credentials(delegated_credentials(authorized));
         let before = last.as_ref().map(|(_at, examined)| &**examined);
         let endpoints = self.endpoints(authorized, before.map(|it| &it.examination.deployment));
         let mut examination = examine(&client, endpoints.clone()).await;
@@ -103,6 +99,13 @@ impl Examiner {
         examined
     }
 
+    /// A client of this node that acts for the user of a request, and waits up to `timeout`.
+    pub(crate) fn client_for(&self, authorized: &Authorized<'_>, timeout: Duration) -> Client {
+        let options =
+            ClientOptions { timeout, attempt_timeout: timeout, ..self.client.options().clone() };
+        self.client.with_options(options).with_credentials(delegated_credentials(authorized))
+    }
+
     /// This node, its members, and the nodes of the other site in the `known` deployment.
     fn endpoints(&self, authorized: &Authorized<'_>, known: Option<&Deployment>) -> Vec<Endpoint> {
         let status = authorized.consensus().status();
@@ -118,6 +121,12 @@ impl Examiner {
         endpoints.dedup();
         endpoints
     }
+}
+
+/// The credentials with which this node calls others for the user of a request.
+fn delegated_credentials(authorized: &Authorized<'_>) -> Option<Credentials> {
+    let token = authorized.delegation_token()?;
+    HeaderValue::from_bytes(&[b"Bearer ", &token[..]].concat()).ok().map(Credentials::of_header)
 }
 
 /// The other site of the stored pair, with nothing but its name and id.

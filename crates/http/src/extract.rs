@@ -2,32 +2,25 @@
 //! with a [`Problem`] that names the parameter or field.
 
 pub(crate) mod context;
-mod json;
+pub(crate) mod json;
 pub(crate) mod lock;
 pub(crate) mod query;
 pub(crate) mod raw_plus;
 
-use std::{marker::PhantomData, net::SocketAddr};
+use std::net::SocketAddr;
 
 use axum::{
-    body::Body,
     extract::{FromRequest, FromRequestParts, Request, path::ErrorKind, rejection::PathRejection},
     response::{IntoResponse, Response},
 };
 use http::{header::CONTENT_TYPE, request::Parts};
-use mainstay_service::{
-    Priority, RequestContext,
-    request_limits::{ListLimitError, ListLimits},
-};
+use mainstay_service::{Priority, RequestContext};
 use mainstay_world::Instant;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    body_reader::SMALL_BODY_BYTES_MAX,
-    json_writer,
-    problem::Problem,
-    response::ResponseRevision,
-    state::{AppState, SharedState},
+    body_reader::SMALL_BODY_BYTES_MAX, json_writer, problem::Problem, response::ResponseRevision,
+    state::SharedState,
 };
 
 /// The result of a handler.
@@ -139,29 +132,5 @@ impl<T: DeserializeOwned> FromRequest<SharedState> for Json<T> {
 impl<T: Serialize> IntoResponse for Json<T> {
     fn into_response(self) -> Response {
         ([(CONTENT_TYPE, "application/json")], json_writer::to_bytes(&self.0)).into_response()
-    }
-}
-
-/// A request body that may be large. The handler reads it once the client is authorized.
-pub(crate) struct LargeJson<T>(Body, PhantomData<fn() -> T>);
-
-impl<T, S: Sync> FromRequest<S> for LargeJson<T> {
-    type Rejection = Problem;
-
-    async fn from_request(request: Request, _state: &S) -> Result<Self, Problem> {
-        Ok(Self(request.into_body(), PhantomData))
-    }
-}
-
-impl<T: DeserializeOwned> LargeJson<T> {
-    /// Reads the body within the limits for its bytes and its lists. `refusal` makes the error for
-    /// the latter.
-    pub(crate) async fn read(
-        self,
-        state: &AppState,
-        limits: (usize, ListLimits),
-        refusal: fn(ListLimitError) -> Problem,
-    ) -> Result<T, Problem> {
-        json::parse(&state.port.bodies.read_json(self.0, limits, refusal).await?)
     }
 }

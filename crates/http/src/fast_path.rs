@@ -11,6 +11,7 @@ use std::{fmt::Write as _, future::ready};
 use bytes::{Bytes, BytesMut};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header::ETAG,
+    request::Parts,
 };
 use http_body::Body as _;
 use mainstay_api::{Deleted, Written};
@@ -26,15 +27,18 @@ use self::conditional_requests::{IfNoneMatchRevisions, WritePrecondition};
 use crate::{
     body_reader::SMALL_BODY_BYTES_MAX,
     conditions::Honours,
+    dry_run,
     extract::{
         RequestInfo,
         lock::IfLock,
         query::{self, Base64Bytes},
     },
+    misplaced_input,
     problem::Problem,
     request_body::RequestBody,
     response,
     response_body::Body,
+    route_table,
     state::AppState,
 };
 
@@ -109,6 +113,9 @@ pub(crate) fn respond<'a>(
         return Err(Problem::shutting_down());
     }
     let (mut head, body) = request.into_parts();
+    if head.method != Method::PUT && !body.is_end_stream() {
+        return Ok(respond_despite_body(state, arrival.clone(), head, body));
+    }
     Honours::EntityTags.check(&head.method, &head.headers)?;
     let (priority, IfLock(guard)) = if head.method.is_safe() {
         (Priority::Read, IfLock(None))
@@ -136,6 +143,28 @@ pub(crate) fn respond<'a>(
         }
         Method::OPTIONS => Box::pin(ready(Ok(response::options(state.port.headers.now(), ALLOW)))),
         ref other => return Err(Problem::method_not_allowed(other, ALLOW)),
+    })
+}
+
+/// Responds to a request whose body is no value, and so may hold parameters.
+fn respond_despite_body(
+    state: &AppState,
+    mut arrival: RequestInfo,
+    mut head: Parts,
+    body: RequestBody,
+) -> BoxFuture<'_, HandlerResult> {
+    Box::pin(async move {
+        let route = route_table::find(if head.method.is_safe() { "getKey" } else { "deleteKey" });
+        let body = state.port.bodies.read_start(body).await?;
+        misplaced_input::take_from_body(route, &mut head.uri, &head.headers, body)?;
+        arrival.dry_run = query::dry_run(&head.method, &head.uri)?;
+        let request = Request::from_parts(head, RequestBody::empty());
+        let result = async { respond(state, &arrival, request)?.await }.await;
+        if !arrival.dry_run {
+            return result;
+        }
+        let response = result.unwrap_or_else(|problem| problem.respond(state.port.headers.now()));
+        Ok(dry_run::mark(response).await.map(Body::full))
     })
 }
 

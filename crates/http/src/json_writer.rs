@@ -6,12 +6,19 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde_json::ser::{CharEscape, Formatter};
 
-/// The JSON of a response.
-pub fn to_bytes(value: &impl Serialize) -> Bytes {
+/// The JSON of a response, with a final line break, so that a shell's prompt begins on a new line.
+pub(crate) fn to_bytes(value: &impl Serialize) -> Bytes {
+    let mut line = compact(value);
+    line.push(b'\n');
+    line.into()
+}
+
+/// JSON without any line break.
+pub(crate) fn compact(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(256);
     let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, TerminalSafeFormatter);
     value.serialize(&mut serializer).expect("answers have string keys and memory takes them");
-    Bytes::from(bytes)
+    bytes
 }
 
 /// Compact JSON that can be printed: control characters are escaped, including those above ASCII,
@@ -83,7 +90,7 @@ mod tests {
             (f64::INFINITY, "null"),
             (f64::NAN, "null"),
         ] {
-            assert_eq!(to_bytes(&number), written);
+            assert_eq!(to_bytes(&number), format!("{written}\n"));
         }
     }
 
@@ -91,6 +98,6 @@ mod tests {
     fn control_characters_are_escaped_by_their_number() {
         let text = "\"a\\b\"/\n\t\u{8}\u{1b}[1m\u{7f}\u{9b}\u{b5}ü𝄞";
         let written = r#""\"a\\b\"/\u000a\u0009\u0008\u001b[1m\u007f\u009bµü𝄞""#;
-        assert_eq!(to_bytes(&text), written);
+        assert_eq!(compact(&text), written.as_bytes());
     }
 }

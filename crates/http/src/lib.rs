@@ -12,6 +12,10 @@
 //! declarations in `routes` and the types of the handlers. `docs/reference/http-api.md` specifies the API;
 //! its JSON is defined in `mainstay_api`.
 //!
+//! `route_layer` surrounds every handler: `misplaced_input` finds parameters in the wrong place, with
+//! the help of `route_table`, and `key_text` and `heartbeat` change the form of a response on request.
+//! `jobs` has the administrative work that takes long, and `members` asks the other members.
+//!
 //! `server` has the listener and the connections, `probe_listener` the separate port for probes.
 //! `port_policy` says which listener serves what.
 //! This crate makes no decisions about the store: it calls `mainstay_service`.
@@ -21,14 +25,24 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
 mod api_router;
+pub mod archive_listing;
 mod body_reader;
 mod conditions;
 mod dispatch;
 mod dry_run;
+mod event_source;
 mod examiner;
 mod extract;
 mod fast_path;
-pub mod json_writer;
+mod heartbeat;
+mod job_table;
+pub mod jobs;
+mod json_writer;
+mod key_restore;
+mod key_text;
+mod large_json;
+mod members;
+mod misplaced_input;
 mod origin_policy;
 mod port_policy;
 mod probe_listener;
@@ -38,6 +52,8 @@ mod request_body;
 mod response;
 mod response_body;
 mod response_headers;
+mod route_layer;
+mod route_table;
 mod routes;
 mod server;
 mod site_drain;

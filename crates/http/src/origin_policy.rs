@@ -14,14 +14,20 @@
 use std::net::Ipv4Addr;
 
 use http::{
-    HeaderMap, Request, StatusCode,
-    header::{HOST, ORIGIN, USER_AGENT},
+    HeaderMap, HeaderValue, Request, StatusCode,
+    header::{ACCEPT_LANGUAGE, HOST, ORIGIN, USER_AGENT},
 };
 
 use crate::problem::Problem;
 
 /// How the `User-Agent` of every browser begins.
 const BROWSER: &[u8] = b"Mozilla/";
+
+/// The `User-Agent` of every browser names one of these.
+const ENGINES: [&[u8]; 3] = [b"AppleWebKit", b"Gecko", b"Trident"];
+
+/// How the paths of health checks begin.
+const PROBES: [&str; 3] = ["health", "livez", "readyz"];
 
 /// The hosts under which browsers may use a node.
 #[derive(Debug, Default)]
@@ -52,7 +58,7 @@ impl OriginPolicy {
         let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("null"));
         let is_read = request.method().is_safe();
         let origin = if is_read { None } else { text(ORIGIN) };
-        if origin.is_none() && !(is_read && is_browser(headers)) {
+        if origin.is_none() && !(is_read && is_browser(request.uri().path(), headers)) {
             return Ok(());
         }
         let address = request.uri().authority().map(http::uri::Authority::as_str);
@@ -95,8 +101,18 @@ impl OriginPolicy {
     }
 }
 
-fn is_browser(headers: &HeaderMap) -> bool {
-    headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(BROWSER))
+/// Whether a read may come from a web page.
+///
+/// The `User-Agent` of many probes and programs begins like a browser's, and some probes copy all of
+/// it. But every browser also names its engine, and sends `Accept-Language`, which they do not.
+fn is_browser(path: &str, headers: &HeaderMap) -> bool {
+    let agent = headers.get(USER_AGENT).map(HeaderValue::as_bytes).unwrap_or_default();
+    if !agent.starts_with(BROWSER) {
+        return false;
+    }
+    let is_probe = path.split('/').nth(1).is_some_and(|first| PROBES.contains(&first));
+    let names = |engine: &&[u8]| agent.windows(engine.len()).any(|part| part == *engine);
+    headers.contains_key(ACCEPT_LANGUAGE) || (!is_probe && ENGINES.iter().any(names))
 }
 
 /// The host of `host:port`, without the dot that may end a complete name.
@@ -129,6 +145,8 @@ fn foreign_origin(origin: &str) -> Problem {
 mod tests {
     use super::*;
 
+    const FIREFOX: &str = "Mozilla/5.0 (X11; Linux x86_64; rv:140.0) Gecko/20100101 Firefox/140.0";
+
     fn pages() -> OriginPolicy {
         OriginPolicy {
             own: vec!["n1.example.com".to_owned()],
@@ -152,6 +170,28 @@ mod tests {
             assert_eq!(refused("POST", &[("host", host), ("user-agent", "grpc-go/1.72")]), None);
         }
         assert_eq!(refused("POST", &[]), None, "HTTP/1.0 and HTTP/2 without an authority");
+    }
+
+    #[test]
+    fn programs_and_probes_whose_agent_begins_like_a_browsers_are_not_taken_for_one() {
+        let is_refused = |path, agent, language: Option<&str>| {
+            let mut request = Request::get(path).header(HOST, "lb.example.org");
+            if let Some(language) = language {
+                request = request.header(ACCEPT_LANGUAGE, language);
+            }
+            let request = request.header(USER_AGENT, agent).body(()).expect("is a request");
+            pages().check(&request).is_err()
+        };
+        for agent in [
+            "Mozilla/5.0 (Windows NT 10.0; Microsoft Windows 10.0.20348; en-US) PowerShell/7.6.6",
+            "Mozilla/5.0 (compatible; probe/2.0)",
+        ] {
+            assert!(!is_refused("/v1/kv/a", agent, None) && !is_refused("/metrics", agent, None));
+        }
+        assert!(!is_refused("/readyz/primary", FIREFOX, None));
+        assert!(is_refused("/v1/kv/a", FIREFOX, None));
+        assert!(is_refused("/health", FIREFOX, Some("en")));
+        assert!(is_refused("/v1/kv/a", "Mozilla/5.0", Some("en")));
     }
 
     #[test]
@@ -182,7 +222,7 @@ mod tests {
     #[test]
     fn a_page_cannot_read_either_after_it_pointed_its_name_at_the_node() {
         let rebound = "attacker.example:2379";
-        let read = |host| refused("GET", &[("host", host), ("user-agent", "Mozilla/5.0 (X11)")]);
+        let read = |host| refused("GET", &[("host", host), ("user-agent", FIREFOX)]);
         assert_eq!(read(rebound).as_deref(), Some("foreign_host"));
         for own in ["console.example.com", "n1.example.com:2379", "mainstay:2379"] {
             assert_eq!(read(own), None, "{own}");

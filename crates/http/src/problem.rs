@@ -19,7 +19,10 @@ use mainstay_world::whole_ms;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::{json_writer, response, response_body::Body};
+use crate::{json_writer, response, response_body::Body, route_table};
+
+/// The most routes that the error for an unknown path suggests.
+const SIMILAR_ROUTES_MAX: usize = 5;
 
 /// The response to a failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +37,10 @@ struct ProblemDetails {
     /// Whether this repeats the response to an earlier request.
     repeated: bool,
 }
+
+/// Marks the response to an error that may pass, and holds its document.
+#[derive(Debug, Clone)]
+pub(crate) struct TemporaryProblem(pub(crate) bytes::Bytes);
 
 #[derive(Serialize)]
 struct Extended<'a> {
@@ -108,7 +115,10 @@ impl Problem {
             let plain = format!("/{}", path.trim_matches('/'));
             format!("look not at {path:?}, which has a double slash, but at {plain:?}")
         } else {
-            format!("there is nothing at {path:?}; GET /openapi.json lists all routes")
+            let similar = route_table::similar_to(path)
+                .map(|route| format!("; see {} {} ({})", route.method, route.path, route.summary));
+            let similar: String = similar.take(SIMILAR_ROUTES_MAX).collect();
+            format!("there is nothing at {path:?}{similar}; GET /v1 lists all routes")
         };
         Self::new(StatusCode::NOT_FOUND, "unknown_route", "No such route", detail)
     }
@@ -127,6 +137,12 @@ impl Problem {
             Self::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", title, detail);
         problem.0.allow = Some(allow);
         problem
+    }
+
+    /// The request needs an archive, and the node has none.
+    pub(crate) fn no_archive() -> Self {
+        let detail = "this node has no archive; start it with --archive URL";
+        Self::new(StatusCode::CONFLICT, "no_archive", "There is no archive", detail)
     }
 
     /// The node is stopping.
@@ -212,6 +228,17 @@ impl Problem {
         problem
     }
 
+    /// Adds advice to the detail.
+    pub(crate) fn with_advice(mut self, advice: &str) -> Self {
+        self.0.document.detail = format!("{}; {advice}", self.0.document.detail);
+        self
+    }
+
+    /// Whether a retry may succeed.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(self.0.document.status, 429 | 503 | 504)
+    }
+
     /// The code by which programs recognise the problem.
     pub fn code(&self) -> &str {
         &self.0.document.code
@@ -242,7 +269,12 @@ impl Problem {
         } else {
             json_writer::to_bytes(&Extended { document: &document, members })
         };
+        let is_temporary = document.status == 429 || document.status >= 500;
+        let temporary = is_temporary.then(|| TemporaryProblem(body.clone()));
         let mut response = Response::new(Body::full(body));
+        if let Some(temporary) = temporary {
+            response.extensions_mut().insert(temporary);
+        }
         *response.status_mut() =
             StatusCode::from_u16(document.status).expect("it was made from a status code");
         *response.headers_mut() = headers;
@@ -256,6 +288,18 @@ impl Problem {
 impl IntoResponse for Problem {
     fn into_response(self) -> axum::response::Response {
         self.respond(HeaderMap::new()).into_response()
+    }
+}
+
+/// The problem with which another member has responded.
+impl From<mainstay_api::Problem> for Problem {
+    fn from(document: mainstay_api::Problem) -> Self {
+        Self(Box::new(ProblemDetails {
+            document,
+            members: Map::new(),
+            allow: None,
+            repeated: false,
+        }))
     }
 }
 

@@ -21,7 +21,6 @@ use http_body_util::BodyExt as _;
 use mainstay_kv::Origin;
 use mainstay_service::{Priority, RequestId};
 use mainstay_world::Instant;
-use serde::Deserialize;
 use tokio::sync::watch;
 
 use crate::{
@@ -47,12 +46,6 @@ struct RecentCommand {
     response: watch::Receiver<Finished>,
 }
 
-/// The part of a request body that makes it a dry run.
-#[derive(Deserialize)]
-struct DryRun {
-    dry_run: bool,
-}
-
 /// Passes a request to its handler, unless it is the retry of a command that this node has run.
 pub(crate) async fn run_once(request: Request, next: Next) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
@@ -63,9 +56,8 @@ pub(crate) async fn run_once(request: Request, next: Next) -> Result<Response, P
     let recent: Arc<RecentCommands> =
         head.extensions.get().cloned().expect("the dispatcher adds it to every request");
     let body = recent.state.port.bodies.read(body, SMALL_BODY_BYTES_MAX).await?;
-    let is_dry_run = serde_json::from_slice(&body).is_ok_and(|DryRun { dry_run }| dry_run);
     let content = (head.uri.path(), head.uri.query().unwrap_or_default(), &body[..]);
-    let id = recent.state.service.command_id(&context, &content).await.filter(|_id| !is_dry_run);
+    let id = recent.state.service.command_id(&context, &content).await;
     let running = next.run(Request::from_parts(head, Body::from(body)));
     let Some(id) = id else { return Ok(running.await) };
 

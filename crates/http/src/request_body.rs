@@ -46,6 +46,11 @@ enum RequestBodyKind {
 }
 
 impl RequestBody {
+    /// A body without any bytes.
+    pub(crate) const fn empty() -> Self {
+        Self(RequestBodyKind::Http1 { incoming: None, sends_more: false })
+    }
+
     /// Wraps the body of a request of HTTP/1.1.
     pub(crate) fn of_http1(request: Request<Incoming>) -> Request<Self> {
         let sends_more = !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::BoxStream};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Response, StatusCode,
-    header::{ALLOW, CONTENT_TYPE},
+    header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE},
 };
 use mainstay_service::{Freshness, ReadResult, WriteResult};
 use serde::Serialize;
@@ -98,6 +98,11 @@ impl IntoResponseParts for Repeated {
         Ok(parts)
     }
 }
+
+/// The headers of a stream of events. The second one keeps nginx from holding events back until its
+/// buffer is full.
+pub(crate) static UNBUFFERED: [(HeaderName, &str); 2] =
+    [(CACHE_CONTROL, "no-store"), (HeaderName::from_static("x-accel-buffering"), "no")];
 
 /// A response of server-sent events, in parts that hold whole events.
 pub(crate) struct EventStream(pub(crate) BoxStream<'static, Bytes>);

@@ -2,6 +2,7 @@
 
 mod admin;
 mod health;
+mod index;
 #[cfg(test)]
 mod openapi_generator;
 mod store;
@@ -14,17 +15,22 @@ use axum::{
 };
 
 use crate::{
-    api_router::ApiRouter, extract::RequestInfo, problem::Problem, site_drain::NoDrainMarker,
+    api_router::{ApiRouter, get},
+    extract::RequestInfo,
+    problem::Problem,
+    site_drain::NoDrainMarker,
     state::SharedState,
 };
 
 /// The routes of the native API, and those of the `console`.
 pub(crate) fn routes(console: Router<SharedState>) -> ApiRouter {
     // Their clients mean this very node: it responds while it stops, and never sends them away.
-    let about_the_node = health::routes().merge(admin::status_routes()).map(|router| {
-        let keep = async |response: Response| (Extension(NoDrainMarker), response);
-        router.merge(console).layer(map_response(keep))
-    });
+    let index = [get(index::get, "listRoutes", "Lists all routes")];
+    let about_the_node =
+        health::routes().route("/v1", index).merge(admin::status_routes()).map(|router| {
+            let keep = async |response: Response| (Extension(NoDrainMarker), response);
+            router.merge(console).layer(map_response(keep))
+        });
     ApiRouter::default()
         .nest("/v1", store::routes())
         .merge(admin::routes())

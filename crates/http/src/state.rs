@@ -6,7 +6,7 @@ use std::sync::{
 };
 
 use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::{Archiver, PairHandle, Sites};
+use mainstay_disaster_recovery::{ArchiveReaderOptions, Archiver, PairHandle, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::{Metrics, MonitoredNode, Reliability, RequestCounters};
 use mainstay_repair::Repairs;
@@ -16,7 +16,7 @@ use mainstay_service::{
 use tokio::sync::Notify;
 
 use crate::{
-    body_reader::BodyReader, examiner::Examiner, problem::Problem,
+    body_reader::BodyReader, examiner::Examiner, job_table::JobTable, problem::Problem,
     response_headers::ResponseHeaders, site_drain::SiteDrain,
 };
 
@@ -57,6 +57,8 @@ pub struct ArchiveAccess {
     pub url: String,
     /// The names of the keys that encrypt it.
     pub key_names: Vec<String>,
+    /// How jobs read it; `None` if the node runs within another program.
+    pub reader: Option<ArchiveReaderOptions>,
 }
 
 /// The state of the client port.
@@ -64,6 +66,7 @@ pub struct ClientPortState {
     pub(crate) headers: ResponseHeaders,
     pub(crate) bodies: BodyReader,
     pub(crate) site_drain: SiteDrain,
+    pub(crate) jobs: JobTable,
     /// Held from reading the limits to replacing them, so that no concurrent change is lost.
     pub(crate) changing_protection: Mutex<()>,
     all_done: Notify,
@@ -78,6 +81,7 @@ impl ClientPortState {
             headers: ResponseHeaders::new(consensus),
             bodies: BodyReader::new(body_budget),
             site_drain: SiteDrain::default(),
+            jobs: JobTable::default(),
             changing_protection: Mutex::new(()),
             all_done: Notify::new(),
             stopping: AtomicBool::new(false),
@@ -146,9 +150,10 @@ impl AppState {
         self.port.stopping.load(Ordering::Acquire)
     }
 
-    /// Refuses new requests from now on and ends watches; the node is no longer ready.
+    /// Refuses new requests from now on and ends watches and jobs; the node is no longer ready.
     pub(crate) fn refuse_work(&self) {
         self.port.stopping.store(true, Ordering::Release);
+        self.port.jobs.stop();
         self.etcd.stop();
         self.service.close_watches();
     }

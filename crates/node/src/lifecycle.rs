@@ -47,7 +47,7 @@ use self::{
     start::Start,
 };
 use crate::{
-    config::{ArchiveConfig, Config, MetricsAccess, RuntimeKind},
+    config::{Config, MetricsAccess, RuntimeKind},
     default_quota::default_quota_bytes,
     enforced_settings, etcd_readiness,
     join::{JoinError, claim::claim, join, scale_down},
@@ -439,7 +439,7 @@ fn start_apis(
         metrics,
         repairs,
         are_metrics_public: config.security.metrics_access == MetricsAccess::All,
-        archive: config.archive.as_ref().map(ArchiveConfig::access),
+        archive: archive::access(config),
         reliability,
         examiner: mainstay_http::Examiner::new(Arc::clone(&world.net), &urls),
         pair: PairHandle::start(consensus.clone(), sites.clone()),

@@ -135,6 +135,12 @@ fn add_item(item: &Item, lines: &mut BTreeSet<String>) {
                 lines,
             );
         }
+        // This macro adds private fields to the struct that it is given.
+        Item::Macro(it) if it.mac.path.is_ident("object_with_range") => {
+            let mut declared: syn::ItemStruct = it.mac.parse_body().expect("is a struct");
+            declared.attrs.push(syn::parse_quote!(#[non_exhaustive]));
+            add_item(&Item::Struct(declared), lines);
+        }
         Item::Enum(it) if is_public(&it.vis) => {
             let variant = |it: &syn::Variant| {
                 format!("{}({})", it.ident, fields(&it.fields, false).join(", "))

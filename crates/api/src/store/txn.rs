@@ -5,16 +5,17 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use mainstay_kv::{
-    Compare, Delete, KeyRange, Operand, Operation, Put, RangeEnd, RangeQuery, Relation, Txn,
-};
+use mainstay_kv::{Compare, Delete, Operand, Operation, Put, RangeQuery, Relation, Txn};
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor},
 };
 use serde_json::Value;
 
-use crate::encoding::{As, Base64, Decimal, lenient_base64};
+use crate::{
+    encoding::{As, Base64, Decimal, lenient_base64},
+    store::text_fields::{MalformedTxn, base64_or_text, object_with_range},
+};
 
 /// A transaction: `success` runs if all compares hold, otherwise `failure`.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,30 +30,21 @@ pub struct TxnForm {
     failure: Vec<OperationJson>,
 }
 
-/// Why a transaction that is correct JSON is not a transaction.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the transaction is not well formed: {0}")]
-pub struct MalformedTxn(pub(crate) &'static str);
-
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Compare"))]
-#[serde(deny_unknown_fields)]
-struct CompareJson {
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    key: Option<Bytes>,
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    range_end: Option<Bytes>,
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    prefix: Option<Bytes>,
-    #[serde(default, skip_serializing_if = "is_false")]
-    from_key: bool,
-    target: Target,
-    #[serde(with = "RelationJson")]
-    relation: Relation,
-    /// Base64 for a value, otherwise a whole number as a string or a JSON number.
-    #[cfg_attr(feature = "schema", schemars(extend("type" = ["string", "integer"])))]
-    #[serde(deserialize_with = "scalar")]
-    operand: Value,
+object_with_range! {
+    #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Compare"))]
+    struct CompareJson {
+        target: Target,
+        #[serde(with = "RelationJson")]
+        relation: Relation,
+        /// Base64 for a value, otherwise a whole number as a string or a JSON number.
+        #[cfg_attr(feature = "schema", schemars(extend("type" = ["string", "integer"])))]
+        #[serde(default, deserialize_with = "scalar")]
+        operand: Value,
+        /// The operand for a value, as plain text.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        operand_text: Option<String>,
+    }
 }
 
 /// Reads a string or a number. Anything else is read as null: as a [`Value`], an object would take
@@ -177,10 +169,16 @@ const ONE_OPERATION: &str = "an object with one of put, delete, range, txn";
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "PutOperation"))]
 #[serde(deny_unknown_fields)]
 struct PutJson {
-    #[serde(with = "As::<Base64>")]
-    key: Bytes,
+    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
+    key: Option<Bytes>,
+    /// The key as plain text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    key_text: Option<String>,
     #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
     value: Option<Bytes>,
+    /// The value as plain text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    value_text: Option<String>,
     #[serde(default, skip_serializing_if = "is_false")]
     keep_value: bool,
     #[serde(default, with = "As::<Option<Decimal>>", skip_serializing_if = "Option::is_none")]
@@ -191,83 +189,40 @@ struct PutJson {
     want_previous: bool,
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "DeleteOperation"))]
-#[serde(deny_unknown_fields)]
-struct DeleteJson {
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    key: Option<Bytes>,
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    range_end: Option<Bytes>,
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    prefix: Option<Bytes>,
-    #[serde(default, skip_serializing_if = "is_false")]
-    from_key: bool,
-    #[serde(default, skip_serializing_if = "is_false")]
-    want_previous: bool,
+object_with_range! {
+    #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    #[cfg_attr(feature = "schema", schemars(rename = "DeleteOperation"))]
+    struct DeleteJson {
+        #[serde(default, skip_serializing_if = "is_false")]
+        want_previous: bool,
+    }
 }
 
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RangeOperation"))]
-#[serde(deny_unknown_fields)]
-struct RangeJson {
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    key: Option<Bytes>,
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    range_end: Option<Bytes>,
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
-    prefix: Option<Bytes>,
-    #[serde(default, skip_serializing_if = "is_false")]
-    from_key: bool,
-    #[serde(default, with = "As::<Decimal>", skip_serializing_if = "is_zero")]
-    limit: u64,
-    #[serde(default, with = "As::<Decimal>", skip_serializing_if = "is_zero")]
-    revision: u64,
-    #[serde(default, skip_serializing_if = "is_false")]
-    keys_only: bool,
-    #[serde(default, skip_serializing_if = "is_false")]
-    count_only: bool,
+object_with_range! {
+    #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    #[cfg_attr(feature = "schema", schemars(rename = "RangeOperation"))]
+    struct RangeJson {
+        #[serde(default, with = "As::<Decimal>", skip_serializing_if = "is_zero")]
+        limit: u64,
+        #[serde(default, with = "As::<Decimal>", skip_serializing_if = "is_zero")]
+        revision: u64,
+        #[serde(default, skip_serializing_if = "is_false")]
+        keys_only: bool,
+        #[serde(default, skip_serializing_if = "is_false")]
+        count_only: bool,
+    }
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
-pub(crate) const fn is_false(flag: &bool) -> bool {
+const fn is_false(flag: &bool) -> bool {
     !*flag
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
 const fn is_zero(number: &u64) -> bool {
     *number == 0
-}
-
-/// A range: a single key, a start and an end, a start alone, or a prefix.
-pub(crate) fn range(
-    key: Option<Bytes>,
-    range_end: Option<Bytes>,
-    prefix: Option<Bytes>,
-    from_key: bool,
-) -> Result<KeyRange, MalformedTxn> {
-    let start_to = |key: Option<Bytes>, end| {
-        key.map(|start| KeyRange { start, end }).ok_or(MalformedTxn("a range has no key"))
-    };
-    match (prefix, range_end, from_key) {
-        (Some(prefix), None, false) if key.is_none() => Ok(KeyRange::prefix(prefix)),
-        (None, None, true) => start_to(key, RangeEnd::Unbounded),
-        (None, Some(end), false) => start_to(key, RangeEnd::Before(end)),
-        (None, None, false) => start_to(key, RangeEnd::Single),
-        _ => Err(MalformedTxn(
-            "a range is key alone, key and range_end, key and from_key, or prefix alone",
-        )),
-    }
-}
-
-/// The fields `key`, `range_end` and `from_key` of a range.
-pub(crate) fn range_fields(range: &KeyRange) -> (Option<Bytes>, Option<Bytes>, bool) {
-    let key = Some(range.start.clone());
-    match &range.end {
-        RangeEnd::Single => (key, None, false),
-        RangeEnd::Before(end) => (key, Some(end.clone()), false),
-        RangeEnd::Unbounded => (key, None, true),
-    }
 }
 
 impl TxnForm {
@@ -303,7 +258,6 @@ impl TryFrom<TxnForm> for Txn {
 
 impl CompareJson {
     fn new(compare: &Compare) -> Self {
-        let (key, range_end, from_key) = range_fields(&compare.range);
         let (target, operand) = match &compare.operand {
             Operand::Version(number) => (Target::Version, number.to_string()),
             Operand::CreateRevision(number) => (Target::CreateRevision, number.to_string()),
@@ -311,16 +265,19 @@ impl CompareJson {
             Operand::Lease(number) => (Target::Lease, number.to_string()),
             Operand::Value(value) => (Target::Value, STANDARD.encode(value)),
         };
-        let (relation, operand) = (compare.relation, Value::String(operand));
-        Self { key, range_end, prefix: None, from_key, target, relation, operand }
+        Self::with_range(&compare.range, target, compare.relation, Value::String(operand), None)
     }
 }
 
 impl TryFrom<CompareJson> for Compare {
     type Error = MalformedTxn;
 
-    fn try_from(form: CompareJson) -> Result<Self, MalformedTxn> {
+    fn try_from(mut form: CompareJson) -> Result<Self, MalformedTxn> {
+        let range = form.take_range()?;
         let number = || {
+            if form.operand_text.is_some() {
+                return Err(MalformedTxn("\"operand_text\" is for values; write \"operand\" here"));
+            }
             let number = match &form.operand {
                 Value::String(text) => text.parse().ok(),
                 Value::Number(number) => number.as_i64(),
@@ -335,13 +292,20 @@ impl TryFrom<CompareJson> for Compare {
             Target::ModRevision => Operand::ModRevision(number()?),
             Target::Lease => Operand::Lease(number()?),
             Target::Value => {
-                let text = form.operand.as_str();
-                let value = text.and_then(|text| lenient_base64::decode(text.as_bytes()));
-                let value = value.ok_or(MalformedTxn("the operand of a value is base64"))?;
-                Operand::Value(Bytes::from(value))
+                let malformed = MalformedTxn(
+                    "the operand of a value is base64, or plain text in \"operand_text\"",
+                );
+                let base64 = match &form.operand {
+                    Value::Null => None,
+                    Value::String(text) => {
+                        Some(Bytes::from(lenient_base64::decode(text.as_bytes()).ok_or(malformed)?))
+                    }
+                    _ => return Err(malformed),
+                };
+                let value = base64_or_text!("operand", base64, form.operand_text.take())?;
+                Operand::Value(value.ok_or(malformed)?)
             }
         };
-        let range = range(form.key, form.range_end, form.prefix, form.from_key)?;
         Ok(Self { range, relation: form.relation, operand })
     }
 }
@@ -350,20 +314,19 @@ impl OperationJson {
     fn new(operation: &Operation) -> Option<Self> {
         Some(match operation {
             Operation::Put(put) => Self::Put(PutJson {
-                key: put.key.clone(),
+                key: Some(put.key.clone()),
+                key_text: None,
                 value: put.value.clone(),
+                value_text: None,
                 keep_value: put.value.is_none(),
                 lease: put.lease.filter(|lease| *lease != 0),
                 keep_lease: put.lease.is_none(),
                 want_previous: put.want_previous,
             }),
             Operation::Delete(delete) => {
-                let (key, range_end, from_key) = range_fields(&delete.range);
-                let want_previous = delete.want_previous;
-                Self::Delete(DeleteJson { key, range_end, prefix: None, from_key, want_previous })
+                Self::Delete(DeleteJson::with_range(&delete.range, delete.want_previous))
             }
             Operation::Range(query) => {
-                let (key, range_end, from_key) = range_fields(&query.range);
                 let RangeQuery { limit, revision, keys_only, count_only, .. } = *query;
                 let plain = RangeQuery {
                     limit,
@@ -375,16 +338,8 @@ impl OperationJson {
                 if *query != plain {
                     return None;
                 }
-                Self::Range(RangeJson {
-                    key,
-                    range_end,
-                    prefix: None,
-                    from_key,
-                    limit,
-                    revision,
-                    keys_only,
-                    count_only,
-                })
+                let range = &query.range;
+                Self::Range(RangeJson::with_range(range, limit, revision, keys_only, count_only))
             }
             Operation::Txn(txn) => Self::Txn(TxnForm::new(txn)?),
         })
@@ -397,16 +352,23 @@ impl TryFrom<OperationJson> for Operation {
     fn try_from(form: OperationJson) -> Result<Self, MalformedTxn> {
         Ok(match form {
             OperationJson::Put(form) => Self::Put(Put::try_from(form)?),
-            OperationJson::Delete(form) => Self::Delete(Delete {
-                range: range(form.key, form.range_end, form.prefix, form.from_key)?,
+            // In a shell, that is what an unset variable gives.
+            OperationJson::Delete(form) if form.prefix_text.as_deref() == Some("") => {
+                return Err(MalformedTxn(
+                    "an empty \"prefix_text\" would delete all keys; if you mean that, write \
+                     \"prefix\": \"\"",
+                ));
+            }
+            OperationJson::Delete(mut form) => Self::Delete(Delete {
+                range: form.take_range()?,
                 want_previous: form.want_previous,
             }),
-            OperationJson::Range(form) => Self::Range(RangeQuery {
+            OperationJson::Range(mut form) => Self::Range(RangeQuery {
                 revision: form.revision,
                 limit: form.limit,
                 keys_only: form.keys_only,
                 count_only: form.count_only,
-                ..RangeQuery::new(range(form.key, form.range_end, form.prefix, form.from_key)?)
+                ..RangeQuery::new(form.take_range()?)
             }),
             OperationJson::Txn(form) => Self::Txn(Txn::try_from(form)?),
         })
@@ -417,15 +379,18 @@ impl TryFrom<PutJson> for Put {
     type Error = MalformedTxn;
 
     fn try_from(form: PutJson) -> Result<Self, MalformedTxn> {
-        if form.value.is_some() == form.keep_value {
+        let key = base64_or_text!("key", form.key, form.key_text)?;
+        let key = key.ok_or(MalformedTxn("a put needs \"key_text\", or \"key\" in base64"))?;
+        let value = base64_or_text!("value", form.value, form.value_text)?;
+        if value.is_some() == form.keep_value {
             return Err(MalformedTxn("a put has either a value or \"keep_value\": true"));
         }
         if form.lease.is_some() && form.keep_lease {
             return Err(MalformedTxn("lease and keep_lease exclude each other"));
         }
         Ok(Self {
-            key: form.key,
-            value: form.value,
+            key,
+            value,
             lease: (!form.keep_lease).then_some(form.lease.unwrap_or_default()),
             want_previous: form.want_previous,
         })
@@ -435,6 +400,7 @@ impl TryFrom<PutJson> for Put {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use mainstay_kv::{KeyRange, RangeEnd};
 
     fn read(text: &str) -> Result<Txn, String> {
         let form: TxnForm = serde_json::from_str(text).map_err(|error| error.to_string())?;

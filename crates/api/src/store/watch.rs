@@ -126,6 +126,9 @@ pub struct InitialState {
     pub revision: u64,
     /// A put for each key.
     pub events: Vec<EventForm>,
+    /// Whether this is the first part. A client discards any incomplete state that it has.
+    #[serde(default)]
+    pub first: bool,
     /// Whether another part follows.
     pub more: bool,
 }

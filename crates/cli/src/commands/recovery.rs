@@ -1,10 +1,12 @@
 //! Commands for backups, restores, standby sites and imports.
 
+mod archive_access;
 mod archive_comparison;
 pub(crate) mod backup;
 pub(crate) mod dr;
 pub(crate) mod import_etcd;
 pub(crate) mod lost_writes;
+mod node_job;
 mod original_node;
 pub(crate) mod recover;
 pub(crate) mod restore;

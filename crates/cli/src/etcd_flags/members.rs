@@ -77,6 +77,7 @@ fn members(list: &[String]) -> Result<BTreeMap<String, PeerUrls>, UsageError> {
     let mut members = BTreeMap::<_, Vec<_>>::new();
     for entry in list {
         let Some((name, url)) = entry.split_once('=') else {
+            let entry = mainstay_world::without_url_secrets(entry);
             return Err(UsageError(format!(
                 "initial-cluster cannot have {entry:?}: a member is written NAME=URL, as \
                  n1=https://10.0.0.1:2380"
@@ -115,6 +116,7 @@ fn split(url: &str) -> Result<(&str, String), UsageError> {
         (is_host && matches!(scheme, "http" | "https")).then_some((scheme, host, port))
     });
     let Some((scheme, host, port)) = parts else {
+        let url = mainstay_world::without_url_secrets(url);
         return Err(UsageError(format!(
             "the peer URL {url:?} is not usable: write http://HOST:PORT or https://HOST:PORT"
         )));

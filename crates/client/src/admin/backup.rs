@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
-use mainstay_api::{Backup, BackupPoint, DrillStarted, Drills};
+use mainstay_api::{Backup, BackupPoint, BaseList, DrillStarted, Drills, LostWritePage};
 use mainstay_world::Instant;
 
 use crate::{
@@ -12,6 +12,9 @@ use crate::{
 
 /// The longest that a base may take: it has the whole state, and the store may be slow.
 const BASE_TIME_MAX: Duration = Duration::from_secs(3_600);
+
+/// The longest that a node takes to list its archive.
+const LISTING_TIME_MAX: Duration = Duration::from_secs(60);
 
 impl Client {
     /// The state of the archive.
@@ -32,6 +35,28 @@ impl Client {
         self.backup().await?;
         let call = Call::write(Method::POST, "/v1/backup/base".to_owned());
         self.call_json_until(&call, Instant::now() + BASE_TIME_MAX).await
+    }
+
+    /// The base backups in the archive, as the responding node reads them.
+    ///
+    /// # Errors
+    /// [`CallError`]; the code is `no_archive` if the node has none.
+    pub async fn bases(&self) -> Result<Response<BaseList>, CallError> {
+        let call = Call::read("/v1/backup/bases".to_owned()).long_polling(LISTING_TIME_MAX);
+        self.call_json_until(&call, self.deadline() + LISTING_TIME_MAX).await
+    }
+
+    /// A page of the writes that failovers have lost; `cursor` is that of the page before.
+    ///
+    /// # Errors
+    /// As [`Self::bases`].
+    pub async fn lost_writes(
+        &self,
+        cursor: Option<&str>,
+    ) -> Result<Response<LostWritePage>, CallError> {
+        let path = format!("/v1/backup/lost-writes?cursor={}", cursor.unwrap_or_default());
+        let call = Call::read(path).long_polling(LISTING_TIME_MAX);
+        self.call_json_until(&call, self.deadline() + LISTING_TIME_MAX).await
     }
 
     /// The latest restore drills, newest first.

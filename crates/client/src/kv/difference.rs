@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
-    KeyValue,
+    KeyChange, KeyRestoreResult, KeyValue,
     command::{Compare, Delete, KeyRange, Operand, Operation, Put, Relation, Txn},
 };
 
@@ -14,6 +14,9 @@ const TXN_KEYS_MAX: usize = 128;
 
 /// A transaction takes no further keys once it has reached this size.
 const TXN_BYTES: usize = 512 * 1024;
+
+/// The most changes that a report lists.
+const LISTED_MAX: usize = 20;
 
 /// The changes that restore the keys to their old state.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -95,6 +98,20 @@ impl Difference {
     #[must_use]
     pub fn deletions(&self) -> usize {
         self.changes.len() - self.writes()
+    }
+
+    /// Adds its counts and its first changes to the report `result`.
+    pub fn add_to(&self, result: &mut KeyRestoreResult) {
+        result.to_write += self.writes() as u64;
+        result.to_delete += self.deletions() as u64;
+        result.unchanged += self.unchanged as u64;
+        result.leased += self.leased as u64;
+        for change in self.changes.iter().take(LISTED_MAX.saturating_sub(result.changes.len())) {
+            let mut listed = KeyChange::default();
+            listed.key = change.key().clone();
+            listed.deletes = matches!(change, Change::Delete { .. });
+            result.changes.push(listed);
+        }
     }
 
     /// Makes the changes with `run`, which says whether the compares of a transaction held. A batch

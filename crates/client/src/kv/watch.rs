@@ -4,7 +4,7 @@
 //! backpressure at the node, which eventually cancels the watch, instead of using memory here. If
 //! the connection is closed or silent for too long, or the node has lost its leader, it resumes at the next endpoint after
 //! the last revision it saw. A watch without a start revision first reads the present revision, so
-//! that it can always resume.
+//! that it can always resume. It ends if it finds another cluster at its endpoints.
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,6 +34,11 @@ use crate::{
 const SILENT_INTERVALS: u32 = 3;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+
+/// The header in which a node names the history that its revisions belong to, and the one in which a
+/// watch that resumes sends that name back.
+const HISTORY_ID: HeaderName = HeaderName::from_static("mainstay-history-id");
+const LAST_HISTORY_ID: HeaderName = HeaderName::from_static("last-history-id");
 
 /// Why a message of the stream cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -78,8 +83,9 @@ pub enum WatchError {
         /// The lowest readable revision.
         compact_revision: u64,
     },
-    /// The store was restored to an earlier state; read the keys again and watch from there.
-    #[error("the watch cannot go on: the store was restored to an earlier state")]
+    /// The store was restored to an earlier state, or another cluster has taken its place; read the
+    /// keys again and watch from there.
+    #[error("the watch cannot go on: the store was restored, or replaced by another cluster")]
     StoreReplaced,
     /// No endpoint could resume the watch in time, or a node refused it permanently.
     #[error("the watch ended before revision {next_revision}")]
@@ -101,6 +107,8 @@ pub struct Watch {
     next_revision: u64,
     /// Whether a message was received before, so that the watch resumes by event id.
     resumes: bool,
+    /// The history that `next_revision` belongs to, once a node has named it.
+    history_id: Option<HeaderValue>,
     /// The part of the present state that has arrived, until all of it is reported.
     initial: Option<Vec<Event>>,
     consistency: Consistency,
@@ -176,6 +184,7 @@ impl Client {
             request,
             next_revision,
             resumes: false,
+            history_id: None,
             initial: None,
             consistency: Consistency::Linearizable,
             stream: None,
@@ -297,6 +306,9 @@ impl Watch {
             return Err(refusal(transport.endpoint(), head.status, &body));
         }
         self.client.shared.endpoints.responded(transport.endpoint(), term(&head.headers));
+        if self.history_id.is_none() || self.initial.is_some() {
+            self.history_id = head.headers.get(HISTORY_ID).cloned();
+        }
         // A state that was cut off starts again, at another revision.
         self.initial.iter_mut().for_each(Vec::clear);
         self.stream = Some(WatchStream { body, parser });
@@ -316,7 +328,11 @@ impl Watch {
         if !self.resumes && self.initial.is_none() {
             query.number("from_revision", self.next_revision);
         }
-        let call = Call::read(path).header(ACCEPT, HeaderValue::from_static("text/event-stream"));
+        let mut call =
+            Call::read(path).header(ACCEPT, HeaderValue::from_static("text/event-stream"));
+        if let (Some(history_id), None) = (&self.history_id, &self.initial) {
+            call = call.header(LAST_HISTORY_ID, history_id.clone());
+        }
         if self.resumes {
             call.header(LAST_EVENT_ID, HeaderValue::from(self.next_revision.saturating_sub(1)))
         } else {

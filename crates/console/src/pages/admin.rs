@@ -43,12 +43,10 @@ pub(crate) async fn page(
         return Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", "Not permitted", detail));
     }
     let outcome = match query.command()? {
-        Some(command) if is_confirmed => {
-            match command.run(&node.service, &authorized, &context).await {
-                Ok(effect) => verdict(Severity::Ok, "Done", effect, html! {}),
-                Err(why) => verdict(Severity::Critical, "The command failed", why, html! {}),
-            }
-        }
+        Some(command) if is_confirmed => match command.run(node, &authorized, &context).await {
+            Ok(effect) => verdict(Severity::Ok, "Done", effect, html! {}),
+            Err(why) => verdict(Severity::Critical, "The command failed", why, html! {}),
+        },
         Some(command) => dry_run(&console, &authorized, command, &context).await,
         None if console.administers => Markup::default(),
         None => note(
@@ -73,14 +71,15 @@ async fn dry_run(
     command: Command,
     context: &RequestContext,
 ) -> Markup {
-    let effect = match command.dry_run(&console.node.service, authorized, context).await {
+    let in_a_shell = command.in_a_shell();
+    let effect = match command.dry_run(&console.node, authorized, context).await {
         Ok(effect) => effect,
         Err(why) => return verdict(Severity::Warning, "This would be refused", why, html! {}),
     };
     let next = html! { div.advice {
         @if console.administers { p { "The same in a shell:" } }
         @else { p { "This console only reads. In a shell:" } }
-        code { "mainstay " (command.words()) }
+        code { (in_a_shell) }
         @if console.administers {
             form method="post" {
                 button.primary id="confirm" { "Carry it out" } a.button href="admin" { "Cancel" }
@@ -125,6 +124,12 @@ fn forms(authorized: &Authorized<'_>) -> Markup {
                 }
             })))
         }))
+        (card("checks", "Checks", "", form("job", "Start a job", "It only reads.", Some(html! {
+            select id="job" name="job" {
+                option value="verify" { "Verify the archive" }
+                option value="scrub" { "Scrub all members" }
+            }
+        }))))
     }
 }
 

@@ -1,15 +1,19 @@
 //! The page for recovery: what can be restored, how the drills went, and the state of the sites.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::Extension;
 use mainstay_api::{BackupPoint, Drill, SiteHistoryEvent};
 use mainstay_client::diagnosis::{Archive, Deployment, Severity, Site, SiteRole};
-use mainstay_http::{Context, Problem};
-use mainstay_service::Access;
+use mainstay_http::{
+    Context, Problem,
+    jobs::{self, Reach},
+};
+use mainstay_service::{Access, RequestContext};
+use mainstay_world::Instant;
 use maud::{Markup, html};
 
-use super::members::role_badge;
+use super::{backups, members::role_badge};
 use crate::{
     Console,
     format::{age, duration, label, sentence},
@@ -18,6 +22,8 @@ use crate::{
 };
 
 const REFRESH_MS: u32 = 2_000;
+
+const JOBS_WAIT: Duration = Duration::from_secs(2);
 
 /// The number of drills that the role `root` sees; other users see the newest.
 const DRILLS: usize = 10;
@@ -35,6 +41,12 @@ pub(crate) async fn page(
     let revisions = authorized.store(|store| (store.compact_revision().max(1), store.revision()));
     let own_site = examined.own_site();
     let history = own_site.and_then(|site| site.status.as_ref()).map_or(&[][..], |it| &it.history);
+    let mut jobs = None;
+    if authorized.may(Access::Administer) {
+        // The page refreshes itself, so a silent member must not hold it up for long.
+        let soon = RequestContext { deadline: Instant::now() + JOBS_WAIT, ..context.clone() };
+        jobs = jobs::list(&console.node, &soon, Reach::Cluster).await.ok();
+    }
     let content = html! {
         (heading("Recovery", "What can be brought back, and how long that took when it was tried."))
         (archive(deployment.archive.as_ref(), deployment.now_ms))
@@ -43,6 +55,7 @@ pub(crate) async fn page(
         @if deployment.archive.is_some() {
             (card("drills", "Restore drills", "of this node", self::drills(&drills)))
         }
+        @if let Some(jobs) = &jobs { (backups::jobs(jobs)) }
         (without_archive(revisions))
     };
     Ok(Page::new("recovery", "Recovery", content).refreshed(REFRESH_MS))
@@ -88,6 +101,7 @@ fn archive(archive: Option<&Archive>, now_ms: u64) -> Markup {
             div { dt { "Objects checked" } dd {
                 (or_dash(status.audit_age_ms.map(|ms| age(ms, 0) + " ago")))
             } }
+            div { dt { "Contents" } dd { a href="backups" { "Bases and lost writes" } } }
             div { dt { "Runbook" } dd { a href="restored-cluster.md" { "Restore the cluster" } } }
         }
     } };

@@ -12,18 +12,13 @@ use std::{convert::Infallible, path::PathBuf, sync::Arc};
 
 use mainstay_api::Drill;
 use mainstay_consensus::Status;
-use mainstay_world::{
-    BoxFuture, free_bytes, memory_bytes_max, random_u64, wall_clock_ms, whole_ms,
-};
+use mainstay_world::{BoxFuture, random_u64, wall_clock_ms, whole_ms};
 use tracing::{info, warn};
 
 use super::{
     promotion_drill::record_promotion, restore_process::RestoreProcess, schedule::next_time,
 };
-use crate::{RestorePoint, Sites, restore::scratch::CACHE_BYTES};
-
-/// Memory that a restore needs beside the state and its cache of values.
-const MEMORY_BESIDE: u64 = 192 * 1024 * 1024;
+use crate::{RestorePoint, Sites, restore::shortage::restore_shortage};
 
 /// What restore drills need of the node's monitoring.
 pub trait DrillMonitor: Send + Sync {
@@ -93,7 +88,7 @@ impl RestoreDrills {
             let lag_ms = self.standby_lag_ms();
             let started_ms = wall_clock_ms();
             let drill = Drill { started_ms, point: point.to_owned(), ..Drill::default() };
-            let drill = match self.fork().or_else(|| self.resource_shortage()) {
+            let drill = match self.sites.fork().or_else(|| self.resource_shortage()) {
                 Some(why) => Drill { error: Some(why), ..drill },
                 None => self.restore(drill, revision).await,
             };
@@ -136,38 +131,8 @@ impl RestoreDrills {
         process.run(drill, written).await
     }
 
-    /// Why a restore would not be one of this cluster.
-    fn fork(&self) -> Option<String> {
-        let consensus = self.sites.consensus();
-        consensus.gate().facts(consensus.site().chain.epoch).is_forked.then(|| {
-            "the archive holds another history than this cluster's; see mainstay backup status"
-                .to_owned()
-        })
-    }
-
-    /// Why a restore would take memory or disk space from the node.
     fn resource_shortage(&self) -> Option<String> {
-        let (bytes, fixed) =
-            self.sites.consensus().read(|store| (store.space().bytes, store.fixed_memory_bytes()));
-        let needed = fixed + fixed / 4 + CACHE_BYTES + MEMORY_BESIDE;
-        // The node holds the same state.
-        let own = self.monitor.resident_bytes().unwrap_or(needed);
-        let memory = memory_bytes_max().map(|most| most.saturating_sub(own));
-        if let Some(left) = memory.filter(|left| *left < needed) {
-            return Some(format!(
-                "the restore needs {} MiB of memory and {} MiB are left beside this node",
-                needed >> 20,
-                left >> 20
-            ));
-        }
-        let directory = self.scratch.parent().unwrap_or(&self.scratch);
-        // The temporary values and the new directory, and as much again for the node.
-        match free_bytes(directory) {
-            Ok(free) => (free < bytes.saturating_mul(3)).then(|| {
-                format!("{} MiB are free on the disk, which the node itself may need", free >> 20)
-            }),
-            Err(error) => Some(format!("the free space on the disk cannot be read: {error}")),
-        }
+        restore_shortage(self.sites.consensus(), self.monitor.resident_bytes(), &self.scratch)
     }
 
     /// A revision that the archive can restore, before the newest; `None` if there is none, or this

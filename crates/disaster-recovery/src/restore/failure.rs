@@ -1,5 +1,7 @@
 //! Why a point cannot be restored, and which points can.
 
+use std::fmt;
+
 use chrono::DateTime;
 use mainstay_consensus::UnsupportedFormat;
 use mainstay_kv::{EnvelopeError, RestoreError};
@@ -11,14 +13,25 @@ use crate::{
 };
 
 /// Why a point cannot be restored, with the nearest points that can.
-#[derive(Debug, thiserror::Error)]
-#[error("{failure}; {nearest}")]
+#[derive(Debug)]
 pub struct RestoreFailure {
     /// The cause.
-    #[source]
     pub failure: Box<RestoreFailureCause>,
     /// What can be restored.
     pub nearest: NearestRestorePoints,
+}
+
+impl fmt::Display for RestoreFailure {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}; {}", self.failure, self.nearest)
+    }
+}
+
+impl std::error::Error for RestoreFailure {
+    /// The message has the cause itself, so only what lies behind that follows.
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        self.failure.source()
+    }
 }
 
 /// The nearest points that can be restored, as far as is known without trying.
@@ -191,8 +204,8 @@ impl RestoreFailureCause {
     }
 }
 
-impl std::fmt::Display for NearestRestorePoints {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl fmt::Display for NearestRestorePoints {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = |point: &RestorePoint| {
             let revision = point.state.map_or_else(
                 || format!("entry {}", point.position.index),

@@ -12,7 +12,7 @@ use std::{
 
 use futures_util::future::join;
 use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, load_pairs};
-use mainstay_kv::{KeyValue, RangeQuery, Store};
+use mainstay_kv::{KeyRange, KeyValue, RangeQuery, Store};
 use mainstay_storage::LogPosition;
 use mainstay_world::{BoxFuture, Scope, with_causes};
 
@@ -254,6 +254,23 @@ impl RestoredCluster {
     pub async fn pairs(&self, query: &RangeQuery) -> io::Result<Vec<KeyValue>> {
         let found = self.store.stored_range(query).map_err(io::Error::other)?;
         load_pairs(found.pairs).await.map_err(io::Error::other)
+    }
+
+    /// Passes the restored pairs in `range` to `visit`, in order. Only a few cold values are in memory
+    /// at a time.
+    pub(crate) async fn visit_pairs(
+        &self,
+        range: KeyRange,
+        mut visit: impl FnMut(KeyValue),
+    ) -> io::Result<()> {
+        const PAIRS_AT_ONCE: usize = 32;
+        let found = self.store.stored_range(&RangeQuery::new(range)).map_err(io::Error::other)?;
+        let mut rest = found.pairs.into_iter();
+        while rest.len() > 0 {
+            let next = rest.by_ref().take(PAIRS_AT_ONCE).collect();
+            load_pairs(next).await.map_err(io::Error::other)?.into_iter().for_each(&mut visit);
+        }
+        Ok(())
     }
 
     /// The seed of the new cluster, whose first node is called `name`.

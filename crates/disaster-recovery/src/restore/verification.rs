@@ -7,6 +7,7 @@
 //! A damaged or missing object does not end the verification: all are reported. A store that
 //! refuses, or a missing key, does, because it says nothing about the objects.
 
+use mainstay_api::BackupVerification;
 use mainstay_roles::chain_id;
 use mainstay_world::{BoxFuture, with_causes};
 
@@ -46,6 +47,15 @@ pub fn verify<'a>(
     archive: &'a Archive,
     on_progress: ProgressCallback<'a>,
 ) -> BoxFuture<'a, Result<ArchiveVerification, ArchiveError>> {
+    verify_within(archive, &ValueScratch::temporary, on_progress)
+}
+
+/// As [`verify`]; `new_scratch` gives the place for the large values of each chain.
+pub(crate) fn verify_within<'a>(
+    archive: &'a Archive,
+    new_scratch: &'a (dyn Fn() -> ValueScratch + Sync),
+    on_progress: ProgressCallback<'a>,
+) -> BoxFuture<'a, Result<ArchiveVerification, ArchiveError>> {
     Box::pin(async move {
         let survey = ArchiveSurvey::take(archive).await?;
         let history = &History::beginning_with(&survey, archive.cluster_id()).await?;
@@ -53,7 +63,7 @@ pub fn verify<'a>(
         let mut found = ArchiveVerification { chains, ..ArchiveVerification::default() };
         let mut follows_kept_end = false;
         for at in 0..history.len() {
-            let scratch = &mut ValueScratch::temporary();
+            let scratch = &mut new_scratch();
             let restorer = &mut Restorer { history, scratch, on_progress };
             follows_kept_end = found.chain(restorer, at, follows_kept_end).await?;
         }
@@ -67,6 +77,25 @@ pub fn verify<'a>(
 }
 
 impl ArchiveVerification {
+    /// Its form in JSON. It is a problem if the chains do not lead to `current_chain`, which the
+    /// cluster uses now.
+    #[must_use]
+    pub fn into_report(self, current_chain: Option<u64>) -> BackupVerification {
+        let mut report = BackupVerification::default();
+        report.chains = self.chains.iter().map(|id| format!("{id:016x}")).collect();
+        (report.bases, report.segments) = (self.bases, self.segments);
+        (report.hashes_compared, report.problems) = (self.comparisons, self.problems);
+        if let Some(current) = current_chain.filter(|current| !self.chains.contains(current)) {
+            report.problems.push(format!(
+                "the cluster uses the chain {current:016x}, but the last segment of chain {}, which \
+                 leads on to it, is missing or damaged; verify and restore later points with \
+                 --cluster {current:016x}",
+                report.chains.last().map_or("", String::as_str),
+            ));
+        }
+        report
+    }
+
     /// Verifies the chain `at`; returns whether retention has kept the state at its end, which
     /// `follows_kept_end` says of the chain before it.
     async fn chain(

@@ -41,8 +41,9 @@ pub(super) async fn join(
                 ));
             }
             ref several => {
+                let ids = several.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
                 return blocked(format!(
-                    "several clusters archive to {location}: {several:?}; name one with --standby-cluster"
+                    "several clusters archive to {location}: {ids}; name one with --standby-cluster"
                 ));
             }
         },

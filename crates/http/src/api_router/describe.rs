@@ -12,9 +12,10 @@ use serde_json::{Map, Value, json};
 use super::ApiHandler;
 use crate::{
     extract::{
-        Context, Json, LargeJson, NoFields, Path, Query,
+        Context, Json, NoFields, Path, Query,
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
+    large_json::LargeJson,
     problem::Problem,
     response::{EventStream, Repeated, ResponseRevision, TextResponse},
     state::SharedState,
@@ -185,7 +186,8 @@ pub(crate) struct WriteHeaders {
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 struct DryRun {
-    /// Only checks the request and reports what it would do; the response has "dry_run": true.
+    /// Only checks the request and reports what it would do; the response has "dry_run": true. It
+    /// may also be given in the body, unless that is a value.
     dry_run: bool,
 }
 
@@ -259,6 +261,7 @@ impl DescribeResponseInOpenApi for EventStream {
             "change": schemas.subschema_for::<Change>(),
             "progress": schemas.subschema_for::<WatchProgress>(),
             "stale": schemas.subschema_for::<WatchProgress>(),
+            "position": schemas.subschema_for::<WatchProgress>(),
             "compacted": schemas.subschema_for::<StartCompacted>(),
             "cancelled": schemas.subschema_for::<Cancelled>(),
         });

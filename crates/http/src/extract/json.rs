@@ -10,7 +10,7 @@ use crate::problem::Problem;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Parses the JSON of a request; an empty body is an empty object.
-pub(super) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
     let body = if body.is_empty() { b"{}" } else { body };
     let parsed = serde_json::from_slice(body).map_err(|error| malformed::<T>(error, body))?;

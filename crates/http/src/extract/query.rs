@@ -19,44 +19,87 @@ use serde::{
 use crate::{extract::raw_plus::RawPlus, problem::Problem};
 
 const DRY_RUN: &str = "dry_run";
+const NOT_A_SWITCH: &str = "is neither true nor false";
 const STRAY_PERCENT: &str = "has a % that is not followed by two hex digits";
 
-/// Parses the query of a request, apart from what [`dry_run`] reads.
+/// The parameters that `route_layer` reads for a route; one of the extensions of a request.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct CommonParameters {
+    pub(crate) has_text: bool,
+    pub(crate) has_heartbeat: bool,
+}
+
+/// Parses the query of a request, apart from the parameters that are common to many routes.
 pub(crate) fn parse<'de, T: Deserialize<'de>>(head: &'de Parts) -> Result<T, Problem> {
-    let common = (!head.method.is_safe()).then_some(DRY_RUN);
-    deserialize(&head.uri, common, |name| Some(name) != common)
+    // Most requests have no query, and need not look at their extensions.
+    let common = head.uri.query().and_then(|_query| head.extensions.get().copied());
+    let CommonParameters { has_text, has_heartbeat } = common.unwrap_or_default();
+    let common = [
+        (!head.method.is_safe()).then_some(DRY_RUN),
+        has_text.then_some("text"),
+        has_heartbeat.then_some("progress_ms"),
+    ];
+    deserialize(&head.uri, &common, |name| !common.contains(&Some(name)))
+}
+
+/// Parses the parameter `name`, which is the only field of `T`, and ignores all others.
+pub(crate) fn only<'de, T: Deserialize<'de>>(uri: &'de Uri, name: &str) -> Result<T, Problem> {
+    deserialize(uri, &[], |found| found == name)
 }
 
 /// Whether a request asks for a dry run; all but reads can.
 pub(crate) fn dry_run(method: &Method, uri: &Uri) -> Result<bool, Problem> {
-    #[derive(Default, Deserialize)]
-    #[serde(default)]
-    struct DryRun {
-        dry_run: bool,
-    }
     if uri.query().is_none() || method.is_safe() {
         return Ok(false);
     }
-    deserialize(uri, None, |name| name == DRY_RUN).map(|DryRun { dry_run }| dry_run)
+    switch(uri, DRY_RUN)
+}
+
+/// Whether the boolean parameter `name` is on.
+pub(crate) fn switch(uri: &Uri, name: &str) -> Result<bool, Problem> {
+    let mut values = parameters(uri).filter(|(found, _value)| *found == name);
+    match (values.next(), values.next()) {
+        (None, _) => Ok(false),
+        (Some((_name, value)), None) => {
+            parse_switch(value).ok_or_else(|| Problem::bad_parameter(name, NOT_A_SWITCH))
+        }
+        (Some(_first), Some(_second)) => Err(Problem::bad_parameter(name, "is given twice")),
+    }
+}
+
+/// Reads the value of a boolean parameter; its name alone turns it on.
+pub(crate) fn parse_switch(value: &str) -> Option<bool> {
+    match &*value.to_ascii_lowercase() {
+        "" | "true" | "1" => Some(true),
+        "false" | "0" => Some(false),
+        _ => None,
+    }
+}
+
+/// The names and the values, which are still encoded.
+pub(crate) fn parameters(uri: &Uri) -> impl Iterator<Item = (&str, &str)> {
+    let parts = uri.query().into_iter().flat_map(|query| query.split('&'));
+    parts.filter(|part| !part.is_empty()).map(|part| part.split_once('=').unwrap_or((part, "")))
 }
 
 /// Deserializes some parameters. An error lists `common` among the known ones.
 fn deserialize<'de, T: Deserialize<'de>>(
     uri: &'de Uri,
-    common: Option<&'static str>,
+    common: &[Option<&'static str>],
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<T, Problem> {
     let current = Cell::new("");
-    let parts = uri.query().into_iter().flat_map(|query| query.split('&'));
-    let parameters = parts.filter(|part| !part.is_empty()).filter_map(|part| {
-        let (name, value) = part.split_once('=').unwrap_or((part, ""));
-        is_wanted(name).then(|| current.set(name)).map(|()| (name, EncodedQueryValue(value)))
-    });
+    let parameters =
+        parameters(uri).filter(|(name, _value)| is_wanted(name)).map(|(name, value)| {
+            current.set(name);
+            (name, EncodedQueryValue(value))
+        });
     T::deserialize(MapDeserializer::new(parameters)).map_err(|invalid| {
         let why = match invalid {
             ParameterError::Value(why) => why,
             ParameterError::Unknown(known) => {
-                match [known, common.as_slice()].concat().join(", ") {
+                let known = known.iter().chain(common.iter().flatten());
+                match known.copied().collect::<Vec<_>>().join(", ") {
                     known if known.is_empty() => "is not known: this route takes none".to_owned(),
                     known => format!("is not known here; the route takes {known}"),
                 }
@@ -194,6 +237,15 @@ pub(crate) struct ReadQuery {
     pub(crate) consistency: Consistency,
 }
 
+/// The query of a change that a safeguard may reject.
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct ForceQuery {
+    /// Overrides the safeguard that an error has named. It may also be given in the body.
+    pub(crate) force: bool,
+}
+
 /// The query of a route that lists the newest entries of a history.
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -257,11 +309,8 @@ impl<'de> Deserializer<'de> for EncodedQueryValue<'de> {
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {
-        match &*self.0.to_ascii_lowercase() {
-            "" | "true" | "1" => visitor.visit_bool(true),
-            "false" | "0" => visitor.visit_bool(false),
-            _ => Err(ParameterError::custom("is neither true nor false")),
-        }
+        visitor
+            .visit_bool(parse_switch(self.0).ok_or_else(|| ParameterError::custom(NOT_A_SWITCH))?)
     }
 
     fn deserialize_u64<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ParameterError> {

@@ -9,6 +9,7 @@ mod detector;
 mod doctor;
 mod drills;
 mod integrity;
+mod jobs;
 mod key_use;
 mod leader;
 mod members;
@@ -27,9 +28,11 @@ mod warnings;
 use mainstay_disaster_recovery::RoleChange;
 use mainstay_service::Priority;
 
+use self::auth::resources;
 use crate::{
     api_router::{ApiHandler, ApiRouter, RouteOperation, delete, get, post, put},
     conditions::Honours::{Repetition, RetryAtNode},
+    key_text::OF_KEYS,
 };
 
 /// The routes that a stopping node still serves.
@@ -62,24 +65,41 @@ pub(super) fn routes() -> ApiRouter {
             .honours(RetryAtNode),
     ];
     let reset = post(reliability::reset, "resetBreaker", "Closes a circuit breaker of this node");
-    let save = get(snapshot_download::get, "saveSnapshot", "Sends the whole state as one file");
+    let status = get(doctor::status, "status", "Gives the verdict on the cluster, with advice");
+    let list_jobs = get(jobs::list, "listJobs", "Lists the jobs of all members");
+    let one_job = [
+        get(jobs::get, "getJob", "Reports the progress or the result of a job").with_text(OF_KEYS),
+        delete(jobs::cancel, "cancelJob", "Cancels a job").honours(Repetition).with_text(OF_KEYS),
+    ];
     ApiRouter::default()
         .nest("/v1/cluster", cluster_routes())
         .nest("/v1/auth", auth_routes())
         .nest("/v1/backup", backup_routes())
         .nest("/v1/dr", site_routes())
-        .route("/v1/key-use", [key_use])
+        .route("/v1/key-use", [key_use.with_text(OF_KEYS)])
         .route("/v1/refusals", [refusals])
         .route("/v1/node", [node])
         .route("/v1/capacity", [capacity])
         .route("/v1/repairs", [repairs])
         .route("/v1/warnings", [warnings])
+        .route("/v1/status", [status])
         .route("/v1/doctor", [doctor])
+        .route("/v1/jobs", [list_jobs.with_text(OF_KEYS)])
+        .route("/v1/jobs/{id}", one_job)
         .route("/v1/integrity", [integrity])
         .route("/v1/scrub", [scrub.honours(RetryAtNode)])
         .route("/v1/protection", protection)
-        .route("/v1/snapshot", [save.priority(Priority::Scan)])
+        .route("/v1/snapshot", snapshot_operations("saveSnapshot", "takeNodeSnapshot"))
         .route("/reliability/circuit-breaker/{name}/reset", [reset.honours(RetryAtNode)])
+}
+
+/// Both `/v1/snapshot` and `/v1/cluster/snapshot` have these two, under ids of their own.
+fn snapshot_operations(save: &'static str, take: &'static str) -> [RouteOperation; 2] {
+    [
+        get(snapshot_download::get, save, "Sends the whole state as one file")
+            .priority(Priority::Scan),
+        post(cluster::take_snapshot, take, "Takes a snapshot of this node").honours(RetryAtNode),
+    ]
 }
 
 fn cluster_routes() -> ApiRouter {
@@ -88,8 +108,18 @@ fn cluster_routes() -> ApiRouter {
         put(settings::put, "changeSettings", "Changes some settings, and answers all")
             .honours(Repetition),
     ];
-    let snapshot = post(cluster::take_snapshot, "takeSnapshot", "Takes a snapshot of this node");
-    let leader = post(leader::transfer, "transferLeadership", "Transfers the leadership");
+    let leader = [
+        get(leader::get, "getLeader", "Describes the leader"),
+        post(leader::transfer, "transferLeadership", "Transfers the leadership").or(&[404, 409]),
+    ];
+    let protection = [
+        get(protection::get_all, "clusterProtection", "Describes the limits of all members"),
+        put(protection::put_all, "changeClusterProtection", "Changes limits of all members")
+            .honours(RetryAtNode),
+    ];
+    let drills =
+        get(drills::get_all, "listClusterDrills", "Lists the restore drills of all members");
+    let scrub = job(jobs::scrub, "scrubCluster", "Starts a job that scrubs all members");
     let autopilot = get(autopilot::get, "getAutopilot", "Describes automatic membership changes");
     let members = [
         get(members::list, "listMembers", "Lists the members as this node knows them"),
@@ -102,8 +132,11 @@ fn cluster_routes() -> ApiRouter {
     let promote = post(members::promote, "promoteMember", "Makes a learner a voter");
     ApiRouter::default()
         .route("/settings", settings)
-        .route("/snapshot", [snapshot.honours(RetryAtNode)])
-        .route("/leader", [leader.or(&[404, 409])])
+        .route("/snapshot", snapshot_operations("saveClusterSnapshot", "takeSnapshot"))
+        .route("/leader", leader)
+        .route("/protection", protection)
+        .route("/drills", [drills])
+        .route("/scrub", [scrub])
         .route("/autopilot", [autopilot])
         .route("/members", members)
         .route("/members/{id}", member)
@@ -118,17 +151,56 @@ fn auth_routes() -> ApiRouter {
             .or(&[404]),
     ];
     let log_in = post(auth::log_in, "logIn", "Exchanges a name and a password for a token");
+    let user = [
+        get(auth::get_user, "getUser", "Describes a user"),
+        put(resources::put_user, "putUser", "Adds a user, or changes its password")
+            .honours(RetryAtNode)
+            .or(&[409]),
+        delete(resources::delete_user, "deleteUser", "Deletes a user").honours(Repetition),
+    ];
+    let role_of_user = [
+        put(resources::grant_role, "grantRole", "Grants a role to a user"),
+        delete(resources::revoke_role, "revokeRole", "Revokes a role from a user"),
+    ];
+    let role = [
+        get(auth::get_role, "getRole", "Describes a role").with_text(OF_KEYS),
+        put(resources::add_role, "addRole", "Adds a role").honours(Repetition),
+        delete(resources::delete_role, "deleteRole", "Deletes a role").honours(Repetition),
+    ];
+    let permissions = [
+        post(resources::grant_permission, "grantPermission", "Adds a permission to a role"),
+        delete(
+            resources::revoke_permission,
+            "revokePermission",
+            "Removes a permission from a role",
+        ),
+    ];
+    let enable = post(resources::enable, "enableAuth", "Enables authentication");
+    let disable = post(resources::disable, "disableAuth", "Disables authentication");
+    let repeatable = |operation: RouteOperation| operation.honours(Repetition);
     ApiRouter::default()
         .route("/", auth)
+        .route("/enable", [repeatable(enable)])
+        .route("/disable", [repeatable(disable)])
         .route("/login", [log_in.honours(Repetition).or(&[409, 429])])
         .route("/users", [get(auth::users, "listUsers", "Lists all users")])
-        .route("/users/{name}", [get(auth::get_user, "getUser", "Describes a user")])
-        .route("/roles", [get(auth::roles, "listRoles", "Lists all roles")])
-        .route("/roles/{name}", [get(auth::get_role, "getRole", "Describes a role")])
+        .route("/users/{name}", user)
+        .route("/users/{name}/roles/{role}", role_of_user.map(repeatable))
+        .route("/roles", [get(auth::roles, "listRoles", "Lists all roles").with_text(OF_KEYS)])
+        .route("/roles/{name}", role)
+        .route("/roles/{name}/permissions", permissions.map(repeatable))
 }
 
 fn backup_routes() -> ApiRouter {
     let base = post(backup::archive_base, "archiveBase", "Archives the present state as a base");
+    let bases = get(backup::bases, "listBases", "Lists the base backups in the archive");
+    let lost = get(backup::lost_writes, "listLostWrites", "Lists the writes that failovers lost");
+    let verify = job(jobs::verify, "verifyBackup", "Starts a job that verifies the whole archive");
+    let restore = job(
+        jobs::restore_keys,
+        "restoreKeysFromBackup",
+        "Starts a job that puts keys back as they were at a time or revision",
+    );
     let drills = [
         get(drills::get, "listDrills", "Lists the latest restore drills of this node"),
         post(drills::start, "startDrill", "Starts a restore drill on this node")
@@ -138,7 +210,20 @@ fn backup_routes() -> ApiRouter {
     ApiRouter::default()
         .route("/", [get(backup::get, "backup", "Describes the archive as this node sees it")])
         .route("/base", [base.honours(RetryAtNode).or(&[409])])
+        .route("/bases", [bases.or(&[409])])
+        .route("/lost-writes", [lost.or(&[409])])
+        .route("/verify", [verify])
+        .route("/restore-keys", [restore.priority(Priority::Scan)])
         .route("/drills", drills)
+}
+
+/// An operation that starts a job. It is rejected with 409 while the node runs another one.
+fn job<T: 'static>(
+    handler: impl ApiHandler<T>,
+    id: &'static str,
+    summary: &'static str,
+) -> RouteOperation {
+    post(handler, id, summary).honours(RetryAtNode).with_text(OF_KEYS).or(&[409])
 }
 
 fn site_routes() -> ApiRouter {

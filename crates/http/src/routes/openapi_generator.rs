@@ -1,5 +1,7 @@
 //! Generates the OpenAPI document from the routes, and tests the committed one against it.
 
+use std::collections::BTreeSet;
+
 use http::Method;
 use mainstay_api::{Deleted, OPENAPI, Problem, Written};
 use mainstay_service::Priority;
@@ -21,9 +23,11 @@ use crate::{
     extract::{Context, Json, Query},
     fast_path::{self, DeleteQuery, GetQuery, PutQuery},
     response::ResponseRevision,
+    route_layer::{HeartbeatQuery, RouteRules, TextQuery},
     routes::{
         health::{OpenApiDocument, ProbeQuery, metrics_page::MetricsPage},
-        store::watches::LastEventId,
+        index::RouteList,
+        store::watches::position::Resumption,
     },
 };
 
@@ -83,13 +87,18 @@ struct IfMatchHeaders {
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 struct LastEventIdHeader {
-    /// Resumes after this revision.
+    /// Resumes after this revision. The id of a position event is accepted, too.
     #[schemars(rename = "Last-Event-ID")]
     last_event_id: u64,
+    /// The Mainstay-History-Id of the response that is resumed. In another cluster, the watch then
+    /// ends with store_replaced.
+    #[schemars(rename = "Last-History-ID")]
+    last_history_id: u64,
 }
 
-impl DescribeInOpenApi for LastEventId {
+impl DescribeInOpenApi for Resumption {
     fn describe(operation: &mut OpenApiOperation<'_>) {
+        operation.header("Mainstay-History-Id", "The history that the revisions belong to.");
         operation.fields::<LastEventIdHeader>("header");
     }
 }
@@ -141,6 +150,12 @@ impl DescribeResponseInOpenApi for MetricsPage {
     }
 }
 
+impl DescribeResponseInOpenApi for RouteList {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
+        <Json<Self> as DescribeResponseInOpenApi>::describe(operation);
+    }
+}
+
 impl DescribeResponseInOpenApi for OpenApiDocument {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.content = content("application/json", reference("schemas", "Document"));
@@ -158,9 +173,11 @@ fn key_declarations() -> [RouteDeclaration; 3] {
     }
     let declare =
         |method: Method, id, summary, statuses, describe: fn(&mut OpenApiOperation<'_>)| {
+            let honours =
+                if method == Method::GET { Honours::Nothing } else { Honours::EntityTags };
             RouteDeclaration {
                 priority: if method == Method::GET { Priority::Read } else { Priority::Write },
-                honours: if method == Method::GET { Honours::Nothing } else { Honours::EntityTags },
+                rules: RouteRules { honours, ..RouteRules::DEFAULT },
                 method,
                 id,
                 summary,
@@ -237,8 +254,8 @@ fn document() -> Value {
 /// Replaces a parameter that many operations have by a reference to its one definition.
 fn share(parameter: &mut Value, shared: &mut Map<String, Value>) {
     let name = parameter["name"].as_str().expect("is text").to_owned();
-    let is_shared =
-        ["consistency", "dry_run", "traceparent", "Idempotency-Key"].contains(&name.as_str());
+    let is_shared = ["consistency", "dry_run", "text", "traceparent", "Idempotency-Key"]
+        .contains(&name.as_str());
     if is_shared || name.starts_with("Mainstay-") {
         let definition = std::mem::replace(parameter, reference("parameters", &name));
         assert_eq!(*shared.entry(name).or_insert_with(|| definition.clone()), definition);
@@ -259,9 +276,15 @@ fn tag(path: &str) -> &str {
 fn operation(declared: &RouteDeclaration, tag: &str, schemas: &mut SchemaGenerators) -> Value {
     let mut described = OpenApiOperation::new(&declared.method, schemas);
     (declared.describe)(&mut described);
-    if declared.honours >= Honours::RetryAtNode {
+    if !declared.rules.byte_fields.is_empty() {
+        described.fields::<TextQuery>("query");
+    }
+    if declared.rules.has_heartbeat {
+        described.fields::<HeartbeatQuery>("query");
+    }
+    if declared.rules.honours >= Honours::RetryAtNode {
         described.fields::<WriteHeaders>("header");
-        if declared.honours >= Honours::Repetition {
+        if declared.rules.honours >= Honours::Repetition {
             described.statuses.extend([409, 422]);
         }
         described
@@ -389,4 +412,45 @@ fn the_committed_document_follows_from_the_routes() {
         generated == OPENAPI,
         "the API has changed: run scripts/generate-openapi.sh and commit crates/api/openapi.json"
     );
+}
+
+#[test]
+fn the_parameter_text_converts_every_field_in_base64() {
+    /// Adds the fields in `schema` that are base64, or lists of it; `field` is the one that it describes.
+    fn add_byte_fields<'a>(
+        (field, schema): (&'a str, &'a Value),
+        document: &'a Value,
+        found: &mut BTreeSet<&'a str>,
+        visited: &mut BTreeSet<&'a str>,
+    ) {
+        let mut parts: Vec<(&str, &Value)> = Vec::new();
+        match schema["$ref"].as_str() {
+            Some("#/components/schemas/Base64") => drop(found.insert(field)),
+            Some(name) if visited.insert(name) => {
+                parts.extend(document.pointer(&name[1..]).map(|target| (field, target)));
+            }
+            _ => {}
+        }
+        for (key, value) in schema.as_object().into_iter().flatten() {
+            match value {
+                Value::Object(fields) if key == "properties" => {
+                    parts.extend(fields.iter().map(|(name, part)| (name.as_str(), part)));
+                }
+                Value::Array(items) => parts.extend(items.iter().map(|item| (field, item))),
+                other => parts.push((field, other)),
+            }
+        }
+        for part in parts {
+            add_byte_fields(part, document, found, visited);
+        }
+    }
+    let document = document();
+    for (path, declared) in super::routes(axum::Router::new()).declarations {
+        let method = declared.method.as_str().to_lowercase();
+        let (responses, mut found) =
+            (&document["paths"][&path][method]["responses"], BTreeSet::new());
+        add_byte_fields(("", responses), &document, &mut found, &mut BTreeSet::new());
+        found.retain(|field| !declared.rules.byte_fields.contains(field));
+        assert!(found.is_empty(), "{} does not convert {found:?}", declared.id);
+    }
 }

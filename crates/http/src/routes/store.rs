@@ -7,6 +7,7 @@ mod import;
 mod leases;
 mod listing;
 mod locks;
+mod prefix_deletion;
 mod restore_keys;
 mod txn;
 pub(super) mod watches;
@@ -16,12 +17,20 @@ use mainstay_service::Priority::{Read, Scan, Write};
 use crate::{
     api_router::{ApiRouter, delete, get, post, put},
     conditions::Honours::{Guard, Repetition},
+    key_text::{OF_KEYS, OF_LOCKS, OF_PAIRS},
 };
 
 /// The routes below `/v1`.
 pub(super) fn routes() -> ApiRouter {
     let list = get(listing::get, "listKeys", "Lists keys in pages, all at the same revision");
+    let delete_keys =
+        delete(prefix_deletion::delete, "deleteKeys", "Deletes the keys with a prefix");
+    let keys = [
+        list.priority(Scan).with_text(OF_PAIRS).or(&[410]),
+        delete_keys.priority(Write).honours(Guard).or(&[412]),
+    ];
     let txn = post(txn::post, "txn", "Compares, then runs one of two lists of operations");
+    let txn = txn.priority(Write).honours(Guard).with_large_body().with_text(OF_PAIRS);
     let compact = post(compaction::post, "compact", "Removes old versions of keys");
     let restore =
         post(restore_keys::post, "restoreKeys", "Puts keys back as they were at a revision");
@@ -30,14 +39,15 @@ pub(super) fn routes() -> ApiRouter {
     let import = [
         get(import::get, "importState", "Describes the running import and the store's content"),
         post(import::post, "import", "Runs one step of an import into an empty cluster")
-            .honours(Repetition),
+            .honours(Repetition)
+            .with_large_body(),
     ];
     ApiRouter::default()
-        .route("/kv", [list.priority(Scan).or(&[410])])
-        .route("/txn", [txn.priority(Write).honours(Guard).or(&[404, 410, 412])])
+        .route("/kv", keys)
+        .route("/txn", [txn.or(&[404, 410, 412])])
         .route("/compact", [compact.honours(Repetition).or(&[410])])
-        .route("/restore-keys", [restore.priority(Scan).or(&[410, 429])])
-        .route("/watch", [watch.priority(Scan)])
+        .route("/restore-keys", [restore.priority(Scan).with_text(OF_KEYS).or(&[410, 429])])
+        .route("/watch", [watch.priority(Scan).with_text(OF_PAIRS)])
         .nest("/leases", lease_routes())
         .merge(lock_routes())
         .route("/sessions", [session.priority(Write).honours(Repetition)])
@@ -51,7 +61,9 @@ fn lease_routes() -> ApiRouter {
         post(leases::grant, "grantLease", "Grants a lease").priority(Write).honours(Repetition),
     ];
     let one = [
-        get(leases::get, "getLease", "Reads the state of a lease").priority(Read),
+        get(leases::get, "getLease", "Reads the state of a lease")
+            .priority(Read)
+            .with_text(OF_KEYS),
         delete(leases::revoke, "revokeLease", "Ends a lease and deletes its keys")
             .honours(Repetition),
     ];
@@ -69,9 +81,11 @@ fn lock_routes() -> ApiRouter {
     let read = get(locks::get, "getLock", "Reads who holds a lock, or waits for a change");
     let release = delete(locks::release, "releaseLock", "Releases one acquisition of a lock");
     let one = [
-        read.priority(Read).or(&[409]),
-        acquire.priority(Write).honours(Repetition).or(&[413]),
+        read.priority(Read).with_text(OF_LOCKS).with_heartbeat().or(&[409]),
+        acquire.priority(Write).honours(Repetition).with_text(OF_LOCKS).with_heartbeat().or(&[413]),
         release.honours(Repetition).or(&[412]),
     ];
-    ApiRouter::default().route("/locks", [list.priority(Scan)]).route("/locks/{*name}", one)
+    ApiRouter::default()
+        .route("/locks", [list.priority(Scan).with_text(OF_LOCKS)])
+        .route("/locks/{*name}", one)
 }

@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 use super::connection::OpenConnection;
 use crate::{
     dispatch::{Dispatcher, without_body},
+    event_source::{ask_to_reconnect, is_watch_of_event_source},
     port_policy::{Admission, Arrival, allow_origin},
     request_body::RequestBody,
     response,
@@ -53,6 +54,8 @@ impl ClientConnection {
         mut request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> {
         let (is_grpc, version) = (is_grpc(&request), request.version());
+        let is_event_source = !is_grpc
+            && is_watch_of_event_source(request.method(), request.uri(), request.headers());
         let drains = match &self.responder {
             Responder::Dispatcher(dispatcher) => {
                 dispatcher.state.port.site_drain.of_request(request.uri().path())
@@ -100,6 +103,9 @@ impl ClientConnection {
                 } else {
                     self.refused.notify_one();
                 }
+            }
+            if is_event_source {
+                ask_to_reconnect(&mut response);
             }
             response
         })

@@ -9,14 +9,13 @@ use mainstay_world::whole_ms;
 pub fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
     let status = archiver.map(Archiver::status).unwrap_or_default();
     let ArchiveStatus { oldest, newest_base, .. } = status;
-    let chain = consensus.site().chain;
     Backup {
         archive: archiver.map(|archiver| archiver.location().to_owned()),
         // `GET /v1/backup` adds these two from the configuration.
         url: None,
         keys: Vec::new(),
         chain: (status.chain != 0).then(|| format!("{:016x}", status.chain)),
-        cluster_id: if chain.id == 0 { consensus.status().cluster_id } else { chain.home },
+        cluster_id: mainstay_disaster_recovery::history_id(consensus),
         archives: status.archives,
         oldest: oldest.map(point),
         newest: status.newest_restorable().map(point),

@@ -1,10 +1,10 @@
 //! The options of the archive.
 
-use std::{ops::RangeInclusive, str::FromStr as _, time::Duration};
+use std::{ops::RangeInclusive, path::PathBuf, str::FromStr as _, time::Duration};
 
 use croner::Cron;
 use mainstay_disaster_recovery::{
-    ARCHIVE_INTERVAL_DEFAULT, EncryptionKeys, KeyFile, RetentionRule,
+    ARCHIVE_INTERVAL_DEFAULT, ArchiveReaderOptions, EncryptionKeys, KeyFile, RetentionRule,
 };
 use mainstay_http::ArchiveAccess;
 use mainstay_kv::PairRules;
@@ -85,10 +85,18 @@ impl ArchiveConfig {
         self.key_file.as_ref().map(|file| file.keys.clone()).unwrap_or_default()
     }
 
-    /// What another process needs to know to read the archive.
-    pub(crate) fn access(&self) -> ArchiveAccess {
+    /// What another process needs to know to read the archive. Jobs run `program`, if it is known, and
+    /// keep their temporary files in `scratch`.
+    pub(crate) fn access(&self, program: Option<PathBuf>, scratch: PathBuf) -> ArchiveAccess {
         let url = self.whole_url(|name| std::env::var(name).ok());
-        ArchiveAccess { url, key_names: self.keys().names() }
+        let key_file = self.key_file.as_ref().map(|file| file.path.clone());
+        let reader = program.map(|program| ArchiveReaderOptions {
+            program,
+            url: url.clone(),
+            key_file,
+            scratch,
+        });
+        ArchiveAccess { url, key_names: self.keys().names(), reader }
     }
 
     /// The URL by which another process reaches the same archive: a directory by its absolute path,

@@ -97,6 +97,6 @@ pub enum ConfigError {
 
 impl ConfigError {
     pub(super) fn invalid(option: &'static str, value: &str, why: &'static str) -> Self {
-        Self::Invalid { option, value: value.to_owned(), why }
+        Self::Invalid { option, value: mainstay_world::without_url_secrets(value), why }
     }
 }

@@ -128,7 +128,8 @@ impl Options {
                 continue;
             }
             let value = kind.text_of(value).map_err(wrong_type)?;
-            let refuse = |why| invalid(at, format!("{key:?} cannot be {value:?}: {why}"));
+            let shown = mainstay_world::without_url_secrets(&value);
+            let refuse = |why| invalid(at, format!("{key:?} cannot be {shown:?}: {why}"));
             options = parse(flag, &value).map_err(refuse)?.merge(options);
         }
         Ok(options)

@@ -83,6 +83,7 @@ impl Options {
             let flag = name.and_then(|name| flag_of(&name));
             let Some(flag) = flag.filter(|_flag| !value.trim().is_empty()) else { continue };
             let parsed = parse(flag, &value);
+            let value = mainstay_world::without_url_secrets(&value);
             let parsed = parsed.map_err(|why| ConfigError::Environment { variable, value, why })?;
             options = parsed.merge(options);
         }

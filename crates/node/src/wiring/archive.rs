@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use mainstay_consensus::{ArchiveFloor, Consensus};
 use mainstay_disaster_recovery::{ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore};
+use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_fault_injection::FaultInjector;
+use mainstay_http::ArchiveAccess;
 use mainstay_object_store::{Environment, OpenError, open};
 use mainstay_repair::ArchivedLog;
 use mainstay_world::{ObjectStore, World};
@@ -38,6 +40,13 @@ pub(crate) fn floor(config: &Config) -> ArchiveFloor {
 pub(crate) fn log_copy(config: &Config, world: &World) -> Option<Arc<dyn ArchivedLog>> {
     let store = EncryptedStore::around(world.archive.clone()?, config.archive.as_ref()?.keys());
     Some(Arc::new(ArchivedLogCopy::new(store)))
+}
+
+/// How commands and jobs reach the archive, if there is one.
+pub(crate) fn access(config: &Config) -> Option<ArchiveAccess> {
+    let archive = config.archive.as_ref()?;
+    let node_dir = find_node_dir(&config.data_dir).unwrap_or_else(|_error| config.data_dir.clone());
+    Some(archive.access(config.program.clone(), node_dir.join("job")))
 }
 
 /// Starts archiving, if the node is configured to.

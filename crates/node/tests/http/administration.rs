@@ -8,8 +8,11 @@ use crate::{harness::with_node, routes::Operation};
 fn what_can_be_put_can_be_read_and_sent_back_unchanged() {
     with_node(async |node| {
         node.put("/v1/kv/a", "1").await;
-        // The body of a lock's `PUT` is only the caller's value.
-        let is_stored = |it: &&Operation| it.method == "PUT" && it.id != "acquireLock";
+        // The body of a lock's `PUT` is only the caller's value, a password cannot be read, and the
+        // limits of all members are read for each member.
+        let exceptions =
+            ["acquireLock", "putUser", "addRole", "grantRole", "changeClusterProtection"];
+        let is_stored = |it: &&Operation| it.method == "PUT" && !exceptions.contains(&&*it.id);
         for operation in Operation::all().iter().filter(is_stored) {
             let path = operation.template.replace("{key}", "a");
             let read = node.get(&path).await;
@@ -95,6 +98,8 @@ fn the_keys_of_a_prefix_are_put_back_but_for_excluded_ones() {
         let wanted = json!({
             "to_write": "2", "to_delete": "1", "unchanged": "1", "leased": "0", "done": "3",
             "skipped": [],
+            "understood": "restore the keys with the prefix 'a/' to revision 6, but not the keys with \
+                the prefix 'a/x'",
         });
         assert_eq!(node.post("/v1/restore-keys", request).await.json(), wanted);
         for (key, value) in
@@ -108,13 +113,18 @@ fn the_keys_of_a_prefix_are_put_back_but_for_excluded_ones() {
 }
 
 #[test]
-fn more_keys_than_a_node_compares_in_memory_are_not_restored() {
+fn more_keys_than_a_node_holds_in_memory_are_restored_only_by_a_job() {
     with_node(async |node| {
         for number in 0..33 {
             node.put(&format!("/v1/kv/{number}"), vec![0; 1024 * 1024]).await;
         }
-        let refused = node.post("/v1/restore-keys", r#"{"prefixes":[""],"revision":2}"#).await;
-        assert_eq!(refused.code(), "answer_too_large");
+        node.delete("/v1/kv?prefix=&force").await;
+        let request = r#"{"prefixes":[""],"revision":34}"#;
+        assert_eq!(node.post("/v1/restore-keys", request).await.code(), "answer_too_large");
+        assert_eq!(node.get("/v1/kv?count_only").await.json()["count"], "0");
+
+        let job = node.post("/v1/backup/restore-keys?wait_ms=60000", request).await.json();
+        assert_eq!(job["state"], "succeeded", "{job}");
         assert_eq!(node.get("/v1/kv?count_only").await.json()["count"], "33");
         node
     });

@@ -152,7 +152,7 @@ fn a_compacted_revision_is_refused_with_the_lowest_readable_one() {
             node.put("/v1/kv/a", value).await;
         }
         let compacted = node.post("/v1/compact", r#"{"revision":"4"}"#).await;
-        assert_eq!(compacted.body, r#"{"revision":"4","compact_revision":"4"}"#);
+        assert_eq!(compacted.json_line(), r#"{"revision":"4","compact_revision":"4"}"#);
         let gone = node.get("/v1/kv/a?revision=2").await;
         assert_eq!((gone.status.as_u16(), gone.code().as_str()), (410, "compacted"));
         assert_eq!(gone.json()["compact_revision"], "4");

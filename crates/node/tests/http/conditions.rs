@@ -20,7 +20,7 @@ const IDENTITIES: [&[(&str, &str)]; 2] =
     [&[("Idempotency-Key", "k")], &[("Mainstay-Session", "1"), ("Mainstay-Session-Number", "1")]];
 
 /// Requests that succeed in this order, for each operation that recognises a repetition.
-const REPEATABLE: [(&str, &str, &str); 15] = [
+const REPEATABLE: [(&str, &str, &str); 28] = [
     ("import", "/v1/cluster/import", r#"{"begin":{"source":7}}"#),
     ("import", "/v1/cluster/import", r#"{"end":{"after_revision":1,"revision":1}}"#),
     ("acquireLock", "/v1/locks/q?ttl_ms=600000", ""),
@@ -36,6 +36,23 @@ const REPEATABLE: [(&str, &str, &str); 15] = [
     ("takeSnapshot", "/v1/cluster/snapshot", ""),
     ("scrub", "/v1/scrub", ""),
     ("changeProtection", "/v1/protection", r#"{"settings":{"client_rate":1000}}"#),
+    ("changeClusterProtection", "/v1/cluster/protection", r#"{"settings":{"client_rate":2000}}"#),
+    ("takeNodeSnapshot", "/v1/snapshot", ""),
+    ("deleteKeys", "/v1/kv?prefix=c", ""),
+    ("putUser", "/v1/auth/users/root", r#"{"password":"secret"}"#),
+    ("addRole", "/v1/auth/roles/app", ""),
+    ("grantRole", "/v1/auth/users/ann/roles/app", ""),
+    (
+        "grantPermission",
+        "/v1/auth/roles/app/permissions",
+        r#"{"keys":{"key_text":"a"},"access":"read"}"#,
+    ),
+    ("revokePermission", "/v1/auth/roles/app/permissions", r#"{"keys":{"key_text":"a"}}"#),
+    ("revokeRole", "/v1/auth/users/ann/roles/app", ""),
+    ("deleteRole", "/v1/auth/roles/app", ""),
+    ("deleteUser", "/v1/auth/users/ann", ""),
+    ("scrubCluster", "/v1/cluster/scrub?wait_ms=60000", ""),
+    ("disableAuth", "/v1/auth/disable", ""),
 ];
 
 async fn revision(node: &Node) -> String {
@@ -48,7 +65,8 @@ fn no_native_route_ignores_a_condition() {
         node.put("/v1/kv/a", "1").await;
         let before = revision(&node).await;
         for operation in Operation::all() {
-            let (method, path) = (operation.method.as_str(), operation.path());
+            let query = if operation.id == "deleteKeys" { "?prefix=a" } else { "" };
+            let (method, path) = (operation.method.as_str(), operation.path() + query);
             let body = if operation.id == "txn" { REPEATABLE[8].2 } else { "" };
             for (name, value) in FALSE_CONDITIONS {
                 // These two only spare a reader what it has.
@@ -80,7 +98,8 @@ fn every_native_route_that_takes_an_idempotency_key_recognises_a_repetition() {
     let settings = ("changeSettings", "/v1/cluster/settings", r#"{"read_only":true}"#);
     let cases = || REPEATABLE.into_iter().chain([settings]);
     for operation in all.iter().filter(|it| it.takes("Idempotency-Key")) {
-        let is_idempotent = ["keepLeaseAlive", "logIn"].contains(&operation.id.as_str());
+        let is_idempotent =
+            ["keepLeaseAlive", "logIn", "cancelJob", "enableAuth"].contains(&operation.id.as_str());
         // The tests of two sites and of compatibility have the archive that these need.
         let needs_archive = ["/v1/dr/", "/v1/backup/", "/reliability/"]
             .iter()

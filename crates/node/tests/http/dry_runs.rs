@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Fields that say what happened, and not what would.
-const OF_THE_CHANGE: [&str; 11] = [
+const OF_THE_CHANGE: [&str; 16] = [
     "dry_run",
     "ttl_ms",
     "token",
@@ -22,6 +22,11 @@ const OF_THE_CHANGE: [&str; 11] = [
     "done",
     "limits",
     "verified",
+    "nodes",
+    "state",
+    "scrub",
+    "started_ms",
+    "ended_ms",
 ];
 
 /// Requests in the order in which they are made: operation, target, body and status. Operations that
@@ -60,10 +65,46 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ("changeAuth", "/v1/auth?", r#"{"add_user":{"name":"ann"}}"#, 200),
     ("changeAuth", "/v1/auth?", r#"{"add_user":{"name":"ann"}}"#, 409),
     ("changeAuth", "/v1/auth?", r#"{"enable":{}}"#, 409),
+    ("putUser", "/v1/auth/users/bob?", r#"{"password":"first"}"#, 200),
+    ("putUser", "/v1/auth/users/bob?", r#"{"password":"second"}"#, 200),
+    ("putUser", "/v1/auth/users/bob?", "", 409),
+    ("addRole", "/v1/auth/roles/app?", "", 200),
+    ("grantRole", "/v1/auth/users/bob/roles/app?", "", 200),
+    (
+        "grantPermission",
+        "/v1/auth/roles/app/permissions?",
+        r#"{"keys":{"key_text":"a"},"access":"read"}"#,
+        200,
+    ),
+    ("revokePermission", "/v1/auth/roles/app/permissions?", r#"{"keys":{"key_text":"a"}}"#, 200),
+    ("revokeRole", "/v1/auth/users/bob/roles/app?", "", 200),
+    ("deleteRole", "/v1/auth/roles/app?", "", 200),
+    ("deleteUser", "/v1/auth/users/bob?", "", 200),
+    ("deleteUser", "/v1/auth/users/bob?", "", 404),
+    ("enableAuth", "/v1/auth/enable?", "", 409),
+    ("disableAuth", "/v1/auth/disable?", "", 200),
+    ("putKey", "/v1/kv/c/1?", "1", 200),
+    ("deleteKeys", "/v1/kv?prefix=c/&", "", 200),
     ("logIn", "/v1/auth/login?", r#"{"name":"ann","password":"a"}"#, 409),
     ("changeProtection", "/v1/protection?", r#"{"settings":{"client_rate":9000}}"#, 200),
     ("changeProtection", "/v1/protection?", r#"{"settings":{"node_rate":10}}"#, 400),
+    (
+        "changeClusterProtection",
+        "/v1/cluster/protection?",
+        r#"{"settings":{"client_rate":8000}}"#,
+        200,
+    ),
     ("scrub", "/v1/scrub?", "", 200),
+    ("scrubCluster", "/v1/cluster/scrub?wait_ms=60000&", "", 200),
+    ("verifyBackup", "/v1/backup/verify?", "", 409),
+    (
+        "restoreKeysFromBackup",
+        "/v1/backup/restore-keys?",
+        r#"{"prefixes_text":[""],"revision":3}"#,
+        409,
+    ),
+    ("cancelJob", "/v1/jobs/1-1?", "", 404),
+    ("takeNodeSnapshot", "/v1/snapshot?", "", 200),
     ("takeSnapshot", "/v1/cluster/snapshot?", "", 200),
     ("transferLeadership", "/v1/cluster/leader?", r#"{"to":"n1"}"#, 200),
     ("transferLeadership", "/v1/cluster/leader?", "", 409),
@@ -99,6 +140,10 @@ async fn state(node: &Node) -> [Value; 3] {
 
 fn prediction(mut response: Value) -> Value {
     let fields = response.as_object_mut().expect("is an object");
+    // A job gets its id when it starts.
+    if fields.contains_key("started_ms") {
+        fields.remove("id");
+    }
     fields.retain(|name, _value| !OF_THE_CHANGE.contains(&name.as_str()));
     response
 }

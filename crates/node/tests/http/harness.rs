@@ -37,6 +37,12 @@ impl TestResponse {
             .unwrap_or_else(|error| panic!("{error} in {:?}", self.body))
     }
 
+    /// The body without the line break with which all JSON must end.
+    pub(crate) fn json_line(&self) -> &str {
+        let text = str::from_utf8(&self.body).expect("is text");
+        text.strip_suffix('\n').expect("JSON ends with a line break")
+    }
+
     pub(crate) fn header(&self, name: &str) -> &str {
         let value = self.headers.get(name);
         value.map_or("", |value| value.to_str().expect("headers are text"))

@@ -7,9 +7,9 @@ fn a_key_is_put_read_and_deleted() {
     with_node(async |node| {
         let put = node.put("/v1/kv/app/a", "one").await;
         assert_eq!(put.status, 200);
-        assert_eq!(put.body, r#"{"revision":"2","created":true}"#);
+        assert_eq!(put.json_line(), r#"{"revision":"2","created":true}"#);
         let again = node.put("/v1/kv/app/a", "two").await;
-        assert_eq!(again.body, r#"{"revision":"3","created":false}"#);
+        assert_eq!(again.json_line(), r#"{"revision":"3","created":false}"#);
 
         let got = node.get("/v1/kv/app/a").await;
         assert_eq!((got.status.as_u16(), &got.body[..]), (200, &b"two"[..]));
@@ -21,11 +21,11 @@ fn a_key_is_put_read_and_deleted() {
         assert_eq!(got.header("mainstay-lease"), "0");
 
         let deleted = node.delete("/v1/kv/app/a").await;
-        assert_eq!(deleted.body, r#"{"deleted":"1","revision":"4"}"#);
+        assert_eq!(deleted.json_line(), r#"{"deleted":"1","revision":"4"}"#);
         let missing = node.delete("/v1/kv/app/a").await;
         assert_eq!(
-            (missing.status.as_u16(), &missing.body[..]),
-            (200, &br#"{"deleted":"0","revision":"4"}"#[..])
+            (missing.status.as_u16(), missing.json_line()),
+            (200, r#"{"deleted":"0","revision":"4"}"#)
         );
         let gone = node.get("/v1/kv/app/a").await;
         assert_eq!((gone.status.as_u16(), gone.code().as_str()), (404, "not_found"));
@@ -94,11 +94,14 @@ fn conditions_guard_writes() {
         assert_eq!((absent.status.as_u16(), absent.code().as_str()), (412, "compare_failed"));
         assert!(absent.json()["detail"].as_str().is_some_and(|d| d.contains("does not exist")));
         let created = put(("if-none-match", "*")).await;
-        assert_eq!(created.body, r#"{"revision":"2","created":true}"#);
+        assert_eq!(created.json_line(), r#"{"revision":"2","created":true}"#);
         let exists = put(("if-none-match", "*")).await;
         assert_eq!((exists.status.as_u16(), exists.code().as_str()), (409, "exists"));
         assert_eq!(exists.json()["detail"], "the key exists since revision 2; nothing was written");
-        assert_eq!(put(("if-match", "\"2\"")).await.body, r#"{"revision":"3","created":false}"#);
+        assert_eq!(
+            put(("if-match", "\"2\"")).await.json_line(),
+            r#"{"revision":"3","created":false}"#
+        );
         let moved = put(("if-match", "\"2\"")).await;
         assert_eq!(moved.json()["detail"], "the key is at revision 3; nothing was written");
         assert_eq!(moved.json()["took_effect"], "no");
@@ -106,7 +109,7 @@ fn conditions_guard_writes() {
 
         let delete = async |tag| node.send("DELETE", "/v1/kv/a", &[("if-match", tag)], "").await;
         assert_eq!(delete("\"3\"").await.code(), "compare_failed");
-        assert_eq!(delete("\"4\"").await.body, r#"{"deleted":"1","revision":"5"}"#);
+        assert_eq!(delete("\"4\"").await.json_line(), r#"{"deleted":"1","revision":"5"}"#);
 
         node.put("/v1/kv/a", "x").await;
         let known = node.send("GET", "/v1/kv/a", &[("if-none-match", "\"6\"")], "").await;

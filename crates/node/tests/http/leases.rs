@@ -6,7 +6,7 @@ use crate::harness::with_node;
 fn a_lease_is_granted_shown_kept_alive_and_revoked_with_its_keys() {
     with_node(async |node| {
         let granted = node.post("/v1/leases", r#"{"ttl_ms":60000,"id":"77"}"#).await;
-        assert_eq!(granted.body, r#"{"id":"77","ttl_ms":60000,"revision":"1"}"#);
+        assert_eq!(granted.json_line(), r#"{"id":"77","ttl_ms":60000,"revision":"1"}"#);
         let taken = node.post("/v1/leases", r#"{"ttl_ms":60000,"id":"77"}"#).await;
         assert_eq!((taken.status.as_u16(), taken.code().as_str()), (409, "lease_exists"));
         let short = node.post("/v1/leases", r#"{"ttl_ms":1}"#).await.json();
@@ -21,9 +21,9 @@ fn a_lease_is_granted_shown_kept_alive_and_revoked_with_its_keys() {
         assert!(listed["leases"].as_array().is_some_and(|ids| ids.contains(&"77".into())));
 
         let kept = node.post("/v1/leases/77/keep-alive", "").await;
-        assert_eq!(kept.body, r#"{"id":"77","ttl_ms":60000}"#);
+        assert_eq!(kept.json_line(), r#"{"id":"77","ttl_ms":60000}"#);
         let revoked = node.delete("/v1/leases/77").await;
-        assert_eq!(revoked.body, r#"{"deleted":"1","revision":"3"}"#);
+        assert_eq!(revoked.json_line(), r#"{"deleted":"1","revision":"3"}"#);
         assert_eq!(node.get("/v1/kv/a").await.status, 404);
         assert_eq!(node.get("/v1/leases/77").await.code(), "lease_not_found");
         node

@@ -144,7 +144,7 @@ fn http2_is_spoken_on_the_same_port() {
         let response = sender.send_request(put).await.expect("responds");
         assert_eq!((response.status().as_u16(), response.version()), (200, http::Version::HTTP_2));
         let body = response.into_body().collect().await.expect("reads").to_bytes();
-        assert_eq!(body, r#"{"revision":"2","created":true}"#);
+        assert_eq!(body, concat!(r#"{"revision":"2","created":true}"#, "\n"));
         node
     });
 }

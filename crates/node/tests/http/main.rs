@@ -13,6 +13,7 @@ mod etcd;
 mod harness;
 mod health;
 mod http2;
+mod input;
 mod keys;
 mod leaders;
 mod leases;

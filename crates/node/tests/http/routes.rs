@@ -10,6 +10,10 @@ pub(crate) struct Operation {
     pub(crate) template: String,
     /// Its parameters, as JSON.
     parameters: String,
+    /// The names of its query parameters.
+    pub(crate) query: Vec<String>,
+    /// Whether its body is a value.
+    pub(crate) stores_body: bool,
 }
 
 impl Operation {
@@ -21,7 +25,16 @@ impl Operation {
             for (method, operation) in methods.as_object().expect("has methods") {
                 let id = operation["operationId"].as_str().expect("has an id").to_owned();
                 let parameters = operation["parameters"].to_string();
+                let listed = operation["parameters"].as_array().expect("has parameters").iter();
+                let resolved = listed.map(|own| {
+                    let pointer = own["$ref"].as_str().map(|reference| &reference[1..]);
+                    pointer.and_then(|pointer| document.pointer(pointer)).unwrap_or(own)
+                });
+                let query = resolved.filter(|parameter| parameter["in"] == "query");
                 all.push(Self {
+                    query: query.filter_map(|it| it["name"].as_str().map(str::to_owned)).collect(),
+                    stores_body: operation["requestBody"]["content"]["application/octet-stream"]
+                        .is_object(),
                     id,
                     method: method.to_uppercase(),
                     template: path.clone(),
@@ -34,7 +47,10 @@ impl Operation {
 
     pub(crate) fn path(&self) -> String {
         let path = self.template.replace("{check}", "serializable_read");
-        path.replace("{key}", "a").replace("{id}", "1").replace("{name}", "a")
+        path.replace("{key}", "a")
+            .replace("{id}", "1")
+            .replace("{name}", "a")
+            .replace("{role}", "a")
     }
 
     /// Whether the document gives it this parameter, by its name or by a reference.
@@ -42,7 +58,7 @@ impl Operation {
         self.parameters.contains(&format!("{name}\""))
     }
 
-    fn is_probe(&self) -> bool {
+    pub(crate) fn is_probe(&self) -> bool {
         ["/health", "/livez", "/readyz", "/metrics"].iter().any(|it| self.template.starts_with(it))
     }
 }
@@ -75,7 +91,7 @@ fn options_and_a_wrong_method_list_the_documented_methods_with_or_without_a_trai
         let all = Operation::all();
         for (operation, end) in all.iter().flat_map(|it| [(it, ""), (it, "/"), (it, "/?a=/")]) {
             let path = operation.path() + end;
-            if path.starts_with("/v1/kv/") && operation.id == "listKeys" {
+            if path.starts_with("/v1/kv/") && operation.template == "/v1/kv" {
                 // The path of the empty key.
                 continue;
             }
@@ -95,6 +111,29 @@ fn options_and_a_wrong_method_list_the_documented_methods_with_or_without_a_trai
             wanted.sort_unstable();
             assert_eq!(allowed, wanted, "{path}");
         }
+        node
+    });
+}
+
+#[test]
+fn the_index_lists_every_route_on_a_line_and_an_unknown_path_suggests_similar_ones() {
+    with_node(async |node| {
+        let (index, all) = (node.get("/v1/").await, Operation::all());
+        let listed = index.json()["routes"].take();
+        for (route, operation) in listed.as_array().expect("is a list").iter().zip(&all) {
+            assert_eq!(
+                [&route["method"], &route["path"]],
+                [&operation.method, &operation.template]
+            );
+        }
+        assert_eq!(index.body.iter().filter(|byte| **byte == b'\n').count(), all.len() + 2);
+        let detail = node.post("/v1/dr/drills", "").await.json()["detail"].to_string();
+        for similar in ["POST /v1/backup/drills (Starts a restore", "POST /v1/dr/drill (Switches"] {
+            assert!(detail.contains(similar), "{detail}");
+        }
+        let detail = node.post("/v1/jobs/1/cancel", "").await.json()["detail"].to_string();
+        assert!(detail.contains("DELETE /v1/jobs/{id}") && !detail.contains("/dr/"), "{detail}");
+        assert_eq!(node.get("/v1/cluster/leader").await.json()["name"], "n1");
         node
     });
 }

@@ -43,11 +43,17 @@ impl Events {
                 self.buffer = rest.to_owned();
                 return Some(event);
             }
-            let next = mainstay_world::timeout(WAIT_TIMEOUT, self.body.frame());
-            let frame = next.await.expect("an event comes")?.expect("reads");
-            let data = frame.into_data().expect("is data");
-            self.buffer.push_str(std::str::from_utf8(&data).expect("is text"));
+            self.read().await.then_some(())?;
         }
+    }
+
+    /// Adds the next bytes to the buffer; returns false at the end of the stream.
+    async fn read(&mut self) -> bool {
+        let next = mainstay_world::timeout(WAIT_TIMEOUT, self.body.frame());
+        let Some(frame) = next.await.expect("an event comes") else { return false };
+        let data = frame.expect("reads").into_data().expect("is data");
+        self.buffer.push_str(std::str::from_utf8(&data).expect("is text"));
+        true
     }
 
     /// The next event that is not a progress notification.
@@ -146,6 +152,99 @@ fn a_compacted_start_revision_is_reported_and_the_stream_ends() {
         assert_eq!(told.name, "compacted");
         assert_eq!(told.data, json!({"compact_revision": "4"}));
         assert_eq!(events.next().await, None);
+        node
+    });
+}
+
+/// The text of a stream for an `EventSource` up to `last`, or to its end.
+async fn text_for_event_source(node: &Node, query: &str, last_id: &str, last: &str) -> String {
+    let headers = [("accept", "text/event-stream"), ("last-event-id", last_id)];
+    let mut events = Events::open(node, query, &headers).await;
+    let has_arrived = |text: &str| text.contains(last) && text.ends_with("\n\n");
+    let reading = async { while !has_arrived(&events.buffer) && events.read().await {} };
+    let is_in_time = mainstay_world::timeout(WAIT_TIMEOUT, reading).await.is_ok();
+    assert!(is_in_time, "waited in vain for {last}: {}", events.buffer);
+    events.buffer
+}
+
+#[test]
+fn an_event_source_with_a_view_is_told_its_history_and_when_to_forget_its_id() {
+    with_node(async |node| {
+        for value in ["1", "2", "3"] {
+            node.put("/v1/kv/a", value).await;
+        }
+        node.post("/v1/compact", r#"{"revision":"3"}"#).await;
+        let history = node.get("/v1/cluster").await.header("mainstay-cluster-id").to_owned();
+        let view = async |id: &str, last: &str| {
+            text_for_event_source(&node, "key=a&initial&text", id, last).await
+        };
+        let position = format!("event: position\nid: 4@{history}\n");
+
+        let state = view("", &position).await;
+        assert!(state.starts_with("event: initial\nid: 4\n"), "{state}");
+        assert!(
+            state.contains(r#""first":true"#) && state.contains(r#""value_text":"3""#),
+            "{state}"
+        );
+        let resumed = view(&format!("3@{history}"), &position).await;
+        assert!(
+            resumed.contains("event: change\nid: 4\n") && !resumed.contains("initial"),
+            "{resumed}"
+        );
+        let compacted = view(&format!("1@{history}"), "its end").await;
+        assert!(compacted.contains("event: compacted\nid: \n"), "{compacted}");
+        let replaced = view("3@7", "its end").await;
+        assert!(replaced.contains("id: \ndata: {\"reason\":\"store_replaced\""), "{replaced}");
+        assert!(!replaced.contains("event: change"), "{replaced}");
+
+        let from_now = text_for_event_source(&node, "key=a&progress_ms=600000", "", "id:").await;
+        assert!(from_now.starts_with("event: progress\nid: 4\n"), "{from_now}");
+        node
+    });
+}
+
+#[test]
+fn a_watch_that_resumes_in_another_history_ends_and_other_clients_get_only_revisions_as_ids() {
+    with_node(async |node| {
+        node.put("/v1/kv/a", "1").await;
+        let other = [("last-event-id", "1"), ("last-history-id", "7")];
+        let mut events = Events::open(&node, "key=a", &other).await;
+        assert_eq!(events.next_change().await.data["reason"], "store_replaced");
+        assert_eq!(events.next().await, None);
+
+        let mut events = Events::open(&node, "key=a&initial", &[]).await;
+        assert_eq!(events.next_change().await.name, "initial");
+        node.put("/v1/kv/a", "2").await;
+        assert_eq!(events.next_change().await.name, "change");
+        node
+    });
+}
+
+#[test]
+fn a_request_that_waits_for_a_lock_shows_that_it_is_alive() {
+    with_node(async |node| {
+        let token = node.put("/v1/locks/l?ttl_ms=600000", "").await.json()["token"].take();
+        let wait = async |wait_ms: u64| {
+            let path = format!("/v1/locks/l?ttl_ms=600000&wait_ms={wait_ms}&progress_ms=100&text");
+            let response = node.open("PUT", &path, &[], Bytes::new()).await.expect("responds");
+            let mut events = Events { body: response.into_body(), buffer: String::new() };
+            assert_eq!(events.next().await.expect("goes on").name, "waiting");
+            events
+        };
+        let last = async |mut events: Events| {
+            let mut last = None;
+            while let Some(event) = events.next().await {
+                last = Some(event);
+            }
+            last.expect("it has a result")
+        };
+        let refused = last(wait(500).await).await;
+        assert_eq!((refused.name.as_str(), &refused.data["code"]), ("problem", &"held".into()));
+
+        let waiting = wait(600_000).await;
+        node.delete(&format!("/v1/locks/l?token={}", token.as_str().expect("is text"))).await;
+        let granted = last(waiting).await;
+        assert!(granted.name == "result" && granted.data["key_text"].is_string(), "{granted:?}");
         node
     });
 }

@@ -105,7 +105,13 @@ async fn a_clear_archive_takes_a_key_and_then_another_and_stays_readable() {
     let put_back = ["restore-keys", "--prefix", "secret", "--time", "1ms ago", "--dry-run"];
     for words in [&["backup", "verify"][..], &["backup", "list"], &put_back] {
         run(&[words, &[KEY_FILE, &keys]].concat()).await.expect_exit(0);
-        assert_refused(&run(words).await, FAILED, &[second, "no key file", KEY_FILE]);
+        let without_key = run(&[words, &["--from", &from]].concat()).await;
+        assert_refused(&without_key, FAILED, &[second, "no key file", KEY_FILE]);
+        let with_old_key = run(&[words, &[KEY_FILE, &old_keys]].concat()).await;
+        assert_refused(&with_old_key, FAILED, &[second, &format!("has only {first}")]);
+        let at_node = run(words).await;
+        at_node.expect_exit(0);
+        assert!(at_node.stderr.contains("a node of the cluster reads it"), "{}", at_node.stderr);
     }
     let outdated = commands.run(&[&restore[..], &[KEY_FILE, &old_keys]].concat()).await;
     assert_refused(&outdated, FAILED, &[second, &format!("has only {first}")]);

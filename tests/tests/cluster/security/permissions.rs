@@ -137,7 +137,11 @@ fn document(id: &str) -> Value {
     match id {
         "txn" => json!({"success": [{"range": key}]}),
         "compact" => json!({"revision": "1"}),
-        "restoreKeys" => json!({"prefixes": [base64("none")], "revision": "1"}),
+        "restoreKeys" | "restoreKeysFromBackup" => {
+            json!({"prefixes": [base64("none")], "revision": "1"})
+        }
+        "grantPermission" => json!({"keys": key, "access": "read"}),
+        "revokePermission" => json!({"keys": key}),
         "grantLease" => json!({"ttl_ms": 60_000}),
         "import" => json!({"forget": {"keys": []}}),
         "addMember" => json!({"peer_address": "127.0.0.1:1"}),
@@ -161,9 +165,13 @@ async fn is_refused_natively(
         .replace("/leases/{id}", "/leases/LEASE")
         .replace("/members/{id}", "/members/1")
         .replace("{check}", "leader")
+        .replace("{id}", "1-1")
+        .replace("{role}", "ROLE")
         .replace("{name}", name);
     let query = match id {
         "listKeys" | "listLocks" => "?prefix=KEY",
+        "deleteKeys" => "?prefix=KEY&dry_run=true",
+        _ if path.starts_with("/v1/auth/") && method != "GET" && id != "logIn" => "?dry_run=true",
         "acquireLock" => "?ttl_ms=1000",
         "releaseLock" => "?token=1",
         "watch" => "?key=KEY",
@@ -173,7 +181,7 @@ async fn is_refused_natively(
     let mut request: Request = client.request(method, &fill(&format!("{path}{query}")));
     if id == "putKey" {
         request = request.body("v");
-    } else if method != "GET" && method != "DELETE" {
+    } else if method != "GET" && (method != "DELETE" || id == "revokePermission") {
         let plain = document(id).to_string().replace(&base64("KEY"), &base64(fill("KEY")));
         request = request.json(&serde_json::from_str(&plain).expect("is JSON"));
     }

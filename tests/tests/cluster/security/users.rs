@@ -170,7 +170,8 @@ async fn a_user_may_do_what_its_roles_permit_until_they_are_revoked() {
     let audit = until("the audit log", async || {
         let read = |path| std::fs::read_to_string(path).expect("the node writes it");
         let audit: String = audit_logs.iter().map(read).collect();
-        let wanted = ["GrantRole", "user=\"ann\"", "refused", "allowed"];
+        let wanted =
+            ["grant the role 'app' to the user 'ann'", "user=\"ann\"", "refused", "allowed"];
         if wanted.iter().all(|word| audit.contains(word)) { Ok(audit) } else { Err(audit) }
     })
     .await;

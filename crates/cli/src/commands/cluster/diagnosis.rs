@@ -123,20 +123,7 @@ pub(super) fn lines(diagnosis: &Diagnosis) -> String {
 
 /// The conditions, the main one first.
 pub(super) fn json(diagnosis: &Diagnosis) -> Value {
-    let one = |condition: &Condition| {
-        let advice = condition.advice.as_ref();
-        json!({
-            "severity": condition.severity.as_str(),
-            "state": condition.code(),
-            "subject": condition.subject,
-            "headline": condition.headline,
-            "consequences": condition.consequences,
-            "advice": advice.map(|advice| &advice.text),
-            "command": advice.and_then(|advice| advice.command.as_ref()),
-            "page": advice.and_then(|advice| advice.page.as_ref()),
-        })
-    };
-    diagnosis.conditions().map(one).collect()
+    diagnosis.conditions().map(|condition| json!(condition.report())).collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! `mainstay backup`: the state of a cluster's archive, its content, and tests of it.
 //!
 //! `status`, `now` and `drills` ask the nodes. `list`, `verify` and `lost-writes` read the archive
-//! itself, on the machine that runs the command, so they also work when the cluster is gone.
+//! itself, on the machine that runs the command, so they also work when the cluster is gone. If that
+//! machine cannot read it, a node does.
 
 mod key;
 mod listing;
@@ -12,14 +13,14 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use mainstay_client::{Backup, BackupPoint, Client, Drill};
 use mainstay_disaster_recovery::{
-    Archive, ClusterName, ProgressReporter, RestoreSource, verify_archive,
+    ArchiveContents, ClusterName, ProgressReporter, lost_archive_end, verify_archive,
 };
 use mainstay_world::{Instant, sleep};
 use serde_json::json;
 
 use crate::{
-    commands::recovery::recover::RecoveryProgressBar,
-    exit::{CommandRefused, Exit, UsageError},
+    commands::recovery::{archive_access::ArchiveAccess, node_job, recover::RecoveryProgressBar},
+    exit::Exit,
     output::{
         Output,
         error_report::note,
@@ -101,13 +102,11 @@ pub(crate) async fn run(
     match arguments.command {
         BackupCommand::Status => status(client, output).await,
         BackupCommand::List(archive) => {
-            let (archive, current_chain) = archive.open(client).await?;
-            listing::bases(&archive, current_chain, output).await?;
+            listing::bases(&archive.open(client, output).await?, client, output).await?;
             Ok(Exit::Done)
         }
         BackupCommand::LostWrites(archive) => {
-            let (archive, current_chain) = archive.open(client).await?;
-            listing::lost_writes(&archive, current_chain, output).await?;
+            listing::lost_writes(&archive.open(client, output).await?, client, output).await?;
             Ok(Exit::Done)
         }
         BackupCommand::Key(command) => key::run(&command, output).map(|()| Exit::Done),
@@ -122,8 +121,7 @@ pub(crate) async fn run(
             Ok(Exit::Done)
         }
         BackupCommand::Verify(archive) => {
-            let (archive, current_chain) = archive.open(client).await?;
-            verify(&archive, current_chain, output).await
+            verify(archive.open(client, output).await?, client, output).await
         }
         BackupCommand::Drills { start: true, .. } => {
             let started = client.start_drill().await?.value.started;
@@ -150,46 +148,12 @@ pub(crate) async fn run(
 }
 
 impl ArchiveArguments {
-    /// The named archive; or that of the cluster, and then also the chain that the cluster uses now.
-    async fn open(&self, client: &Client) -> anyhow::Result<(Archive, Option<String>)> {
+    /// The named archive, or that of the cluster.
+    async fn open(&self, client: &Client, output: Output) -> anyhow::Result<ArchiveAccess> {
         let keys = self.key_file.read()?;
-        let (from, cluster, chain) = match &self.from {
-            Some(from) => (from.clone(), self.cluster, None),
-            None => {
-                let (url, Backup { cluster_id, chain, .. }) = archive_of(client).await?;
-                let chain = chain.filter(|_chain| self.cluster.is_none());
-                (url, self.cluster.or(Some(cluster_id.into())), chain)
-            }
-        };
-        match RestoreSource::find(&from, cluster, &keys).await? {
-            RestoreSource::Archive(archive) => Ok((archive, chain)),
-            RestoreSource::File(path) => {
-                let why = format!("{} is a file; --from is the URL of an archive", path.display());
-                Err(UsageError(why).into())
-            }
-        }
-    }
-}
-
-/// The whole URL of the cluster's archive, and its state.
-pub(crate) async fn archive_of(client: &Client) -> anyhow::Result<(String, Backup)> {
-    let backup = client.backup().await;
-    let backup =
-        backup.context("the cluster cannot say where its archive is; name it with --from")?;
-    Ok((url_of(&backup.value)?, backup.value))
-}
-
-fn url_of(backup: &Backup) -> Result<String, CommandRefused> {
-    match (&backup.url, &backup.archive) {
-        (Some(url), _) => Ok(url.clone()),
-        (None, Some(place)) if place.starts_with("file://") => Ok(place.clone()),
-        // Without its endpoint, signed requests would go to another service.
-        (None, Some(place)) => Err(CommandRefused(format!(
-            "the cluster archives to {place}, and this node is too old to tell the settings of that \
-             URL, such as its endpoint; give the whole URL with --from"
-        ))),
-        (None, None) => {
-            Err(CommandRefused("this cluster has no archive; name one with --from".to_owned()))
+        match &self.from {
+            Some(from) => ArchiveAccess::named(from, self.cluster, &keys).await,
+            None => ArchiveAccess::of_cluster(client, self.cluster, &keys, output).await,
         }
     }
 }
@@ -258,39 +222,36 @@ fn point(point: &BackupPoint) -> String {
     format!("revision {revision} of {} UTC", show_time(point.time_ms))
 }
 
-/// `current_chain` is the chain that the cluster uses now, which the history must lead to.
-async fn verify(
-    archive: &Archive,
-    current_chain: Option<String>,
-    output: Output,
-) -> anyhow::Result<Exit> {
-    let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
-    let mut found = Box::pin(verify_archive(archive, &progress)).await?;
-    let chains: Vec<_> = found.chains.iter().map(|id| format!("{id:016x}")).collect();
-    if let Some(current) = current_chain.filter(|current| !chains.contains(current)) {
-        found.problems.push(format!(
-            "the cluster uses the chain {current}, but the last segment of chain {}, which leads \
-             on to it, is missing or damaged; verify and restore later points with --cluster {current}",
-            chains.last().map_or("", String::as_str),
-        ));
-    }
+async fn verify(access: ArchiveAccess, client: &Client, output: Output) -> anyhow::Result<Exit> {
+    let found = match access {
+        ArchiveAccess::Direct(ArchiveContents { first, current_chain }) => {
+            let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
+            let verified = Box::pin(verify_archive(&first, &progress)).await?;
+            let mut found = verified.into_report(current_chain);
+            if current_chain.is_some() {
+                let backup = client.backup().await;
+                let backup =
+                    backup.context("the cluster cannot say whether the archive's end is there")?;
+                found.problems.extend(lost_archive_end(&backup.value));
+            }
+            found
+        }
+        ArchiveAccess::Node => {
+            let job = node_job::follow(client, client.start_verification().await?.value).await?;
+            job.verification.clone().ok_or_else(|| node_job::failure(&job))?
+        }
+    };
     if output == Output::Json {
-        json_line(&json!({
-            "chains": chains,
-            "bases": found.bases.to_string(),
-            "segments": found.segments.to_string(),
-            "hashes_compared": found.comparisons.to_string(),
-            "problems": found.problems,
-        }))?;
+        json_line(&json!(found))?;
     } else {
         let problems = found.problems.iter().map(|problem| format!("problem\t{problem}\n"));
         line(&format!(
             "{}chains read: {}, bases: {}, segments: {}, state hashes compared: {}; {}",
             problems.collect::<String>(),
-            chains.len(),
+            found.chains.len(),
             found.bases,
             found.segments,
-            found.comparisons,
+            found.hashes_compared,
             if found.problems.is_empty() { "all is well" } else { "see above" },
         ))?;
     }
@@ -326,18 +287,6 @@ fn json_line(document: &serde_json::Value) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_bucket_is_not_opened_without_its_settings() {
-        let url = |archive: &str, url: Option<&str>| {
-            let (archive, url) = (Some(archive.to_owned()), url.map(str::to_owned));
-            url_of(&Backup { archive, url, ..Backup::default() }).map_err(|refusal| refusal.0)
-        };
-        let whole = "s3://bucket/path?endpoint=http://127.0.0.1:9000";
-        assert_eq!(url("s3://bucket/path", Some(whole)).as_deref(), Ok(whole));
-        assert_eq!(url("file:///backup", None).as_deref(), Ok("file:///backup"));
-        assert!(url("s3://bucket/path", None).is_err_and(|why| why.contains("--from")));
-    }
 
     #[test]
     fn a_drill_shows_how_long_it_took_and_what_would_be_lost() {

@@ -124,12 +124,17 @@ impl WantedState {
         }
     }
 
-    fn target(&self) -> RestoreTarget {
-        match (self.revision, self.time) {
-            (Some(revision), _) => RestoreTarget::Revision(revision),
-            (None, Some(time)) => RestoreTarget::Time(time),
-            (None, None) => RestoreTarget::Newest,
-        }
+    const fn target(&self) -> RestoreTarget {
+        target(self.revision, self.time)
+    }
+}
+
+/// The point that the flags `--revision` and `--time` name.
+pub(super) const fn target(revision: Option<u64>, time: Option<u64>) -> RestoreTarget {
+    match (revision, time) {
+        (Some(revision), _) => RestoreTarget::Revision(revision),
+        (None, Some(time)) => RestoreTarget::Time(time),
+        (None, None) => RestoreTarget::Newest,
     }
 }
 

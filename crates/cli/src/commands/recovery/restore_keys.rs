@@ -4,46 +4,44 @@
 //! that revision is compacted or a time is given. The difference is shown first; then it is written
 //! with ordinary transactions of bounded size. Each requires that its keys are still as they were
 //! shown, so a write that happens meanwhile is never overwritten: that key is skipped, and the
-//! others are put back.
+//! others are put back. If this machine cannot read the archive, a node does all of that as a job.
 
 mod archive_lag;
+mod report;
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
+use chrono::DateTime;
 use clap::Args;
 use mainstay_client::{
-    CallError, Client, Failure, KeyValue, PageRequest, RangeQuery, TxnRequest,
+    CallError, Client, Failure, JobState, KeyRestoreRequest, KeyRestoreResult, KeyValue,
+    PageRequest, RangeQuery, TxnRequest,
     command::KeyRange,
-    difference::{Change, Difference, Outcome},
+    difference::{Difference, Outcome},
 };
-use mainstay_disaster_recovery::{ClusterName, ProgressReporter, RestoredCluster, ValueScratch};
-use serde_json::json;
+use mainstay_disaster_recovery::{
+    Archive, ClusterName, EncryptionKeys, ProgressReporter, RestoredCluster, ValueScratch,
+};
 
 use crate::{
     commands::recovery::{
-        backup::{KeyFileArgument, archive_of},
+        archive_access::ArchiveAccess,
+        backup::KeyFileArgument,
+        node_job,
         recover::{RecoveryProgressBar, is_confirmed},
-        restore::WantedState,
+        restore::{self, WantedState},
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
-    output::{
-        Output,
-        error_report::note,
-        format::{count, escaped},
-        stdio::{BufferedStdout, line},
-    },
+    output::{Output, error_report::note, format::count, stdio::line},
 };
-
-/// The most changes that are listed.
-const LISTED_MAX: usize = 20;
 
 #[derive(Debug, Args)]
 #[command(
     after_help = "Keys that are attached to a lease, then or now, belong to a running program and \
     are left alone.\nA revision that is not compacted is read from the cluster itself, everything \
-    else from its archive."
+    else from its archive.\nIf this machine cannot read the archive, a node of the cluster does."
 )]
 pub(crate) struct RestoreKeysArguments {
     /// What the keys start with; '' for all. Can be repeated
@@ -97,6 +95,21 @@ impl RestoreKeysArguments {
 
 type Pairs = BTreeMap<Bytes, KeyValue>;
 
+/// What would be changed.
+struct Plan {
+    found: KeyRestoreResult,
+    /// The changes themselves; `None` if a node has found them.
+    difference: Option<Difference>,
+}
+
+/// Where this machine reads the old state.
+enum Source {
+    /// The archive or the file of `--from`, with the keys that decrypt it.
+    Named(String, EncryptionKeys),
+    /// The archive of the cluster.
+    Own(Archive),
+}
+
 pub(crate) async fn run(
     arguments: RestoreKeysArguments,
     client: &Client,
@@ -106,24 +119,64 @@ pub(crate) async fn run(
         let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
         return Err(UsageError(why.to_owned()).into());
     }
-    let (then, revision) = Box::pin(old_pairs(&arguments, client, output)).await?;
-    let now = pairs_at(client, &arguments, None).await?;
-    let difference = Difference::between(&then, &now);
-    drop((then, now));
+    let mut plan = Box::pin(plan(&arguments, client, output)).await?;
     if output != Output::Json {
-        line(text(&difference, &arguments, revision).trim_end())?;
+        line(report::plan(&plan.found, &arguments).trim_end())?;
     }
-    let is_asked = !arguments.dry_run && !arguments.yes && !difference.changes.is_empty();
-    if is_asked && !is_confirmed("Write this difference")? {
-        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
+    let has_changes = plan.found.to_write + plan.found.to_delete > 0;
+    if has_changes && !arguments.dry_run {
+        if !arguments.yes && !is_confirmed("Write this difference")? {
+            return Err(
+                CommandRefused("the answer was not yes: nothing was done".to_owned()).into()
+            );
+        }
+        match &plan.difference {
+            Some(difference) => {
+                let Outcome { written, skipped } = put_back(difference, client, output).await?;
+                (plan.found.done, plan.found.overtaken) = (written as u64, skipped.len() as u64);
+                plan.found.skipped = skipped;
+            }
+            None => plan.found = at_node(&arguments, client, Some(&plan.found)).await?,
+        }
     }
-    let outcome = if arguments.dry_run {
-        Outcome::default()
-    } else {
-        put_back(&difference, client, output).await?
+    report::outcome(&plan.found, has_changes && !arguments.dry_run, output)?;
+    Ok(if plan.found.overtaken == 0 { Exit::Done } else { Exit::NotHeld })
+}
+
+/// Finds the difference between the old and the present state.
+async fn plan(
+    arguments: &RestoreKeysArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Plan> {
+    let Some((then, revision)) = old_pairs(arguments, client, output).await? else {
+        return Ok(Plan { found: at_node(arguments, client, None).await?, difference: None });
     };
-    report(&difference, revision, &outcome, &arguments, output)?;
-    Ok(if outcome.skipped.is_empty() { Exit::Done } else { Exit::NotHeld })
+    let difference = Difference::between(&then, &pairs_at(client, arguments, None).await?);
+    let mut found = KeyRestoreResult::default();
+    found.revision = revision;
+    difference.add_to(&mut found);
+    Ok(Plan { found, difference: Some(difference) })
+}
+
+/// Lets a node find the difference, or write the one that it has found and that was `shown`.
+async fn at_node(
+    arguments: &RestoreKeysArguments,
+    client: &Client,
+    shown: Option<&KeyRestoreResult>,
+) -> anyhow::Result<KeyRestoreResult> {
+    let mut request = KeyRestoreRequest::default();
+    request.prefixes_text.clone_from(&arguments.prefix);
+    request.exclude_text.clone_from(&arguments.exclude);
+    request.revision = shown.map(|shown| shown.revision).or(arguments.revision);
+    request.compared_revision = shown.map(|shown| shown.compared_revision);
+    let time = arguments.time.filter(|_time| request.revision.is_none());
+    let time = time.and_then(|wall_ms| DateTime::from_timestamp_millis(wall_ms.cast_signed()));
+    request.time = time.map(|time| time.to_rfc3339());
+    let started = client.start_key_restore(&request, shown.is_none()).await?.value;
+    let job = node_job::follow(client, started).await?;
+    let result = job.restore.clone().filter(|_result| job.state == JobState::Succeeded);
+    result.ok_or_else(|| node_job::failure(&job))
 }
 
 /// Writes the difference.
@@ -146,65 +199,28 @@ async fn put_back(
     Ok(outcome)
 }
 
-fn report(
-    difference: &Difference,
-    revision: u64,
-    Outcome { written, skipped }: &Outcome,
-    arguments: &RestoreKeysArguments,
-    output: Output,
-) -> anyhow::Result<()> {
-    let skipped: Vec<_> = skipped.iter().map(|key| escaped(key)).collect();
-    if output == Output::Json {
-        let mut screen = BufferedStdout::new();
-        screen.json(&json!({
-            "revision": revision.to_string(),
-            "to_write": difference.writes().to_string(),
-            "to_delete": difference.deletions().to_string(),
-            "unchanged": difference.unchanged.to_string(),
-            "leased": difference.leased.to_string(),
-            "done": written.to_string(),
-            "overtaken": skipped.len().to_string(),
-            "skipped": skipped,
-        }))?;
-        return screen.finish();
-    }
-    if arguments.dry_run || difference.changes.is_empty() {
-        return Ok(());
-    }
-    let named: String = skipped.iter().map(|key| format!("  skipped\t{key}\n")).collect();
-    line(&format!("{named}{} put back", count(*written as u64, "key was", "keys were")))?;
-    if !skipped.is_empty() {
-        let text = format!(
-            "{} written meanwhile and skipped: repeat the command, or leave keys that programs \
-             keep writing out with --exclude",
-            count(skipped.len() as u64, "key was", "keys were"),
-        );
-        note(&text, output);
-    }
-    Ok(())
-}
-
-/// The pairs to restore, and the revision at which they were read.
+/// The pairs to restore, and the revision at which they were read; `None` if only a node can read them.
 async fn old_pairs(
     arguments: &RestoreKeysArguments,
     client: &Client,
     output: Output,
-) -> anyhow::Result<(Pairs, u64)> {
+) -> anyhow::Result<Option<(Pairs, u64)>> {
     let RestoreKeysArguments { revision, time, .. } = *arguments;
     if let (Some(revision), None) = (revision, &arguments.from) {
         match pairs_at(client, arguments, Some(revision)).await {
             Err(error) if is_compacted(&error) => {
                 tracing::debug!(revision, "compacted; looking into the archive");
             }
-            pairs => return Ok((pairs?, revision)),
+            pairs => return Ok(Some((pairs?, revision))),
         }
     }
-    let (from, cluster) = match &arguments.from {
-        Some(from) => (from.clone(), arguments.cluster),
-        None => {
-            let (from, backup) = archive_of(client).await?;
-            (from, Some(backup.cluster_id.into()))
-        }
+    let keys = arguments.key_file.read()?;
+    let source = match &arguments.from {
+        Some(from) => Source::Named(from.clone(), keys),
+        None => match ArchiveAccess::of_cluster(client, None, &keys, output).await? {
+            ArchiveAccess::Direct(contents) => Source::Own(contents.first),
+            ArchiveAccess::Node => return Ok(None),
+        },
     };
     let (is_own, mut reached) = (arguments.from.is_none(), 0);
     if let (Some(wall_ms), Some(prefix)) = (time, arguments.prefix.first()) {
@@ -213,10 +229,18 @@ async fn old_pairs(
             archive_lag::wait(client, reached, wall_ms).await?;
         }
     }
-    let keys = arguments.key_file.read()?;
-    let source = WantedState { from, cluster, revision, time, keys };
     let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
-    let restoration = Box::pin(source.restore(ValueScratch::temporary(), &progress)).await?;
+    let scratch = ValueScratch::temporary();
+    let restoration = match source {
+        Source::Named(from, keys) => {
+            let wanted = WantedState { from, cluster: arguments.cluster, revision, time, keys };
+            Box::pin(wanted.restore(scratch, &progress)).await?
+        }
+        Source::Own(archive) => {
+            let target = restore::target(revision, time);
+            Box::pin(RestoredCluster::of_archive(&archive, target, scratch, &progress)).await?
+        }
+    };
     let restored = restoration.summary();
     archive_lag::check(client, restored, reached, is_own).await?;
     if restored.is_after_archive && !is_own && restored.revision != reached {
@@ -224,7 +248,7 @@ async fn old_pairs(
             missing";
         note(text, output);
     }
-    pairs_of(&restoration, arguments).await
+    pairs_of(&restoration, arguments).await.map(Some)
 }
 
 fn is_compacted(error: &CallError) -> bool {
@@ -258,40 +282,4 @@ async fn pairs_at(
         }
     }
     Ok(pairs)
-}
-
-/// The difference, for the user to decide on.
-fn text(difference: &Difference, arguments: &RestoreKeysArguments, revision: u64) -> String {
-    let quoted = |prefixes: &[String]| {
-        let each = prefixes.iter().map(|prefix| format!("'{}'", escaped(prefix.as_bytes())));
-        each.collect::<Vec<_>>().join(" or ")
-    };
-    let mut prefixes = quoted(&arguments.prefix);
-    if !arguments.exclude.is_empty() {
-        prefixes.push_str(&format!(", but not {},", quoted(&arguments.exclude)));
-    }
-    let mut text = format!(
-        "Keys with the prefix {prefixes} as of revision {revision}: {} to write, {} to delete, {} as \
-         they were\n",
-        difference.writes(),
-        difference.deletions(),
-        difference.unchanged,
-    );
-    for change in difference.changes.iter().take(LISTED_MAX) {
-        let (what, key) = match change {
-            Change::Write { key, .. } => ("write", key),
-            Change::Delete { key, .. } => ("delete", key),
-        };
-        text.push_str(&format!("  {what}\t{}\n", escaped(key)));
-    }
-    if difference.changes.len() > LISTED_MAX {
-        text.push_str(&format!("  and {} more\n", difference.changes.len() - LISTED_MAX));
-    }
-    if difference.leased > 0 {
-        text.push_str(&format!(
-            "left alone, because their programs write them: {} with a lease\n",
-            count(difference.leased as u64, "key", "keys")
-        ));
-    }
-    text
 }

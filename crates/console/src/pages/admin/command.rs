@@ -1,13 +1,16 @@
 //! The administrative commands of the console: what each would do, and doing it.
 //!
 //! They call the service with the context of the browser's request, so permissions and the audit log
-//! apply as in the API. None is forced, and none has a further effect when a form is sent twice.
+//! apply as in the API. None is forced, and none changes anything more when a form is sent twice.
 
-use std::error::Error;
+use std::{error::Error, time::Duration};
 
-use mainstay_api::SettingsChange;
+use mainstay_api::{Job, JobState, SettingsChange};
 use mainstay_consensus::{MemberChange, MemberOperation, MemberRequest};
-use mainstay_http::Problem;
+use mainstay_http::{
+    Problem, SharedState,
+    jobs::{self, JobRequest, Reach},
+};
 use mainstay_monitoring::MemberNames;
 use mainstay_service::{Authorized, RequestContext, Service};
 use serde::Deserialize;
@@ -16,13 +19,16 @@ use serde::Deserialize;
 type CommandResult = Result<String, Box<dyn Error + Send + Sync>>;
 
 /// A command; members are given by id, because a replacement has the name of its predecessor.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Command {
     Leader(u64),
     Promote(u64),
     Remove(u64),
     Compact(u64),
     ReadOnly(bool),
+    Verify,
+    Scrub,
+    CancelJob(String),
 }
 
 /// The fields of the forms.
@@ -34,6 +40,15 @@ pub(crate) struct CommandQuery {
     remove: Option<u64>,
     compact: Option<u64>,
     read_only: Option<bool>,
+    job: Option<JobName>,
+    cancel_job: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum JobName {
+    Verify,
+    Scrub,
 }
 
 impl CommandQuery {
@@ -45,6 +60,11 @@ impl CommandQuery {
             self.remove.map(Command::Remove),
             self.compact.map(Command::Compact),
             self.read_only.map(Command::ReadOnly),
+            self.job.map(|name| match name {
+                JobName::Verify => Command::Verify,
+                JobName::Scrub => Command::Scrub,
+            }),
+            self.cancel_job.map(Command::CancelJob),
         ];
         let mut named = named.into_iter().flatten();
         match (named.next(), named.next()) {
@@ -55,25 +75,34 @@ impl CommandQuery {
 }
 
 impl Command {
-    /// The arguments of `mainstay` that do the same.
-    pub(super) fn words(self) -> String {
-        match self {
+    /// The command line that does the same.
+    pub(super) fn in_a_shell(&self) -> String {
+        let words = match self {
             Self::Leader(id) => format!("leader transfer {id}"),
             Self::Promote(id) => format!("member promote {id}"),
             Self::Remove(id) => format!("member remove {id}"),
             Self::Compact(revision) => format!("compact {revision}"),
-            Self::ReadOnly(on) => format!("read-only {}", if on { "on" } else { "off" }),
-        }
+            Self::ReadOnly(on) => format!("read-only {}", if *on { "on" } else { "off" }),
+            Self::Verify => "backup verify".to_owned(),
+            Self::Scrub => "scrub".to_owned(),
+            Self::CancelJob(id) => return format!("curl -X DELETE URL/v1/jobs/{id}"),
+        };
+        format!("mainstay {words}")
     }
 
     /// Says what the command would do, and changes nothing.
     pub(super) async fn dry_run(
         self,
-        service: &Service,
+        node: &SharedState,
         authorized: &Authorized<'_>,
         context: &RequestContext,
     ) -> CommandResult {
+        let (service, dry_run) =
+            (&node.service, RequestContext { dry_run: true, ..context.clone() });
         match self {
+            Self::Verify => start_job(node, &dry_run, JobRequest::Verify).await,
+            Self::Scrub => start_job(node, &dry_run, JobRequest::Scrub).await,
+            Self::CancelJob(id) => cancel_job(node, &dry_run, &id).await,
             Self::Leader(id) => {
                 let status = authorized.consensus().status();
                 let member = status.members.get(&id).ok_or("there is no such member")?;
@@ -120,11 +149,15 @@ impl Command {
     /// Carries the command out.
     pub(super) async fn run(
         self,
-        service: &Service,
+        node: &SharedState,
         authorized: &Authorized<'_>,
         context: &RequestContext,
     ) -> CommandResult {
+        let service = &node.service;
         match self {
+            Self::Verify => start_job(node, context, JobRequest::Verify).await,
+            Self::Scrub => start_job(node, context, JobRequest::Scrub).await,
+            Self::CancelJob(id) => cancel_job(node, context, &id).await,
             Self::Leader(id) => {
                 let done = service.transfer_leadership(context, Some(id)).await?;
                 let name =
@@ -148,6 +181,24 @@ impl Command {
                 Ok(format!("Read-only mode is {}", if read_only { "on" } else { "off" }))
             }
         }
+    }
+}
+
+async fn start_job(node: &SharedState, context: &RequestContext, job: JobRequest) -> CommandResult {
+    let started = jobs::start(node, context, job, Duration::ZERO).await;
+    let Job { node, understood, .. } = started.map_err(|problem| problem.detail().to_owned())?;
+    let verb = if context.dry_run { "would" } else { "has begun to" };
+    Ok(format!("The node {node} {verb} {understood}. The page Recovery shows the progress"))
+}
+
+async fn cancel_job(node: &SharedState, context: &RequestContext, id: &str) -> CommandResult {
+    let cancelled = jobs::cancel(node, context, (id, Reach::Cluster)).await;
+    let Job { state, understood, .. } = cancelled.map_err(|problem| problem.detail().to_owned())?;
+    match state {
+        JobState::Running if context.dry_run => Ok(format!("This job would stop: {understood}")),
+        JobState::Running => Ok("The job stops after its present step".to_owned()),
+        JobState::Cancelled => Ok("The job is cancelled".to_owned()),
+        _ended => Err("the job has ended already".into()),
     }
 }
 

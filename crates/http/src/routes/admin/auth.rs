@@ -1,17 +1,22 @@
 //! `/v1/auth...`: logins, users, roles and permissions.
 //!
-//! Changes are one route with one object per change, as with imports: each is one log entry.
+//! Each change is one log entry. `POST /v1/auth` takes any of them as an object, and `resources` has
+//! a route for each.
+
+pub(super) mod resources;
 
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{
-    AuthChange, AuthChanged, AuthStatus, LoggedIn, LoginRequest, Password, Role, Roles, User, Users,
+    AuthChange, AuthChanged, AuthStatus, LoggedIn, LoginRequest, Password, Role, Roles, Understood,
+    User, Users,
 };
 use mainstay_kv::{
     AuthCommand,
     auth::{Permission, Secret, User as StoredUser},
+    text,
 };
-use mainstay_service::{Access, RequestContext, Service, ServiceError, WriteResult};
+use mainstay_service::{Access, RequestContext, Service};
 use serde::Deserialize;
 
 use crate::{
@@ -23,10 +28,13 @@ use crate::{
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
-pub(super) struct NamePath {
+pub(crate) struct NamePath {
     /// The name of the user or role.
     name: String,
 }
+
+/// The result of a change of users, roles or permissions.
+type ChangeResult = StoreResult<Understood<AuthChanged>>;
 
 /// `GET /v1/auth`.
 pub(super) async fn status(
@@ -44,10 +52,8 @@ pub(super) async fn change(
     Context(context): Context,
     _: NoQuery,
     Json(change): Json<AuthChange>,
-) -> StoreResult<AuthChanged> {
-    let written = run(&state.service, &context, change).await?;
-    let content = AuthChanged { auth_revision: written.outcome };
-    Ok((ResponseRevision::of_write(&written), Json(content)))
+) -> ChangeResult {
+    apply(&state.service, &context, change).await
 }
 
 /// `POST /v1/auth/login`.
@@ -112,18 +118,39 @@ pub(super) async fn get_role(
     }
 }
 
-async fn run(
-    service: &Service,
-    context: &RequestContext,
-    change: AuthChange,
-) -> Result<WriteResult<u64>, ServiceError> {
-    let command = match change {
-        AuthChange::Enable {} => return service.enable_auth(context).await,
+/// Makes a change, and describes it in the response.
+async fn apply(service: &Service, context: &RequestContext, change: AuthChange) -> ChangeResult {
+    let command = command(change);
+    let understood = text::auth_change(&command);
+    let first_key = match &command {
+        AuthCommand::GrantPermission { permission: Permission { range, .. }, .. }
+        | AuthCommand::RevokePermission { range, .. } => Some(range.start.clone()),
+        _ => None,
+    };
+    let written = match command {
+        AuthCommand::Enable { .. } => service.enable_auth(context).await?,
+        AuthCommand::AddUser { name, password } => {
+            service.add_user(context, name, password).await?
+        }
+        AuthCommand::ChangePassword { name, password } => {
+            service.change_password(context, name, password).await?
+        }
+        other => service.change_auth(context, other).await?,
+    };
+    let changed = AuthChanged { auth_revision: written.outcome };
+    let content = Understood::new(changed, Some(understood), first_key.as_deref());
+    Ok((ResponseRevision::of_write(&written), Json(content)))
+}
+
+/// The command for `change`, in which the service still has to hash a password or draw the token key.
+fn command(change: AuthChange) -> AuthCommand {
+    match change {
+        AuthChange::Enable {} => AuthCommand::Enable { token_key: Secret::new(Vec::new().into()) },
         AuthChange::AddUser { name, password } => {
-            return service.add_user(context, name, password.map(secret)).await;
+            AuthCommand::AddUser { name, password: password.map(secret) }
         }
         AuthChange::ChangePassword { name, password } => {
-            return service.change_password(context, name, secret(password)).await;
+            AuthCommand::ChangePassword { name, password: secret(password) }
         }
         AuthChange::Disable {} => AuthCommand::Disable,
         AuthChange::DeleteUser { name } => AuthCommand::DeleteUser { name },
@@ -137,8 +164,7 @@ async fn run(
         AuthChange::RevokePermission { role, keys } => {
             AuthCommand::RevokePermission { role, range: keys }
         }
-    };
-    service.change_auth(context, command).await
+    }
 }
 
 fn secret(password: Password) -> Secret {

@@ -63,7 +63,6 @@ mod tests {
     use mainstay_consensus::AutopilotAction;
 
     use super::*;
-    use crate::json_writer;
 
     #[test]
     fn planned_actions_and_past_decisions_are_reported_with_their_reasons() {
@@ -88,7 +87,7 @@ mod tests {
             decisions: vec![decision],
         };
         assert_eq!(
-            json_writer::to_bytes(&report(state, &names)),
+            serde_json::to_string(&report(state, &names)).expect("is JSON"),
             r#"{"enabled":true,"leader":"11","leader_name":"n1","advice":[{"action":"replace","id":"14","name":"n3","replaces":"13","why":"it keeps up"}],"decisions":[{"at_ms":5,"term":"2","action":"replace","id":"14","name":"n3","replaces":"13","why":"it keeps up","error":"busy"}]}"#
         );
     }

@@ -2,15 +2,17 @@
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{Backup, BackupPoint};
+use mainstay_api::{Backup, BackupPoint, BaseList, LostWritePage};
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::Archiver;
 use mainstay_monitoring::archive_status::{point, report};
 use mainstay_service::Access;
 use mainstay_world::with_causes;
+use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, NoQuery},
+    archive_listing,
+    extract::{Context, Json, JsonResult, NoBody, NoQuery, Query},
     problem::Problem,
     state::SharedState,
 };
@@ -38,7 +40,7 @@ pub(super) async fn archive_base(
     _: NoBody,
 ) -> JsonResult<BackupPoint> {
     let authorized = state.service.authorize(&context, "backup", Access::Administer).await?;
-    let archiver = state.archiver().ok_or_else(no_archive)?;
+    let archiver = state.archiver().ok_or_else(Problem::no_archive)?;
     let failed = |status, why: String| {
         let detail = format!("no base was archived: {why}");
         Problem::new(status, "archive", "The archive failed", detail)
@@ -79,7 +81,28 @@ async fn foresee_base(archiver: &Archiver, consensus: &Consensus) -> Result<Back
     archiver.status().error.map_or(Ok(point), Err)
 }
 
-pub(super) fn no_archive() -> Problem {
-    let detail = "this node has no archive; start it with --archive URL";
-    Problem::new(StatusCode::CONFLICT, "no_archive", "There is no archive", detail)
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct LostWritesQuery {
+    /// The cursor of the previous page.
+    cursor: Option<String>,
+}
+
+/// `GET /v1/backup/bases`.
+pub(super) async fn bases(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<BaseList> {
+    archive_listing::bases(&state, &context).await.map(Json)
+}
+
+/// `GET /v1/backup/lost-writes`.
+pub(super) async fn lost_writes(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(LostWritesQuery { cursor }): Query<LostWritesQuery>,
+) -> JsonResult<LostWritePage> {
+    archive_listing::lost_writes(&state, &context, cursor.as_deref()).await.map(Json)
 }

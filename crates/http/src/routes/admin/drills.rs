@@ -1,13 +1,14 @@
-//! `/v1/backup/drills`: the restore drills of this node.
+//! `/v1/backup/drills`: the restore drills of this node; `/v1/cluster/drills`: those of all members.
 
 use axum::extract::State;
-use http::StatusCode;
-use mainstay_api::{DrillStarted, Drills};
+use http::{Method, StatusCode};
+use mainstay_api::{DrillStarted, Drills, MemberResults};
 use mainstay_service::Access;
 use serde::Deserialize;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoBody, NoQuery, Query, query::BoundedNumber},
+    members::{self, MemberCall},
     problem::Problem,
     state::SharedState,
 };
@@ -29,6 +30,18 @@ pub(super) async fn get(
     state.service.authorize(&context, "backup", Access::Administer).await?;
     let drills = state.reliability.drills.newest(limit.0 as usize);
     Ok(Json(Drills { drills }))
+}
+
+/// `GET /v1/cluster/drills`.
+pub(super) async fn get_all(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(DrillsQuery { limit }): Query<DrillsQuery>,
+) -> JsonResult<MemberResults<Drills>> {
+    let authorized = state.service.authorize(&context, "backup", Access::Administer).await?;
+    let all = members::all(&state, &authorized, members::patience(&context))?;
+    let path = format!("/v1/backup/drills?limit={}", limit.0);
+    Ok(Json(members::ask_all(&all, MemberCall::new(&Method::GET, &path)).await))
 }
 
 /// `POST /v1/backup/drills`.

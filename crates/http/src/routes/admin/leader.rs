@@ -1,23 +1,38 @@
-//! `POST /v1/cluster/leader`: transfers the leadership.
+//! `/v1/cluster/leader`: names the leader, and transfers the leadership.
 //!
-//! Any node accepts the request and forwards it to the leader. The response is sent once the new
+//! Any node accepts a transfer and forwards it to the leader. The response is sent once the new
 //! leader is known.
 
 use std::time::Duration;
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{LeaderChange, LeaderRequest};
-use mainstay_consensus::{CompletedLeaderTransfer, HandOverError};
-use mainstay_monitoring::MemberNames;
+use mainstay_api::{LeaderChange, LeaderRequest, Member};
+use mainstay_consensus::{CompletedLeaderTransfer, HandOverError, RequestRejection};
+use mainstay_monitoring::{MemberNames, report::cluster_status};
 use mainstay_service::{Access, ServiceError};
 use mainstay_world::whole_ms;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoQuery},
+    extract::{Context, Json, JsonResult, NoQuery, Query, StoreResult, query::ReadQuery},
     problem::Problem,
+    response::ResponseRevision,
     state::SharedState,
 };
+
+/// `GET /v1/cluster/leader`. Unless the read is stale, a quorum has just confirmed the leader.
+pub(super) async fn get(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    Query(ReadQuery { consistency }): Query<ReadQuery>,
+) -> StoreResult<Member> {
+    let authorized = state.service.authorize(&context, "members", Access::Status).await?;
+    let confirmation = state.service.read_settings(&context, consistency.into()).await?;
+    let status = authorized.consensus().status();
+    let leader = status.leader.and_then(|id| status.members.get(&id));
+    let leader = leader.ok_or(ServiceError::from(RequestRejection::NoLeader))?;
+    Ok((ResponseRevision::of_read(&confirmation), Json(cluster_status::member(leader, &status))))
+}
 
 /// `POST /v1/cluster/leader`.
 pub(super) async fn transfer(
@@ -122,7 +137,6 @@ fn transfer_problem(error: &HandOverError, names: &MemberNames) -> Problem {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::json_writer;
 
     #[test]
     fn the_response_names_the_actual_and_the_requested_leader() {
@@ -130,7 +144,7 @@ mod tests {
         let took = Duration::from_micros(12_700);
         let done = CompletedLeaderTransfer { from: 11, leader: 13, term: 5, took, wanted: 12 };
         assert_eq!(
-            json_writer::to_bytes(&response(&done, true, &names)),
+            serde_json::to_string(&response(&done, true, &names)).expect("is JSON"),
             r#"{"changed":true,"from":"11","from_name":"n1","leader":"13","leader_name":"n3","term":"5","took_ms":12,"wanted":"12","wanted_name":"n2"}"#
         );
     }

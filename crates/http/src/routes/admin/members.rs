@@ -27,7 +27,8 @@ const ADDRESS_BYTES_MAX: usize = 512;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct MemberChangeQuery {
-    /// Makes the change even if fewer failures are tolerated afterwards.
+    /// Makes the change even if fewer failures are tolerated afterwards. It may also be given in the
+    /// body.
     force: bool,
 }
 
@@ -78,7 +79,9 @@ pub(super) async fn add(
     Json(NewMember { peer_address, id }): Json<NewMember>,
 ) -> JsonResult<mainstay_api::MemberChange> {
     let is_address = peer_address.rsplit_once(':').is_some_and(|(host, port)| {
-        !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok_and(|port| port != 0)
+        !host.is_empty()
+            && !host.contains(['/', '@'])
+            && port.parse::<u16>().is_ok_and(|port| port != 0)
     });
     if !is_address || peer_address.len() > ADDRESS_BYTES_MAX {
         let detail = "peer_address is written host:port, as in 127.0.0.1:2380";
@@ -197,7 +200,6 @@ mod tests {
     use mainstay_consensus::MemberChangeKind;
 
     use super::*;
-    use crate::json_writer;
 
     #[test]
     fn a_member_is_found_by_name_or_id_and_an_ambiguous_name_is_refused() {
@@ -231,7 +233,7 @@ mod tests {
             took: Duration::from_millis(12),
         };
         assert_eq!(
-            json_writer::to_bytes(&response(change)),
+            serde_json::to_string(&response(change)).expect("is JSON"),
             r#"{"change":"replaced","id":"14","name":"n3","replaces":"13","dry_run":false,"failures_tolerated_before":0,"failures_tolerated_after":1,"cluster_id":"7","epoch":"1","took_ms":12}"#
         );
     }

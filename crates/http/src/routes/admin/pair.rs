@@ -4,11 +4,13 @@ use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest};
 use mainstay_disaster_recovery::{PairChange, PairChangeError};
+use mainstay_kv::text;
 use mainstay_monitoring::pair_status;
 use mainstay_service::{Access, RequestContext};
+use mainstay_world::without_url_secrets;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoQuery},
+    extract::{Context, Json, JsonResult, NoQuery, Query, query::ForceQuery},
     problem::Problem,
     state::SharedState,
 };
@@ -33,7 +35,7 @@ pub(super) async fn apply(
     if body.force {
         return Err(Problem::bad_request("bad_request", "this cannot be forced"));
     }
-    change(&state, context, PairChange::ApplyOptions, body.dry_run).await
+    change(&state, context, PairChange::ApplyOptions).await
 }
 
 /// `POST /v1/dr/pair/rules`.
@@ -43,8 +45,7 @@ pub(super) async fn set(
     _: NoQuery,
     Json(body): Json<RulesRequest>,
 ) -> JsonResult<PairPlan> {
-    let dry_run = body.dry_run;
-    change(&state, context, PairChange::Set(body), dry_run).await
+    change(&state, context, PairChange::Set(body)).await
 }
 
 /// `POST /v1/dr/pair/witness`.
@@ -54,7 +55,7 @@ pub(super) async fn move_witness(
     _: NoQuery,
     Json(body): Json<WitnessRequest>,
 ) -> JsonResult<PairPlan> {
-    change(&state, context, PairChange::MoveWitness(body.endpoints), body.dry_run).await
+    change(&state, context, PairChange::MoveWitness(body.endpoints)).await
 }
 
 /// `POST /v1/dr/pair/witness/check`.
@@ -66,7 +67,7 @@ pub(super) async fn check_witness(
 ) -> JsonResult<PairPlan> {
     context.dry_run = true;
     let entry =
-        state.service.administer(&context, "change_pair", "CheckWitness".to_owned()).await?;
+        state.service.administer(&context, "change_pair", "check a witness".to_owned()).await?;
     match state.pair.check_witness(&body.endpoints).await {
         Ok(found) => {
             entry.done();
@@ -83,25 +84,18 @@ pub(super) async fn check_witness(
 pub(super) async fn leave(
     State(state): State<SharedState>,
     Context(context): Context,
-    _: NoQuery,
-    Json(SiteRequest { dry_run, force }): Json<SiteRequest>,
+    Query(ForceQuery { force }): Query<ForceQuery>,
+    _: Json<SiteRequest>,
 ) -> JsonResult<PairPlan> {
-    change(&state, context, PairChange::Leave { force }, dry_run).await
+    change(&state, context, PairChange::Leave { force }).await
 }
 
 async fn change(
     state: &SharedState,
-    mut context: RequestContext,
+    context: RequestContext,
     change: PairChange,
-    dry_run: bool,
 ) -> JsonResult<PairPlan> {
-    context.dry_run |= dry_run;
-    // A URL that is refused may hold a password, so none goes to the audit log.
-    let subject = match &change {
-        PairChange::MoveWitness(_urls) => "MoveWitness".to_owned(),
-        other => format!("{other:?}"),
-    };
-    let entry = state.service.administer(&context, "change_pair", subject).await?;
+    let entry = state.service.administer(&context, "change_pair", describe(&change)).await?;
     match state.pair.change(change, context.dry_run).await {
         Ok(steps) => {
             entry.done();
@@ -114,6 +108,25 @@ async fn change(
             entry.refused(&error);
             Err(refusal(&error))
         }
+    }
+}
+
+/// What `change` does, for the audit log.
+fn describe(change: &PairChange) -> String {
+    match change {
+        PairChange::ApplyOptions => "make the voters' options the rules".to_owned(),
+        PairChange::Set(rules) => {
+            let rules = serde_json::json!(rules);
+            let given = rules.as_object().into_iter().flatten();
+            let given = given.filter(|(name, value)| *name != "dry_run" && !value.is_null());
+            given.fold("set".to_owned(), |text, (name, value)| format!("{text} {name}={value}"))
+        }
+        PairChange::MoveWitness(urls) => {
+            let shown = urls.iter().map(|url| without_url_secrets(url));
+            format!("move the witness to {}", text::list(shown))
+        }
+        PairChange::Leave { force: false } => "leave the pair".to_owned(),
+        PairChange::Leave { force: true } => "leave the pair, forced".to_owned(),
     }
 }
 

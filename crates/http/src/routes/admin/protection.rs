@@ -1,11 +1,12 @@
-//! `/v1/protection`: the limits of this node.
+//! `/v1/protection` and `/v1/cluster/protection`: the limits of this node, and of all members.
 //!
 //! They are not replicated, so they can be changed while the cluster is too overloaded to commit.
 
 use std::{collections::BTreeMap, sync::PoisonError};
 
 use axum::extract::State;
-use mainstay_api::{LimitReport, Protection};
+use http::Method;
+use mainstay_api::{LimitReport, MemberResults, Protection, ProtectionChange, TookEffect};
 use mainstay_service::{Access, ProtectionError, Service};
 use serde::Deserialize;
 use serde_json::Value;
@@ -13,6 +14,8 @@ use tracing::info;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery},
+    json_writer,
+    members::{self, MemberCall},
     problem::Problem,
     state::{AppState, SharedState},
 };
@@ -47,8 +50,7 @@ pub(super) async fn put(
     _: NoQuery,
     Json(body): Json<ProtectionBody>,
 ) -> JsonResult<Protection> {
-    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let change: Vec<_> = body.settings.into_iter().map(|(key, to)| (key, text(to))).collect();
+    let change = body.into_change();
     let subject: Vec<_> = change.iter().map(|(key, to)| format!("{key}={to}")).collect();
     let entry = state.service.administer(&context, "change_protection", subject.join(" ")).await?;
     match apply(&state, &change, context.dry_run) {
@@ -60,6 +62,57 @@ pub(super) async fn put(
             entry.refused(&error);
             Err(Problem::bad_request("bad_setting", error.to_string()))
         }
+    }
+}
+
+/// `GET /v1/cluster/protection`.
+pub(super) async fn get_all(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+) -> JsonResult<MemberResults<Protection>> {
+    let authorized = state.service.authorize(&context, "protection", Access::Administer).await?;
+    let all = members::all(&state, &authorized, members::patience(&context))?;
+    Ok(Json(members::ask_all(&all, MemberCall::new(&Method::GET, "/v1/protection")).await))
+}
+
+/// `PUT /v1/cluster/protection`. Each member records the change in its own audit log.
+pub(super) async fn put_all(
+    State(state): State<SharedState>,
+    Context(context): Context,
+    _: NoQuery,
+    Json(body): Json<ProtectionBody>,
+) -> JsonResult<MemberResults<Protection>> {
+    let authorized =
+        state.service.authorize(&context, "change_protection", Access::Administer).await?;
+    let change = body.into_change();
+    apply(&state, &change, true)
+        .map_err(|why| Problem::bad_request("bad_setting", why.to_string()))?;
+    let body = json_writer::compact(&ProtectionChange { settings: change.into_iter().collect() });
+    let path = format!("/v1/protection?dry_run={}", context.dry_run);
+    let call = MemberCall { body: &body, ..MemberCall::new(&Method::PUT, &path) };
+    let all = members::all(&state, &authorized, members::patience(&context))?;
+    let results = members::ask_all(&all, call).await;
+    if results.errors.is_empty() {
+        return Ok(Json(results));
+    }
+    let failed = results.errors.keys().cloned().collect::<Vec<_>>().join(", ");
+    let detail =
+        format!("only the members in nodes have confirmed the change; retry it for {failed}");
+    let took_effect = match (context.dry_run, results.nodes.is_empty()) {
+        (true, _) => TookEffect::No,
+        (false, true) => TookEffect::Unknown,
+        (false, false) => TookEffect::Yes,
+    };
+    let problem = Problem::unavailable("member_unreachable", "").with_members(&results);
+    Err(problem.of_all_steps(took_effect, detail))
+}
+
+impl ProtectionBody {
+    /// The settings with their values as text.
+    fn into_change(self) -> Vec<(String, String)> {
+        let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        self.settings.into_iter().map(|(key, to)| (key, text(to))).collect()
     }
 }
 

@@ -12,10 +12,10 @@ use mainstay_world::{BoxFuture, whole_ms};
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoQuery, Query},
+    extract::{Context, Json, JsonResult, NoQuery, Query, query::ForceQuery},
     problem::Problem,
     response::Repeated,
-    routes::admin::{backup::no_archive, pair, role_change_retries::KeyedRoleChange},
+    routes::admin::{pair, role_change_retries::KeyedRoleChange},
     state::SharedState,
 };
 
@@ -26,7 +26,7 @@ const PAUSE_DEFAULT: Duration = Duration::from_secs(60 * 60);
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct RoleChangeQuery {
-    /// Fails over whatever the witness says; only for a failover.
+    /// Fails over whatever the witness says; only for a failover. It may also be given in the body.
     force: bool,
     /// The name or the cluster id of the site that is to be the primary. If it is the primary already,
     /// the request succeeds and changes nothing. Only for a switchover or a failback.
@@ -40,20 +40,19 @@ pub(super) async fn get(
     _: NoQuery,
 ) -> JsonResult<SiteStatus> {
     state.service.authorize(&context, "site_status", Access::Status).await?;
-    let sites = state.sites.as_ref().ok_or_else(no_archive)?;
+    let sites = state.sites.as_ref().ok_or_else(Problem::no_archive)?;
     Ok(Json(site_status::of(sites)))
 }
 
 /// `POST /v1/dr/switchover`, `failover`, `failback` and `drill`.
 pub(super) async fn order(
     State(state): State<SharedState>,
-    Context(mut context): Context,
+    Context(context): Context,
     Extension(order): Extension<RoleChange>,
     Query(query): Query<RoleChangeQuery>,
-    Json(body): Json<SiteRequest>,
+    _: Json<SiteRequest>,
 ) -> Result<(Repeated, Json<SitePlan>), Problem> {
-    context.dry_run |= body.dry_run;
-    let (dry_run, force) = (context.dry_run, query.force || body.force);
+    let (dry_run, force) = (context.dry_run, query.force);
     let bad_request = |why| Err(Problem::bad_request("bad_request", why));
     let to = query.to;
     let order = match (order, &to) {
@@ -70,7 +69,8 @@ pub(super) async fn order(
         _planned => (order, "switchover"),
     };
     let operation = if dry_run { "site_dry_run" } else { operation };
-    let audit = (operation, format!("{order:?}"));
+    let target = to.as_ref().map(|site| format!(" to {site}")).unwrap_or_default();
+    let audit = (operation, format!("{}{target}", name_of(order)));
     let keyed = KeyedRoleChange::of(&state.service, &context, order).await;
     let run = async |sites: &Sites| {
         if let Some(to) = &to
@@ -95,13 +95,12 @@ pub(super) async fn order(
 /// `POST /v1/dr/cancel`.
 pub(super) async fn cancel(
     State(state): State<SharedState>,
-    Context(mut context): Context,
-    _: NoQuery,
-    Json(body): Json<SiteRequest>,
+    Context(context): Context,
+    Query(ForceQuery { force }): Query<ForceQuery>,
+    _: Json<SiteRequest>,
 ) -> JsonResult<PairPlan> {
-    context.dry_run |= body.dry_run;
-    let order = if body.force { RoleChange::ForcedCancel } else { RoleChange::Cancel };
-    let (audit, dry_run) = (("cancel_failover", format!("{order:?}")), context.dry_run);
+    let order = if force { RoleChange::ForcedCancel } else { RoleChange::Cancel };
+    let (audit, dry_run) = (("cancel_failover", name_of(order).to_owned()), context.dry_run);
     let plan =
         administer(&state, &context, audit, |sites| sites.order(order, None, dry_run)).await?;
     Ok(Json(pair::plan(plan.steps, dry_run)))
@@ -115,7 +114,7 @@ pub(super) async fn pause(
     Json(body): Json<PauseRequest>,
 ) -> JsonResult<PairPlan> {
     let duration = body.duration_ms.map_or(PAUSE_DEFAULT, Duration::from_millis);
-    set_pause(&state, context, Some(duration), body.dry_run).await
+    set_pause(&state, context, Some(duration)).await
 }
 
 /// `POST /v1/dr/resume`.
@@ -128,19 +127,34 @@ pub(super) async fn resume(
     if body.force {
         return Err(Problem::bad_request("bad_request", "this cannot be forced"));
     }
-    set_pause(&state, context, None, body.dry_run).await
+    set_pause(&state, context, None).await
 }
 
 async fn set_pause(
     state: &SharedState,
-    mut context: RequestContext,
+    context: RequestContext,
     duration: Option<Duration>,
-    dry_run: bool,
 ) -> JsonResult<PairPlan> {
-    context.dry_run |= dry_run;
-    let (audit, dry_run) = (("pause_failover", format!("{duration:?}")), context.dry_run);
+    let audit = match duration.map(whole_ms) {
+        Some(ms) => ("pause_failover", format!("pause automatic failover for {ms} ms")),
+        None => ("resume_failover", "resume automatic failover".to_owned()),
+    };
+    let dry_run = context.dry_run;
     let steps = administer(state, &context, audit, |sites| sites.pause(duration, dry_run)).await?;
     Ok(Json(pair::plan(steps, dry_run)))
+}
+
+/// The name of a role change in the audit log.
+const fn name_of(change: RoleChange) -> &'static str {
+    match change {
+        RoleChange::Switchover => "switchover",
+        RoleChange::Failback => "failback",
+        RoleChange::Drill => "switchover drill",
+        RoleChange::Failover => "failover",
+        RoleChange::ForcedFailover => "forced failover",
+        RoleChange::Cancel => "cancellation",
+        RoleChange::ForcedCancel => "forced cancellation",
+    }
 }
 
 /// Authorizes an order, runs it, and records its outcome in the audit log under an operation and a
@@ -154,7 +168,7 @@ async fn administer<'a, T>(
     let entry = state.service.administer(context, operation, subject).await?;
     let Some(sites) = &state.sites else {
         entry.refused(&"this node has no archive");
-        return Err(no_archive());
+        return Err(Problem::no_archive());
     };
     match order(sites).await {
         Ok(done) => {

@@ -13,7 +13,8 @@ use mainstay_service::{
 };
 
 use crate::{
-    extract::{Context, Json, LargeJson, NoQuery, StoreResult},
+    extract::{Context, Json, NoQuery, StoreResult},
+    large_json::LargeJson,
     problem::Problem,
     response::ResponseRevision,
     state::SharedState,
@@ -44,12 +45,13 @@ pub(super) async fn get(
 /// `POST /v1/cluster/import`.
 pub(super) async fn post(
     State(state): State<SharedState>,
-    Context(context): Context,
+    Context(mut context): Context,
     _: NoQuery,
     body: LargeJson<ImportRequest>,
 ) -> StoreResult<ImportProgress> {
     state.service.authorize(&context, "import", Access::Administer).await?;
-    let ImportRequest(step) = body.read(&state, (BODY_BYTES_MAX, LISTS), too_large).await?;
+    let ImportRequest(step) =
+        body.read(&state, &mut context, (BODY_BYTES_MAX, LISTS), too_large).await?;
     let written = state.service.import(&context, step).await?;
     let (keys, leases) = written.outcome;
     let content = ImportProgress { revision: written.revision, keys, leases };

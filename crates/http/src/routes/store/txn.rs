@@ -1,15 +1,17 @@
 //! `POST /v1/txn`: transactions as JSON.
 
 use axum::extract::State;
-use mainstay_api::{TxnForm, TxnResponse};
-use mainstay_kv::{ENVELOPE_BYTES_MAX, Txn};
+use bytes::Bytes;
+use mainstay_api::{TxnForm, TxnResponse, Understood};
+use mainstay_kv::{ENVELOPE_BYTES_MAX, KeyRange, Operation, Txn, text};
 use mainstay_service::{
-    Access,
+    Access, Consistency, LockGuard, RequestContext, Service, TxnResult,
     request_limits::{ListLimitError, ListLimits},
 };
 
 use crate::{
-    extract::{Context, Json, LargeJson, Query, StoreResult, lock::IfLock, query::ReadQuery},
+    extract::{Context, Json, Query, StoreResult, lock::IfLock, query::ReadQuery},
+    large_json::LargeJson,
     problem::Problem,
     response::ResponseRevision,
     state::SharedState,
@@ -22,27 +24,60 @@ const BODY_BYTES_MAX: usize = ENVELOPE_BYTES_MAX / 3 * 4 + 1024 * 1024;
 pub(super) async fn post(
     State(state): State<SharedState>,
     IfLock(guard): IfLock,
-    Context(context): Context,
+    Context(mut context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     body: LargeJson<TxnForm>,
-) -> StoreResult<TxnResponse> {
+) -> StoreResult<Understood<TxnResponse>> {
     // Every user has this access; the permissions for the keys are checked when they are known.
     state.service.authorize(&context, "txn", Access::Status).await?;
     let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&state.service.settings()));
-    let txn = Txn::try_from(body.read(&state, limits, too_large).await?)
+    let txn = Txn::try_from(body.read(&state, &mut context, limits, too_large).await?)
         .map_err(|malformed| Problem::bad_request("bad_request", malformed.to_string()))?;
     if let Some(key) = txn.changed_twice() {
         return Err(changed_twice(key));
     }
+    let (mut deleted, mut written) = (Vec::new(), Vec::new());
+    add_changed_keys(&txn, &mut deleted, &mut written);
+    let (at, done) = run(&state.service, &context, consistency.into(), guard, txn).await?;
+    let response = TxnResponse { revision: done.revision, outcome: done.outcome };
+    let keys = deleted.iter().map(|range| &range.start).chain(&written).map(|key| &key[..]);
+    Ok((at, Json(Understood::new(response, describe_deletions(&deleted), keys))))
+}
+
+/// Runs a transaction, if there is no `guard` or that holds its lock.
+pub(super) async fn run(
+    service: &Service,
+    context: &RequestContext,
+    consistency: Consistency,
+    guard: Option<Box<LockGuard>>,
+    txn: Txn,
+) -> Result<(ResponseRevision, TxnResult), Problem> {
     let done = match guard {
-        None => state.service.txn(&context, consistency.into(), txn).await?,
-        Some(guard) => state.service.guarded_txn(&context, consistency.into(), &guard, txn).await?,
+        None => service.txn(context, consistency, txn).await?,
+        Some(guard) => service.guarded_txn(context, consistency, &guard, txn).await?,
     };
     let at = ResponseRevision {
         repeated: done.repeated,
         ..ResponseRevision::new(done.revision, done.freshness)
     };
-    Ok((at, Json(TxnResponse { revision: done.revision, outcome: done.outcome })))
+    Ok((at, done))
+}
+
+/// Adds the ranges that either branch of `txn` deletes, and the keys that it writes.
+fn add_changed_keys(txn: &Txn, deleted: &mut Vec<KeyRange>, written: &mut Vec<Bytes>) {
+    for operation in txn.success.iter().chain(&txn.failure) {
+        match operation {
+            Operation::Delete(delete) => deleted.push(delete.range.clone()),
+            Operation::Put(put) => written.push(put.key.clone()),
+            Operation::Txn(nested) => add_changed_keys(nested, deleted, written),
+            Operation::Range(_) => {}
+        }
+    }
+}
+
+fn describe_deletions(ranges: &[KeyRange]) -> Option<String> {
+    let named = text::list(ranges.iter().map(text::keys));
+    (!ranges.is_empty()).then(|| format!("delete {named}"))
 }
 
 fn too_large(excess: ListLimitError) -> Problem {

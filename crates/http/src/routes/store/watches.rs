@@ -2,39 +2,36 @@
 //!
 //! Each message has the events of one revision, and its id is that revision. So browsers and other
 //! clients resume by themselves after reconnecting. `initial_state` reads the keys with which a
-//! watch may begin, and `event_writer` writes the messages.
+//! watch may begin, `position` where it resumes, and `event_writer` writes the messages.
 
 mod event_writer;
 mod initial_state;
+pub(crate) mod position;
 
 use std::time::Duration;
 
-use axum::extract::{FromRequestParts, State};
+use axum::{extract::State, response::AppendHeaders};
 use futures_util::{StreamExt as _, stream};
-use http::{HeaderName, header::CACHE_CONTROL, request::Parts};
-use mainstay_kv::{KeyRange, RangeEnd};
+use http::{HeaderName, Uri};
+use mainstay_kv::{KeyRange, RangeEnd, Store};
 use mainstay_service::{Access, Consistency, Freshness, LeaderContact, WatchRequest};
 use mainstay_world::{Instant, PollWhenWoken};
 use serde::Deserialize;
 
-use self::{event_writer::EventWriter, initial_state::InitialPages};
+use self::{
+    event_writer::{EventOptions, EventWriter},
+    initial_state::InitialPages,
+    position::{HISTORY_ID, Resumption, settled_history},
+};
 use crate::{
     extract::{
-        Context, Query, context,
+        Context, Query,
         query::{self, Base64Bytes, BoundedNumber, RawBytes},
     },
     problem::Problem,
-    response::{EventStream, ResponseRevision},
+    response::{EventStream, ResponseRevision, UNBUFFERED},
     state::SharedState,
 };
-
-const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-
-/// The second header keeps nginx from holding events back until its buffer is full.
-static UNBUFFERED: Headers =
-    [(CACHE_CONTROL, "no-store"), (HeaderName::from_static("x-accel-buffering"), "no")];
-
-type Headers = [(HeaderName, &'static str); 2];
 
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -74,25 +71,16 @@ enum WatchEventFilter {
     NoDelete,
 }
 
-/// The last revision that a reconnecting watcher received; browsers send it by themselves.
-pub(crate) struct LastEventId(Option<u64>);
-
-impl<S: Sync> FromRequestParts<S> for LastEventId {
-    type Rejection = Problem;
-
-    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        let id = context::only(&head.headers, &LAST_EVENT_ID)?;
-        id.map(|id| context::number("Last-Event-ID", id)).transpose().map(Self)
-    }
-}
-
 /// `GET /v1/watch`.
 pub(super) async fn get(
     State(state): State<SharedState>,
     Context(context): Context,
     Query(query): Query<WatchQuery>,
-    LastEventId(last): LastEventId,
-) -> Result<(ResponseRevision, Headers, EventStream), Problem> {
+    uri: Uri,
+    resumption: Resumption,
+) -> Result<(ResponseRevision, AppendHeaders<Vec<(HeaderName, String)>>, EventStream), Problem> {
+    let (last, is_event_source) = (resumption.last_revision, resumption.is_event_source);
+    let keeps_view = is_event_source && query.initial;
     if query.initial && query.from_revision.is_some() {
         return Err(Problem::bad_parameter("initial", "and \"from_revision\" exclude each other"));
     }
@@ -117,6 +105,12 @@ pub(super) async fn get(
     if let Some(plus) = plus.filter(|_plus| from_now) {
         plus.check(service, &context, consistency, 0).await?;
     }
+    let consensus = authorized.consensus();
+    // After a restore the old revisions are compacted, which the watch reports by itself.
+    let is_replaced = !has_initial
+        && !from_now
+        && resumption.is_of_other_history(consensus)?
+        && wanted.from_revision >= authorized.store(Store::compact_revision);
     let mut initial = None;
     if has_initial {
         let pages =
@@ -126,19 +120,31 @@ pub(super) async fn get(
     }
     let watch = service.watch(&context, wanted)?;
     // The header has the revision after which a watch without a start revision begins.
-    let revision = if from_now {
-        watch.from_revision() - 1
-    } else {
-        authorized.store(mainstay_kv::Store::revision)
-    };
+    let revision =
+        if from_now { watch.from_revision() - 1 } else { authorized.store(Store::revision) };
     // The first events can be as stale as this node.
-    let freshness = Freshness::Stale(authorized.consensus().staleness());
+    let freshness = Freshness::Stale(consensus.staleness());
     // Clients resume elsewhere after a stream that ends without a last event.
     let damaged = PollWhenWoken::new(state.service.store_damaged());
-    let writer = EventWriter::new(service.clone(), watch, initial, previous, consistency, once);
+    let form = EventOptions {
+        previous,
+        consistency,
+        once,
+        as_text: query::switch(&uri, "text")?,
+        view_of: keeps_view.then(|| consensus.clone()),
+    };
+    let mut writer = EventWriter::new(service.clone(), watch, initial, form);
+    if is_replaced {
+        writer.end_as_replaced();
+    } else if is_event_source && (keeps_view || from_now) && !has_initial {
+        writer.begin_with_position();
+    }
+    let history = settled_history(consensus).map(|id| (HISTORY_ID, id.to_string()));
+    let headers = UNBUFFERED.iter().map(|(name, value)| (name.clone(), (*value).to_owned()));
+    let headers = AppendHeaders(headers.chain(history).collect());
     let parts = stream::unfold(Box::new(writer), async |mut it| Some((it.next_part().await?, it)));
     let events = EventStream(parts.take_until(damaged).boxed());
-    Ok((ResponseRevision::new(revision, freshness), UNBUFFERED.clone(), events))
+    Ok((ResponseRevision::new(revision, freshness), headers, events))
 }
 
 fn watch_request(query: WatchQuery, last_event: Option<u64>) -> Result<WatchRequest, Problem> {

@@ -38,6 +38,7 @@ impl InitialPages {
     }
 
     pub(super) async fn next(&mut self, service: &Service) -> Result<InitialState, ServiceError> {
+        let is_first = self.first.is_some();
         let page = match self.first.take() {
             Some(page) => page,
             None => {
@@ -54,7 +55,7 @@ impl InitialPages {
         let put =
             |pair| EventForm::new(&Event { kind: EventKind::Put, pair, previous: None }, false);
         let mut state = InitialState::default();
-        (state.revision, state.more) = (self.revision(), page.more);
+        (state.revision, state.first, state.more) = (self.revision(), is_first, page.more);
         state.events = page.pairs.into_iter().map(put).collect();
         Ok(state)
     }

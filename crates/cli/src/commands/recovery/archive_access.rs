@@ -1,0 +1,124 @@
+//! Decides who reads the cluster's own archive for a command: this machine, or a node.
+//!
+//! This machine does if it can, because that takes nothing from the nodes and needs no role. An
+//! operator's laptop often has neither the mount, the credentials nor the key, which the nodes have.
+
+use std::{pin::pin, time::Duration};
+
+use anyhow::Context as _;
+use mainstay_client::{Backup, Client};
+use mainstay_disaster_recovery::{
+    Archive, ArchiveContents, CLEAR_ENTRY, ClusterName, EncryptionKeys, RestoreSource,
+};
+use mainstay_world::timeout;
+
+use crate::{
+    exit::{CommandRefused, UsageError},
+    output::{Output, error_report::note},
+};
+
+/// How long this machine tries to list the archive before a node is asked instead.
+const LISTING_MAX: Duration = Duration::from_secs(10);
+
+/// Who reads the archive.
+pub(super) enum ArchiveAccess {
+    /// This machine.
+    Direct(ArchiveContents),
+    /// A node, through the routes below `/v1/backup`.
+    Node,
+}
+
+impl ArchiveAccess {
+    /// The access to the archive of the cluster, or to that of `cluster` in the same store.
+    pub(super) async fn of_cluster(
+        client: &Client,
+        cluster: Option<ClusterName>,
+        keys: &EncryptionKeys,
+        output: Output,
+    ) -> anyhow::Result<Self> {
+        let backup = client.backup().await;
+        let backup = backup
+            .context("the cluster cannot say where its archive is; name it with --from")?
+            .value;
+        let url = url_of(&backup)?;
+        if cluster.is_some() {
+            return Self::named(&url, cluster, keys).await;
+        }
+        let mut opening = pin!(open(&url, Some(backup.cluster_id.into()), keys));
+        let is_encrypted = backup.keys.first().is_some_and(|writing| writing != CLEAR_ENTRY);
+        let opened =
+            if is_encrypted { None } else { timeout(LISTING_MAX, &mut opening).await.ok() };
+        // Whoever gives a key wants to know that this key works, which a node cannot tell.
+        let has_key = keys.names().iter().any(|name| name != CLEAR_ENTRY);
+        // A node that is too old for jobs, or a user without the role root, leaves only this machine.
+        if !has_key && !matches!(opened, Some(Ok(_))) && client.jobs().await.is_ok() {
+            note("this machine cannot read the archive, so a node of the cluster reads it", output);
+            return Ok(Self::Node);
+        }
+        let first = match opened {
+            Some(opened) => opened?,
+            None => opening.await?,
+        };
+        let current_chain = backup.chain.and_then(|name| u64::from_str_radix(&name, 16).ok());
+        Ok(Self::Direct(ArchiveContents { first, current_chain }))
+    }
+
+    /// The direct access to the archive at `url`.
+    pub(super) async fn named(
+        url: &str,
+        cluster: Option<ClusterName>,
+        keys: &EncryptionKeys,
+    ) -> anyhow::Result<Self> {
+        Ok(Self::Direct(ArchiveContents {
+            first: open(url, cluster, keys).await?,
+            current_chain: None,
+        }))
+    }
+}
+
+async fn open(
+    url: &str,
+    cluster: Option<ClusterName>,
+    keys: &EncryptionKeys,
+) -> anyhow::Result<Archive> {
+    match RestoreSource::find(url, cluster, keys).await? {
+        RestoreSource::Archive(archive) => Ok(archive),
+        RestoreSource::File(path) => {
+            let why = format!("{} is a file; --from is the URL of an archive", path.display());
+            Err(UsageError(why).into())
+        }
+    }
+}
+
+/// The whole URL of the cluster's archive.
+fn url_of(backup: &Backup) -> Result<String, CommandRefused> {
+    match (&backup.url, &backup.archive) {
+        (Some(url), _) => Ok(url.clone()),
+        (None, Some(place)) if place.starts_with("file://") => Ok(place.clone()),
+        // Without its endpoint, signed requests would go to another service.
+        (None, Some(place)) => Err(CommandRefused(format!(
+            "the cluster archives to {place}, and this node is too old to tell the settings of that \
+             URL, such as its endpoint; give the whole URL with --from"
+        ))),
+        (None, None) => {
+            Err(CommandRefused("this cluster has no archive; name one with --from".to_owned()))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bucket_is_not_opened_without_its_settings() {
+        let url = |archive: &str, url: Option<&str>| {
+            let (archive, url) = (Some(archive.to_owned()), url.map(str::to_owned));
+            url_of(&Backup { archive, url, ..Backup::default() }).map_err(|refusal| refusal.0)
+        };
+        let whole = "s3://bucket/path?endpoint=http://127.0.0.1:9000";
+        assert_eq!(url("s3://bucket/path", Some(whole)).as_deref(), Ok(whole));
+        assert_eq!(url("file:///backup", None).as_deref(), Ok("file:///backup"));
+        assert!(url("s3://bucket/path", None).is_err_and(|why| why.contains("--from")));
+    }
+}

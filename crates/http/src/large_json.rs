@@ -1,0 +1,71 @@
+//! The JSON body of a transaction or an import, which is read only once its client is authorized.
+
+use std::{
+    marker::PhantomData,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
+
+use axum::{
+    body::Body,
+    extract::{FromRequest, Request},
+};
+use http::{HeaderMap, Uri};
+use mainstay_service::{
+    RequestContext,
+    request_limits::{ListLimitError, ListLimits},
+};
+use serde::de::DeserializeOwned;
+
+use crate::{
+    extract::{json, query},
+    misplaced_input,
+    problem::Problem,
+    route_table::Route,
+    state::AppState,
+};
+
+/// A request body that may be large. The handler reads it once the client is authorized.
+pub(crate) struct LargeJson<T>(Body, LargeBody, PhantomData<fn() -> T>);
+
+/// What `route_layer` leaves to [`LargeJson`], because it does not read such a body itself.
+#[derive(Clone)]
+pub(crate) struct LargeBody {
+    pub(crate) route: &'static Route,
+    pub(crate) uri: Uri,
+    /// Set if the body asks for a dry run.
+    pub(crate) dry_run: Arc<AtomicBool>,
+}
+
+impl<T, S: Sync> FromRequest<S> for LargeJson<T> {
+    type Rejection = Problem;
+
+    async fn from_request(mut request: Request, _state: &S) -> Result<Self, Problem> {
+        let large = request.extensions_mut().remove().expect("the route declares a large body");
+        Ok(Self(request.into_body(), large, PhantomData))
+    }
+}
+
+impl<T: DeserializeOwned> LargeJson<T> {
+    /// Reads the body within the limits for its bytes and its lists. `refusal` makes the error for
+    /// the latter. If the body asks for a dry run, `context` becomes one.
+    pub(crate) async fn read(
+        self,
+        state: &AppState,
+        context: &mut RequestContext,
+        limits: (usize, ListLimits),
+        refusal: fn(ListLimitError) -> Problem,
+    ) -> Result<T, Problem> {
+        let Self(body, LargeBody { route, mut uri, dry_run }, _type) = self;
+        let body = state.port.bodies.read_json(body, limits, refusal).await?;
+        // A parameter in the body is an unknown field, so only a body that fails is searched for one.
+        json::parse(&body).or_else(|_malformed| {
+            let rest = misplaced_input::take_from_body(route, &mut uri, &HeaderMap::new(), body)?;
+            context.dry_run = query::switch(&uri, "dry_run")?;
+            dry_run.store(context.dry_run, Ordering::Relaxed);
+            json::parse(&rest)
+        })
+    }
+}

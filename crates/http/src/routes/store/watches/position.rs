@@ -1,0 +1,82 @@
+//! Where a watch resumes, and whether that is in this cluster's history.
+//!
+//! A cluster that was wiped and created again counts its revisions from 1, so they name other writes
+//! than before. A watch that resumes can therefore say which history its revision belongs to: with the
+//! header `Last-History-ID`, or with an event id of the form `REVISION@HISTORY`.
+
+use axum::extract::FromRequestParts;
+use http::{HeaderName, request::Parts};
+use mainstay_consensus::Consensus;
+use mainstay_disaster_recovery::history_id;
+
+use crate::{event_source::is_event_source, extract::context, problem::Problem};
+
+/// The header of a response that names its history.
+pub(super) const HISTORY_ID: HeaderName = HeaderName::from_static("mainstay-history-id");
+
+const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+const LAST_HISTORY_ID: HeaderName = HeaderName::from_static("last-history-id");
+
+/// From this replicated format on, every member accepts an event id that names a history.
+const HISTORY_IN_ID_FORMAT: u64 = 7;
+
+/// What the headers of a watch say about its client.
+pub(crate) struct Resumption {
+    /// The last revision that it has received.
+    pub(super) last_revision: Option<u64>,
+    /// The history that its revisions belong to.
+    history_id: Option<u64>,
+    pub(super) is_event_source: bool,
+}
+
+impl<S: Sync> FromRequestParts<S> for Resumption {
+    type Rejection = Problem;
+
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
+        let id = context::only(&head.headers, &LAST_EVENT_ID)?.filter(|id| !id.is_empty());
+        let malformed = || Problem::bad_header("Last-Event-ID", "is not a whole number");
+        let id =
+            id.map(|id| id.to_str().ok().and_then(parse_id).ok_or_else(malformed)).transpose()?;
+        let history = context::only(&head.headers, &LAST_HISTORY_ID)?;
+        let history = history.map(|id| context::number("Last-History-ID", id)).transpose()?;
+        Ok(Self {
+            last_revision: id.map(|(revision, _history)| revision),
+            history_id: history.or(id.and_then(|(_revision, history)| history)),
+            is_event_source: is_event_source(&head.uri, &head.headers),
+        })
+    }
+}
+
+impl Resumption {
+    /// Whether the client's revisions are those of another history.
+    pub(super) fn is_of_other_history(&self, consensus: &Consensus) -> Result<bool, Problem> {
+        if self.history_id.is_none_or(|known| known == history_id(consensus)) {
+            return Ok(false);
+        }
+        let detail = "this node cannot tell yet whether it continues the history of that watch; ask \
+                      another node, or retry";
+        settled_history(consensus)
+            .map(|_other| true)
+            .ok_or(Problem::unavailable("not_ready", detail))
+    }
+}
+
+/// The id of this cluster's history; `None` while the cluster may still become the standby of another.
+pub(super) fn settled_history(consensus: &Consensus) -> Option<u64> {
+    let is_settled = consensus.site().chain.id != 0 || consensus.is_site_open();
+    Some(history_id(consensus)).filter(|id| is_settled && *id != 0)
+}
+
+/// The history to name in event ids; `None` while a member of an earlier release would reject them.
+pub(super) fn history_for_ids(consensus: &Consensus) -> Option<u64> {
+    let format = consensus.read(|store| store.settings().format);
+    (format >= HISTORY_IN_ID_FORMAT).then(|| settled_history(consensus))?
+}
+
+/// The revision in an event id, and its history.
+fn parse_id(id: &str) -> Option<(u64, Option<u64>)> {
+    match id.split_once('@') {
+        Some((revision, history)) => Some((revision.parse().ok()?, Some(history.parse().ok()?))),
+        None => Some((id.parse().ok()?, None)),
+    }
+}
