@@ -3,7 +3,7 @@
 #
 #   PATH="$(scripts/install-test-tools.sh):$PATH" cargo test --workspace
 #
-# Its arguments name what to install, by default the first seven:
+# Its arguments name what to install, by default the first eight:
 #
 #   etcd           with etcdctl: Debian's packages, extracted below the target directory, so no
 #                  service is started
@@ -13,10 +13,12 @@
 #   haproxy        the same, with the libraries that it needs
 #   promtool       from Debian's package of Prometheus, extracted as that of etcd
 #   openapi        a generator of clients, in a Python environment as moto
+#   node           Node.js from conda-forge, below the target directory; this needs micromamba
 #   kubernetes     its servers, kubeadm, kubectl and Helm: the packages of conda-forge, below the
 #                  target directory; this needs micromamba
 #   manual         mdbook and lychee for scripts/manual.sh, in the same way
-#   linters        shellcheck, ruff and mypy for scripts/lint-scripts.sh, in the same way
+#   linters        shellcheck, ruff and mypy for scripts/lint-scripts.sh, in the same way; and ESLint
+#                  and TypeScript from npm, at the versions in scripts/javascript/package.json
 #
 # Except for those in Python, a program in PATH is used as it is. If one cannot be installed, the script still
 # installs the others, and then fails.
@@ -119,11 +121,24 @@ install_manual() {
   from_conda_forge manual "mdbook lychee" mdbook=0.5.2 lychee=0.23.0
 }
 
-install_linters() {
-  from_conda_forge linters "shellcheck ruff mypy" shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0
+install_node() {
+  from_conda_forge node "node npm" nodejs=22
 }
 
-(($#)) || set -- etcd moto chromedriver nginx haproxy promtool openapi
+install_javascript_linters() {
+  local prefix=$tools/javascript
+  [[ -x "$tools/bin/eslint" ]] && cmp --silent scripts/javascript/package.json "$prefix/package.json" && return
+  mkdir -p "$prefix" && cp scripts/javascript/package.json "$prefix" &&
+    timeout 600 npm install --prefix "$prefix" --silent --ignore-scripts --no-audit --no-fund &&
+    ln -sf "$prefix"/node_modules/.bin/{eslint,tsc} "$tools/bin"
+}
+
+install_linters() {
+  from_conda_forge linters "shellcheck ruff mypy" shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0 &&
+    install_node && install_javascript_linters
+}
+
+(($#)) || set -- etcd moto chromedriver nginx haproxy promtool openapi node
 missing=()
 for name; do "install_$name" || missing+=("$name"); done
 if ((${#missing[@]})); then

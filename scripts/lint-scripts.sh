@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Lints every script that scripts/unlinted.txt does not list: shell with shellcheck, and Python with
-# ruff and, outside tests/, with mypy. `scripts/install-test-tools.sh linters` installs the three.
+# ruff and, outside tests/, with mypy. JavaScript modules are checked with ESLint and TypeScript.
+# `scripts/install-test-tools.sh linters` installs all of them.
 
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-shell=() python=() typed=()
+shell=() python=() typed=() javascript=()
 files=$(git ls-files --cached --others --exclude-standard | grep -vxFf scripts/unlinted.txt)
 while IFS= read -r file; do
   [[ -f $file ]] || continue
@@ -16,6 +17,8 @@ while IFS= read -r file; do
   elif [[ $file == *.py || $first_line == '#!'*python* ]]; then
     python+=("$file")
     [[ $file == tests/* ]] || typed+=("$file")
+  elif [[ $file == *.mjs ]]; then
+    javascript+=("$file")
   fi
 done <<<"$files"
 
@@ -25,4 +28,8 @@ shellcheck --external-sources "${shell[@]}"
 for file in "${typed[@]}"; do
   mypy --strict --follow-imports silent --cache-dir "${CARGO_TARGET_DIR:-target}/mypy" "$file"
 done
-echo "linted ${#shell[@]} shell scripts and ${#python[@]} Python scripts"
+modules=${CARGO_TARGET_DIR:-target}/tools/javascript/node_modules
+NODE_PATH=$(realpath "$modules") eslint --config scripts/javascript/eslint.config.cjs "${javascript[@]}"
+tsc --noEmit --allowJs --checkJs --strict --skipLibCheck --module nodenext --target es2023 --lib es2023 \
+  --typeRoots "$modules/@types" --types node "${javascript[@]}"
+echo "linted ${#shell[@]} shell scripts, ${#python[@]} Python scripts and ${#javascript[@]} JavaScript modules"

@@ -3,9 +3,12 @@
 pub(crate) mod curl;
 pub(crate) mod enforced_settings;
 pub(crate) mod etcd;
+mod event_source;
 pub(crate) mod exactly_once;
+mod example_clients;
 mod generated_client;
 pub(crate) mod invalid_requests;
+mod jobs;
 pub(crate) mod large_responses;
 pub(crate) mod leases;
 pub(crate) mod listeners;

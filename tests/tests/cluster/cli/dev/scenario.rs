@@ -7,7 +7,7 @@ use mainstay_tests::{CommandLine, CommandOutput, cluster_permit, until};
 use crate::PROGRAM;
 
 /// Plays the scenario `text` beside `command`.
-async fn play(text: &str, command: &[&str]) -> CommandOutput {
+pub(crate) async fn play(text: &str, command: &[&str]) -> CommandOutput {
     let _permit = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
     let [file, data] =
