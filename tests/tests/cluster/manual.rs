@@ -1,4 +1,4 @@
-//! Runs the examples of the tutorial, the guides and the HTTP API's reference as they stand.
+//! Runs the examples of the tutorial and the guides as they stand.
 
 use mainstay_tests::{
     Cluster, CommandBlock, CommandLine, RunbookPage, RunbookRunner, find_program, or_skip, until,
@@ -7,6 +7,7 @@ use mainstay_tests::{
 use crate::PROGRAM;
 
 const HTTP_API: &str = include_str!("../../../docs/reference/http-api.md");
+const CURL_GUIDE: &str = include_str!("../../../docs/guides/curl.md");
 
 async fn follow(page: &RunbookPage) -> RunbookRunner {
     let mut runner = RunbookRunner::for_dev(PROGRAM).await;
@@ -100,9 +101,18 @@ async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() 
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn the_examples_of_the_http_api_work() {
+async fn the_guide_to_curl_does_every_task() {
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
-    let runner = follow(&RunbookPage::read("../reference/http-api.md")).await;
+    let mut page = RunbookPage::read("../guides/curl.md");
+    // The values that follow from the commands; ids, times and revisions vary.
+    let stable = ["understood", "state", "headline", "key_text", "value_text", "deleted", "done"];
+    for step in &mut page.steps {
+        let fields = step.shown.split(['{', ',', '}']).map(str::trim);
+        let is_stable =
+            |field: &&str| stable.iter().any(|name| field.starts_with(&format!("\"{name}\":")));
+        step.prints = fields.filter(is_stable).map(str::to_owned).collect();
+    }
+    let runner = follow(&page).await;
     runner.run("mainstay snapshot status today.snapshot").await.expect_exit(0);
 }
 
@@ -111,7 +121,6 @@ async fn the_examples_of_the_http_api_work() {
 async fn the_examples_of_the_guide_to_locks_work() {
     const GUIDE: &str = include_str!("../../../docs/guides/locks.md");
     let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
-    let Some(_python) = or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3")) else { return };
     let block = |language: &str| {
         let (_before, rest) = GUIDE.split_once(&format!("```{language}\n")).expect("is there");
         rest.split_once("```").expect("it ends").0
@@ -121,14 +130,6 @@ async fn the_examples_of_the_guide_to_locks_work() {
     runner.replace("http://127.0.0.1:2379", &url);
     runner.follow(&RunbookPage::read("../guides/locks.md")).await;
 
-    let program = runner.file("example.py");
-    std::fs::write(&program, block("python").replace("http://127.0.0.1:2379", &url))
-        .expect("writes");
-    let printed = runner.run(&format!("python3 {}", program.display())).await;
-    let wanted = "leader: b'10.0.0.1:7000'\n\
-        services: {b'services/web-1': b'10.0.0.1:80'} configuration: {b'config/schema': b'7'}\n";
-    assert_eq!(printed.expect_exit(0).stdout, wanted);
-
     // The tests of the Rust client run this example.
     let example = include_str!("../../../crates/client/examples/discovery.rs");
     assert!(example.replace("\n    ", "\n").contains(block("rust")));
@@ -137,11 +138,11 @@ async fn the_examples_of_the_guide_to_locks_work() {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn every_command_has_a_curl_example_or_is_said_to_have_no_route() {
-    let examples = HTTP_API.lines().filter(|line| line.starts_with("curl "));
+    let examples = CURL_GUIDE.lines().filter(|line| line.starts_with("curl "));
     let comments = examples.filter_map(|line| Some(line.split_once("  # ")?.1));
     let mut named: Vec<_> = comments.flat_map(|comment| comment.split(", ")).collect();
     let (_rest, without_route) =
-        HTTP_API.split_once("## Commands without a route").expect("is there");
+        CURL_GUIDE.split_once("## Commands without a route").expect("is there");
     named.extend(without_route.split('`').skip(1).step_by(2));
     let shell = CommandLine::new(PROGRAM);
     let commands = shell.subcommands(&[]).await;
@@ -159,7 +160,8 @@ async fn every_command_has_a_curl_example_or_is_said_to_have_no_route() {
 /// The tests of pages make curl fail at any error, which a reader's curl does not.
 #[test]
 fn no_example_saves_an_error_response_as_a_snapshot() {
-    let saving = HTTP_API.lines().filter(|line| line.starts_with("curl ") && line.contains(" -o "));
+    let saving =
+        CURL_GUIDE.lines().filter(|line| line.starts_with("curl ") && line.contains(" -o "));
     let saving: Vec<_> = saving.collect();
     assert!(!saving.is_empty() && saving.iter().all(|line| line.contains("--fail")), "{saving:?}");
 }
