@@ -232,7 +232,7 @@ async fn plain_text_in_a_field_for_base64_fails_a_restore_of_keys_that_only_the_
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_verification_fails_if_the_newest_segment_is_gone() {
-    let mut cluster = archived(3, |directory| format!("{}/archive", directory.display())).await;
+    let mut cluster = with_archive(3).await;
     let leader = cluster.leader().await;
     let [kept, other] = cluster.others(leader)[..] else { panic!("three nodes") };
     for value in ["first", "second"] {
