@@ -23,9 +23,10 @@ export class Problem extends Error {
   }
 }
 
-/** @param {unknown} error @param {string} [exceptFor] */
-const isFinal = (error, exceptFor) =>
-  error instanceof Problem && !error.isTemporary && error.code !== exceptFor;
+const isFinal = (/** @type {unknown} */ error) => error instanceof Problem && !error.isTemporary;
+const LEASE_LOST = ["lease_not_found", "lock_lost", "acquisition_ended"];
+const ignoreLostLease = (/** @type {Problem} */ error) =>
+  isFinal(error) && !LEASE_LOST.includes(error.code) ? Promise.reject(error) : null;
 
 /** Calls are retried for `patienceMs`. If they fail even so, a write may have happened. */
 export class Client {
@@ -50,8 +51,7 @@ export class Client {
    * @param {{lease?: Lease, ifRevision?: string | number, ifLock?: Lock}} options
    */
   async put(key, value, { lease, ifRevision, ifLock } = {}) {
-    /** @type {Record<string, string>} */
-    const headers = ifLock ? { "Mainstay-If-Lock": ifLock.guard } : {};
+    const headers = Object.fromEntries(ifLock ? [["Mainstay-If-Lock", ifLock.guard]] : []);
     if (String(ifRevision) === "0") headers["If-None-Match"] = "*";
     else if (ifRevision) headers["If-Match"] = `"${ifRevision}"`;
     await this.call("PUT", `${pathOf(key)}&lease=${lease?.id ?? 0}`, value, headers);
@@ -87,12 +87,16 @@ export class Client {
    * Waits for a lock and runs `work`, which passes it to `put` and stops unless it is alive.
    * @template T @param {string} name @param {(lock: Lock) => Promise<T>} work
    */
-  withLock(name, work, { value = "", ttlMs = 10_000 } = {}) {
-    return this.withLease(async (lease) => {
-      const path = `locks/${quote(name)}?lease=${lease.id}&wait_ms=86400000&progress_ms=1000`;
-      const token = BigInt((await this.call("PUT", path, value, {}, Infinity)).token);
-      return work({ ...lease, token, guard: `${quote(name)}; token=${token}` });
-    }, ttlMs);
+  async withLock(name, work, { value = "", ttlMs = 10_000 } = {}) {
+    const path = `locks/${quote(name)}?wait_ms=86400000&progress_ms=1000&lease=`;
+    for (;;) { // If the lease ends during the wait, a new one joins the queue.
+      const done = await this.withLease(async (lease) => {
+        const held = await this.call("PUT", path + lease.id, value, {}, Infinity).catch(ignoreLostLease);
+        const guard = `${quote(name)}; token=${held?.token}`;
+        return held ? { result: await work({ ...lease, token: BigInt(held.token), guard }) } : null;
+      }, ttlMs);
+      if (done) return done.result;
+    }
   }
 
   /**
@@ -104,7 +108,7 @@ export class Client {
       await this.withLease(async (lease) => {
         await this.put(key, value, { lease });
         while (lease.isAlive() && !stop.aborted) await sleep(100);
-      }, ttlMs).catch((error) => isFinal(error, "lease_not_found") && Promise.reject(error));
+      }, ttlMs).catch(ignoreLostLease);
     }
   }
 
@@ -154,8 +158,7 @@ export class Client {
     }
   }
 
-  /** @param {number} failed */
-  async #moveOn(failed) {
+  async #moveOn(/** @type {number} */ failed) {
     this.node = (failed + 1) % this.endpoints.length;
     await sleep(50 + 200 * Math.random());
   }

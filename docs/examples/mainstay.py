@@ -1,5 +1,4 @@
 """A complete client for Mainstay in one file, for Python 3.10 or later. Copy it into your project.
-
 It retries at other nodes, applies each write once, renews leases, and keeps a view of a prefix.
 Keys and values are text. The manual explains it in "Clients for Python and JavaScript".
 """
@@ -63,11 +62,18 @@ class Client:
     @contextlib.contextmanager
     def lock(self, name: str, value: str = "", ttl: float = 10) -> Iterator["Lease"]:
         """Waits for a lock. Pass the result to `put` as `if_lock`, and stop unless it is alive."""
-        with Lease(self, ttl) as lease:
-            path = f"locks/{quote(name, '')}?lease={lease.id}&wait_ms=86400000&progress_ms=1000"
-            lease.token = int(self.call("PUT", path, value, patience=math.inf)["token"])
-            lease.guard = f"{quote(name, '')}; token={lease.token}"
-            yield lease
+        path = f"locks/{quote(name, '')}?wait_ms=86400000&progress_ms=1000&lease="
+        while True:  # If the lease ends during the wait, a new one joins the queue.
+            with Lease(self, ttl) as lease:
+                try:
+                    token = self.call("PUT", path + lease.id, value, patience=math.inf)["token"]
+                except Problem as error:
+                    if _is_final(error, "lease_not_found", "lock_lost", "acquisition_ended"):
+                        raise
+                    continue
+                lease.token, lease.guard = int(token), f"{quote(name, '')}; token={token}"
+                yield lease
+                return
 
     def register(self, key: str, value: str, stop: threading.Event, ttl: float = 10) -> None:
         """Keeps the key until `stop` is set, and writes it again whenever its lease has ended."""
@@ -91,7 +97,7 @@ class Client:
             node = self.node
             try:
                 with self._open(node, "GET", path, "", headers) as response:
-                    for name, data, event_id in _events(response):
+                    for name, data, fields in _events(response):
                         if data.get("first"):
                             view = {}
                         for event in data.get("events", []):
@@ -99,8 +105,7 @@ class Client:
                                 view[_text(event["key"])] = _text(event["value"])
                             else:
                                 view.pop(_text(event["key"]), None)
-                        if event_id is not None:
-                            headers["Last-Event-ID"] = event_id
+                        headers["Last-Event-ID"] = fields.get("id", headers["Last-Event-ID"])
                         if name in ("initial", "change") and not data.get("more"):
                             yield dict(view)
             except FAILURES as error:
@@ -136,8 +141,8 @@ class Client:
 
     def _open(self, node: int, method: str, path: str, body: str,
               headers: dict[str, str]) -> HTTPResponse:
-        url = f"{self.endpoints[node]}/v1/{path}"
-        request = Request(url, body.encode() or None, self.headers | headers, method=method)
+        url, headers = f"{self.endpoints[node]}/v1/{path}", self.headers | headers
+        request = Request(url, body.encode() or None, headers, method=method)
         try:
             response: HTTPResponse = urlopen(request, timeout=SILENCE, context=self.tls)
         except HTTPError as error:
@@ -151,8 +156,8 @@ class Lease(contextlib.AbstractContextManager["Lease"]):
 
     def __init__(self, client: Client, ttl: float) -> None:
         self.client, self.ttl, self.token, self.guard = client, ttl, 0, ""
-        self.ended = threading.Event()
-        self.valid_until = time.monotonic() + ttl  # from the request: its response may be late
+        # The time counts from the request, because its response may be late.
+        self.ended, self.valid_until = threading.Event(), time.monotonic() + ttl
         self.id: str = client.call("POST", "leases", json.dumps({"ttl_ms": int(ttl * 1000)}))["id"]
         threading.Thread(target=self._keep_alive, daemon=True).start()
 
@@ -182,13 +187,13 @@ def _text(encoded: str) -> str:
     return base64.b64decode(encoded).decode(errors="replace")
 
 
-def _events(response: HTTPResponse) -> Iterator[tuple[str, dict[str, Any], str | None]]:
-    """The name, the data and the id of each complete server-sent event."""
+def _events(response: HTTPResponse) -> Iterator[tuple[str, dict[str, Any], dict[str, str]]]:
+    """The name, the data and all fields of each complete server-sent event."""
     fields: dict[str, str] = {}
     for line in response:
         name, _, value = line.decode(errors="replace").partition(":")
         fields[name] = value.strip()
         if line == b"\n":
             if "data" in fields:
-                yield fields["event"], json.loads(fields["data"]), fields.get("id")
+                yield fields["event"], json.loads(fields["data"]), fields
             fields = {}

@@ -74,7 +74,10 @@ const [locked, compared] = await Promise.all([count(addUnderLock), count(addIfUn
 // The registration comes back after its lease was revoked.
 await waitForMember(true);
 for (const { lease } of (await main.call("GET", "kv?prefix=members/")).pairs) {
-  await main.call("DELETE", `leases/${lease}`);
+  // The last outage may have ended the lease just now.
+  await main.call("DELETE", `leases/${lease}`).catch((error) => {
+    if (error.code !== "lease_not_found") throw error;
+  });
 }
 await waitForMember(true);
 stop.abort();

@@ -69,7 +69,11 @@ with ThreadPoolExecutor(6) as pool:
         # The registration comes back after its lease was revoked.
         wait_for_member(main, True)
         for pair in main.call("GET", "kv?prefix=members/")["pairs"]:
-            main.call("DELETE", f"leases/{pair['lease']}")
+            try:
+                main.call("DELETE", f"leases/{pair['lease']}")
+            except Problem as problem:
+                # The last outage may have ended the lease just now.
+                assert problem.code == "lease_not_found", problem
         wait_for_member(main, True)
     finally:
         stop.set()
