@@ -18,6 +18,14 @@ impl Cluster {
         self.record_event(Some(node), EventKind::Started { incarnation });
     }
 
+    /// Starts a node again whose process has exited by itself, unless a fault keeps it down.
+    pub(crate) fn restart_if_exited(&mut self, node: u32) {
+        if self.up[at(node)] && self.ended(node).is_some() && !self.was_removed(node) {
+            self.kill(node);
+            self.start(node);
+        }
+    }
+
     /// Kills the process. Its page cache survives, and its peers see closed connections and a closed port.
     pub fn kill(&mut self, node: u32) {
         if !self.up[at(node)] {

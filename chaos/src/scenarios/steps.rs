@@ -99,6 +99,10 @@ impl<'a> Steps<'a> {
         // A node whose storage has failed is started again, as by a supervisor.
         let kill = step.fault.fails_a_call().then(|| driver.inject(Fault::Kill, &step.nodes));
         driver.end(id);
+        if step.fault == Fault::DiskFull {
+            // So is a node that could not start on the full disk.
+            step.nodes.iter().for_each(|node| driver.restart_if_exited(*node));
+        }
         driver.end(kill?);
         (failed_calls(driver, &step.nodes) == failed_before)
             .then_some("the disk got no such call; make it last longer")
