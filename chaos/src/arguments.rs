@@ -35,8 +35,12 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// List the scenarios and the bugs that can be planted
-    List,
+    /// List the built-in scenarios
+    List {
+        /// On a terminal, too, list all scenarios and the bugs that can be planted
+        #[arg(long)]
+        all: bool,
+    },
     /// Print a built-in scenario file, as a start for your own
     Show {
         /// The scenario, such as lost-zone or site-failover
@@ -70,7 +74,7 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "A..B", value_parser = seeds)]
     pub(crate) seeds: Option<SeedRange>,
     /// Start new runs for this time, such as 90s, 5m or 2h, and share it equally among the scenarios;
-    /// with random seeds unless --seeds is given
+    /// with new seeds unless --seeds is given. Each scenario that is named runs at least once
     #[arg(long = "for", value_name = "TIME", conflicts_with = "seed", value_parser = duration)]
     pub(crate) duration: Option<Duration>,
     /// Plant this bug in the node, to check that a violation is reported
@@ -95,6 +99,12 @@ pub(crate) struct RunArguments {
 }
 
 impl RunArguments {
+    /// Whether the scenario is named by itself, and not only through `all` or `long`.
+    pub(crate) fn names(&self, scenario: &AnyScenario) -> bool {
+        let is_it = |selection: &ScenarioSelection| matches!(&selection.0[..], [one] if one.name() == scenario.name());
+        scenario.file().is_some_and(|file| file.path.is_some()) || self.scenario.iter().any(is_it)
+    }
+
     /// The files and the built-in scenarios, each once.
     pub(crate) fn scenarios(&self) -> anyhow::Result<Vec<AnyScenario>> {
         let mut all = self.files.iter().map(|path| load(path)).collect::<Result<Vec<_>, _>>()?;
@@ -136,6 +146,7 @@ impl OneRun {
     pub(crate) fn plan(&self) -> anyhow::Result<RunPlan> {
         let file = self.file.as_deref().map(load).transpose()?;
         let scenario = file.or_else(|| self.scenario.clone()).context("name a scenario")?;
+        scenario.print_warnings();
         let planted = self.plant.map(|plant| plant.name);
         Ok(RunPlan { scenario, seed: self.seed, planted, log: false })
     }

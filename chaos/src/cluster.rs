@@ -71,6 +71,7 @@ pub(crate) use self::operator_actions::PendingCall;
 pub use self::repairs::RepairCounts;
 pub use self::spec::{ClusterSpec, SitesSpec};
 pub(crate) use self::spec::{SPARE_WITNESS, WITNESS, archive_keys, storage_options};
+pub(crate) use self::speeds::DrawnSpeeds;
 pub use crate::slowest_times::SlowestTimes;
 
 /// The host name of all clients.
@@ -162,6 +163,7 @@ impl Cluster {
             let mut record = record.lock();
             record.start_raft_checkers(spec.topology());
             record.slowest = spec.slowest;
+            record.timeline.names = spec.node_names();
             record.in_use =
                 (0..spec.nodes).filter(|node| spec.topology().serves_clients(*node)).collect();
         }

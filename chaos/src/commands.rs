@@ -1,5 +1,8 @@
 //! The commands of the program `chaos`.
 
+mod covered;
+mod list;
+mod progress;
 mod replay;
 mod report_files;
 mod run;
@@ -15,7 +18,6 @@ use clap::Parser as _;
 use crate::{
     arguments::{Arguments, Command},
     output,
-    planted_bugs::{PLANTED_BUGS, PlantedBug},
     scenarios::{self, AnyScenario},
     watchdog,
 };
@@ -28,7 +30,10 @@ pub fn main() -> ExitCode {
         return ExitCode::from(2);
     }
     let outcome = match Arguments::parse().command {
-        Command::List => list(),
+        Command::List { all } => {
+            list::list(all);
+            Ok(ExitCode::SUCCESS)
+        }
         Command::Show { scenario } => show(&scenario),
         Command::Run(arguments) => run::run(&arguments),
         Command::Replay(arguments) => replay::replay(&arguments),
@@ -42,23 +47,6 @@ pub fn main() -> ExitCode {
             ExitCode::from(2)
         }
     }
-}
-
-/// Prints the scenarios and the bugs that can be planted, with their summaries.
-#[expect(clippy::unnecessary_wraps, reason = "commands have one shape")]
-fn list() -> anyhow::Result<ExitCode> {
-    for scenario in scenarios::every() {
-        output::print_line(format_args!(
-            "scenario {}\n    {}",
-            scenario.name(),
-            scenario.summary()
-        ));
-    }
-    for plant in PLANTED_BUGS {
-        let PlantedBug { name, summary, scenario, .. } = plant;
-        output::print_line(format_args!("plant {name}\n    {summary}; {scenario} shows it"));
-    }
-    Ok(ExitCode::SUCCESS)
 }
 
 /// Prints a built-in file.

@@ -16,7 +16,9 @@ use crate::{
         DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftChecker, RaftNodeEvent,
         Topology, Violation, sites::RoleRecord, verdicts::Verdict,
     },
+    cluster::DrawnSpeeds,
     history::{Call, History, Operation, OperationId, Outcome, Response},
+    run::PlayedStep,
     slowest_times::SlowestTimes,
     timeline::{EventKind, Timeline, Voter},
 };
@@ -77,6 +79,12 @@ pub struct RunRecord {
     pub credentials: Option<Credentials>,
     /// When the steps of a scenario file began.
     pub(crate) steps_began_us: Option<u64>,
+    /// How long after the cluster was ready that was, in milliseconds.
+    pub(crate) start_delay_ms: u64,
+    /// The faults of those steps, in the order in which they began.
+    pub(crate) played: Vec<PlayedStep>,
+    /// The speeds that were drawn, in order of time.
+    pub(crate) speeds: Vec<DrawnSpeeds>,
     pub(crate) has_task_delays: bool,
     acknowledged: u64,
     newest_revision: u64,

@@ -4,6 +4,7 @@
 //! then the coverage. The page has no scripts, and all information in colours is also in text. Runs
 //! are added one at a time, and only the timelines that will be drawn are kept in memory.
 
+mod answer;
 mod coverage;
 mod failure_page;
 mod html;
@@ -24,7 +25,10 @@ use std::{
 use maud::{Markup, PreEscaped, html};
 
 pub(crate) use self::overview::counted;
-pub use self::summary::{RunJson, RunSummary, Wanted};
+pub use self::{
+    answer::Answer,
+    summary::{RunJson, RunSummary, Wanted},
+};
 
 /// The maximum number of failed runs with a timeline.
 const FAILING_PICTURES_MAX: usize = 8;

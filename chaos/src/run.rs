@@ -4,24 +4,28 @@
 //! In the second one all faults have ended, and within a time limit the nodes must agree, serve
 //! requests and have every acknowledged write.
 
+mod choices;
 mod measurements;
 
 use std::{
     collections::BTreeMap,
+    ops::RangeInclusive,
     sync::{Mutex, PoisonError},
 };
 
 use mainstay_kv::Store;
 use mainstay_node::Profile;
-use mainstay_scenario::Measurements;
+use mainstay_scenario::{Measure, Measurements};
 use mainstay_world::Rng;
 
+pub(crate) use self::choices::PlayedStep;
+pub use self::choices::{Choices, Strike};
 use crate::{
     checkers::{
         self, CheckerTolerances, Coverage, FinalState, Rule, Violation, durability::WriteLoss,
         recovery_time::FaultRecovery, verdicts,
     },
-    cluster::{Cluster, ClusterSpec, SlowestTimes},
+    cluster::{Cluster, ClusterSpec, DrawnSpeeds, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
     history::History,
     output,
@@ -82,7 +86,7 @@ impl RunPlan {
 
     /// The cluster and the clients of the run.
     pub(crate) fn draw(&self) -> (ClusterSpec, Workload) {
-        let (mut spec, workload) = self.scenario.draw(&mut Rng::derive(self.seed, "shape", 0));
+        let (mut spec, workload) = self.scenario.draw(self.seed);
         spec.planted = self.planted;
         // A planted bug is to be found with the seeds that its test names.
         spec.has_cold_values |=
@@ -102,8 +106,6 @@ impl RunPlan {
 pub struct RunReport {
     /// What was run.
     pub plan: RunPlan,
-    /// Where each node is; may be empty.
-    pub places: Vec<String>,
     /// The hash of all events.
     pub trace_hash: u128,
     /// The violations, ordered by time.
@@ -126,6 +128,14 @@ pub struct RunReport {
     pub measurements: Measurements,
     /// When the first write was acknowledged, or the steps of a file began.
     pub(crate) steps_began_us: u64,
+    /// How long after the cluster was ready the steps began, in milliseconds.
+    pub(crate) start_delay_ms: u64,
+    pub(crate) played: Vec<PlayedStep>,
+    /// When each measured value arose, where that is known.
+    pub(crate) periods_us: BTreeMap<Measure, RangeInclusive<u64>>,
+    /// With two sites: when a site became the primary, and which one.
+    pub(crate) primaries: Vec<(u64, u32)>,
+    pub(crate) speeds: Vec<DrawnSpeeds>,
     pub(crate) has_task_delays: bool,
 }
 
@@ -145,14 +155,14 @@ pub fn run(plan: RunPlan) -> RunReport {
     watchdog::run_begins(plan.replay_command(), &record);
     let control = ClientControl::default();
     let (spec, workload) = plan.draw();
-    let (bounds, places) = (bounds(&spec), spec.describe_places());
+    let bounds = bounds(&spec);
     let last = (0..spec.nodes + spec.spares).rfind(|node| spec.topology().serves_clients(*node));
     let host_count = last.map_or(0, |last| last + 1);
     let mut cluster = Cluster::new(seed, spec, trace.clone(), record.clone());
     let clients = (control.clone(), record.clone(), trace.clone());
     cluster.add_clients(workload::run(seed, workload, host_count, clients.0, clients.1, clients.2));
     let mut driver = ScenarioDriver::new(cluster, record.clone(), control);
-    let outcome = plan.scenario.play(&mut driver).and_then(|()| recover(&mut driver));
+    let outcome = plan.scenario.play(&mut driver, seed).and_then(|()| recover(&mut driver));
     if let Some(panic) = driver.panic_message() {
         violate(&record, driver.now_us(), Rule::NodePanicked, panic.to_owned());
     } else if !driver.is_over()
@@ -202,7 +212,7 @@ pub fn run(plan: RunPlan) -> RunReport {
     }
     RunReport {
         plan,
-        places,
+        primaries: record.roles.primaries(),
         trace_hash: trace.hash(),
         violations,
         coverage: results.coverage,
@@ -214,6 +224,10 @@ pub fn run(plan: RunPlan) -> RunReport {
         log: trace.log(),
         measurements: measured.values,
         steps_began_us: measured.from_us,
+        start_delay_ms: record.start_delay_ms,
+        played: record.played,
+        periods_us: measured.periods_us,
+        speeds: record.speeds,
         has_task_delays: record.has_task_delays,
     }
 }

@@ -47,6 +47,7 @@ use mainstay_world::Rng;
 use crate::{
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
+    output,
     workload::Workload,
 };
 
@@ -120,23 +121,32 @@ impl AnyScenario {
         }
     }
 
+    /// Prints the probable mistakes in its file to standard error.
+    pub(crate) fn print_warnings(&self) {
+        let Some(FileScenario { path: Some(path), file, .. }) = self.file() else { return };
+        for warning in &file.warnings {
+            output::print_error(format_args!("warning: {}, {warning}", path.display()));
+        }
+    }
+
     /// What its `[expect]` says.
     pub(crate) fn bounds(&self) -> Measurements {
         self.file().map(|scenario| scenario.file.bounds.clone()).unwrap_or_default()
     }
 
     /// Its cluster and its clients for one run.
-    pub(crate) fn draw(&self, rng: &mut Rng) -> (ClusterSpec, Workload) {
+    pub(crate) fn draw(&self, seed: u64) -> (ClusterSpec, Workload) {
+        let rng = &mut Rng::derive(seed, "shape", 0);
         match self {
             Self::Code(scenario) => ((scenario.spec)(rng), (scenario.workload)(rng)),
-            Self::File(scenario) => (scenario.spec(), scenario.workload()),
+            Self::File(scenario) => scenario.draw(seed),
         }
     }
 
-    pub(crate) fn play(&self, driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    pub(crate) fn play(&self, driver: &mut ScenarioDriver, seed: u64) -> Result<(), WaitTimeout> {
         match self {
             Self::Code(scenario) => (scenario.script)(driver),
-            Self::File(scenario) => scenario.play(driver),
+            Self::File(scenario) => scenario.play(driver, seed),
         }
     }
 }

@@ -20,11 +20,18 @@ const SIMPLIFICATION_SEEDS: u64 = 6;
 /// The longest time without a fault that is kept, in milliseconds.
 const GAP_MS: u64 = 500;
 
-/// Runs a file with seeds until one breaks the rule, and returns that seed. After the time limit, it
-/// returns `None` at once.
-pub(crate) trait Trial: FnMut(&ScenarioFile, &[u64]) -> Option<u64> {}
+/// A run of a candidate that has broken the rule.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Repeated {
+    pub(crate) seed: u64,
+    /// Whether every step of the candidate had an effect in it.
+    pub(crate) has_all_effects: bool,
+}
 
-impl<T: FnMut(&ScenarioFile, &[u64]) -> Option<u64>> Trial for T {}
+/// Runs a file with seeds until one breaks the rule. After the time limit, it returns `None` immediately.
+pub(crate) trait Trial: FnMut(&ScenarioFile, &[u64]) -> Option<Repeated> {}
+
+impl<T: FnMut(&ScenarioFile, &[u64]) -> Option<Repeated>> Trial for T {}
 
 struct Search<T> {
     trial: T,
@@ -32,6 +39,8 @@ struct Search<T> {
     seed: u64,
     /// Whether `best` has broken the rule with `seed`. The recording itself may not.
     is_confirmed: bool,
+    /// Whether every step of `best` had an effect in that run. No change may undo that.
+    has_all_effects: bool,
 }
 
 /// The smallest candidate that broke the rule, with its seed.
@@ -40,7 +49,8 @@ pub(crate) fn shrink(
     seed: u64,
     trial: impl Trial,
 ) -> Option<(Candidate, u64)> {
-    let mut search = Search { trial, best: recorded, seed, is_confirmed: false };
+    let mut search =
+        Search { trial, best: recorded, seed, is_confirmed: false, has_all_effects: false };
     for (seeds, faults_min) in EFFORTS {
         if search.is_confirmed && search.best.faults.len() < faults_min {
             break;
@@ -68,8 +78,11 @@ impl<T: Trial> Search<T> {
         let others = (seeds..).filter(|seed| *seed != self.seed);
         let all: Vec<_> =
             (0..seeds).zip([self.seed].into_iter().chain(others)).map(|it| it.1).collect();
-        let Some(seed) = (self.trial)(&candidate.file(), &all) else { return false };
-        (self.best, self.seed, self.is_confirmed) = (candidate, seed, true);
+        let repeated = (self.trial)(&candidate.file(), &all);
+        let repeated = repeated.filter(|run| run.has_all_effects || !self.has_all_effects);
+        let Some(Repeated { seed, has_all_effects }) = repeated else { return false };
+        (self.best, self.seed) = (candidate, seed);
+        (self.is_confirmed, self.has_all_effects) = (true, has_all_effects);
         true
     }
 
@@ -89,10 +102,17 @@ impl<T: Trial> Search<T> {
     }
 
     fn simplify(&mut self) {
-        let changes: [fn(&mut Candidate); 12] = [
+        let changes: [fn(&mut Candidate); 15] = [
             |it| it.close_gaps(GAP_MS),
             |it| it.is_by_number = false,
-            |it| it.base.simulation = Simulation::default(),
+            |it| it.base.simulation.sync_times_ms.clear(),
+            Candidate::drop_drawn_distances,
+            |it| {
+                let Simulation { start_delay_ms, sync_times_ms, .. } = it.base.simulation.clone();
+                it.base.simulation =
+                    Simulation { start_delay_ms, sync_times_ms, ..Simulation::default() };
+            },
+            |it| it.base.simulation.start_delay_ms = Some(0),
             |it| it.base.topology.latency_ms = Topology::default().latency_ms,
             Candidate::use_three_nodes,
             |it| (it.base.workload.leases, it.base.workload.locks) = (0, 0),
@@ -112,8 +132,7 @@ impl<T: Trial> Search<T> {
         for _halving in 0..3 {
             self.attempt(2, |it| it.tail_ms = (it.tail_ms / 2).max(it.tail_ms.min(GAP_MS)));
         }
-        // A fault that fits between two calls would have no effect with some seeds, which fails a run.
-        let shortest_ms = 2 * self.best.base.workload.pause_ms.end();
+        let shortest_ms = recording::shortest_fault_ms(&self.best.base);
         for at in 0..self.best.faults.len() {
             self.attempt(2, |it| {
                 let for_ms = &mut it.faults[at].for_ms;
@@ -139,7 +158,13 @@ mod tests {
             for_ms: 400,
         };
         let faults = (1..).zip(faults).map(fault).collect();
-        Candidate { base: ScenarioFile::default(), faults, tail_ms: 1_000, is_by_number: false }
+        Candidate {
+            base: ScenarioFile::default(),
+            faults,
+            tail_ms: 1_000,
+            is_by_number: false,
+            has_drawn_distances: false,
+        }
     }
 
     #[test]
@@ -150,7 +175,11 @@ mod tests {
             let has = |fault| file.faults().any(|(_line, own)| own == fault);
             let can_fail =
                 has(Fault::FailedSync) && has(Fault::PowerLoss) && file.workload.watchers > 0;
-            seeds.iter().copied().find(|seed| can_fail && seed % 7 == 6)
+            seeds
+                .iter()
+                .copied()
+                .find(|seed| can_fail && seed % 7 == 6)
+                .map(|seed| Repeated { seed, has_all_effects: true })
         };
         let (shrunk, seed) = shrink(recorded(&faults), 1, trial).expect("fails again");
         let file = shrunk.file();
@@ -162,6 +191,18 @@ mod tests {
             (1, 1, 0)
         );
         assert_eq!(shrunk.faults.iter().map(|it| it.at_ms).collect::<Vec<_>>(), [500, 1_400]);
+    }
+
+    #[test]
+    fn no_fault_is_made_so_short_that_it_has_no_effect() {
+        let mut recorded = recorded(&[Fault::FailedSync]);
+        recorded.faults[0].for_ms = 2_000;
+        let trial = |file: &ScenarioFile, _seeds: &[u64]| {
+            let for_ms = file.steps.iter().find(|step| !step.faults.is_empty())?.for_ms.clone()?;
+            Some(Repeated { seed: 1, has_all_effects: *for_ms.start() > 1_500 })
+        };
+        let (shrunk, _seed) = shrink(recorded, 1, trial).expect("fails again");
+        assert_eq!(shrunk.faults[0].for_ms, 2_000);
     }
 
     #[test]

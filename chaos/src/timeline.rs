@@ -8,6 +8,7 @@
 
 mod fault;
 mod lanes;
+mod node_names;
 mod text;
 
 pub use mainstay_checkers::history::SecondsDisplay;
@@ -16,12 +17,15 @@ use serde::Serialize;
 pub use self::{
     fault::{FaultKind, FaultStart, FaultWindow},
     lanes::{TimelineNodeState, TimelineSpan},
+    node_names::NodeNames,
 };
 
 /// The events of a run in order.
 #[derive(Debug, Clone, Default)]
 pub struct Timeline {
     events: Vec<Event>,
+    /// What its nodes are called.
+    pub(crate) names: NodeNames,
 }
 
 /// An event.

@@ -5,13 +5,15 @@
 //! standard input, and responds with one.
 
 use std::{
+    collections::BTreeSet,
     io::{self, BufRead, BufReader, Write},
-    os::unix::process::CommandExt as _,
+    os::unix::process::{CommandExt as _, ExitStatusExt as _},
     path::PathBuf,
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
     sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
 };
 
+use mainstay_process::{Signal, send_signal};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -29,6 +31,14 @@ pub struct WorkerPool {
     /// One element for each process that is not busy; `None` if the process has not been started.
     idle: Mutex<Vec<Option<WorkerProcess>>>,
     returned: Condvar,
+    activity: Mutex<Activity>,
+}
+
+#[derive(Debug, Default)]
+struct Activity {
+    /// The ids of the processes that execute a run.
+    busy: BTreeSet<u32>,
+    is_stopped: bool,
 }
 
 impl WorkerPool {
@@ -36,13 +46,13 @@ impl WorkerPool {
     #[must_use]
     pub fn new(program: PathBuf, count: usize) -> Self {
         let idle = Mutex::new((0..count).map(|_place| None).collect());
-        Self { program, idle, returned: Condvar::new() }
+        Self { program, idle, returned: Condvar::new(), activity: Mutex::default() }
     }
 
     /// Executes a run in the next free process. If the process dies, the run counts as a violation.
     ///
     /// # Errors
-    /// If the process cannot be started.
+    /// If the process cannot be started; with [`io::ErrorKind::Interrupted`] if the pool was stopped.
     pub fn execute(&self, plan: &RunPlan, wanted: &Wanted) -> io::Result<RunSummary> {
         let process = self.take();
         self.run_on(process, plan, wanted)
@@ -65,15 +75,56 @@ impl WorkerPool {
     ) -> io::Result<RunSummary> {
         let started = process.map_or_else(|| WorkerProcess::start(&self.program), Ok);
         let (process, response) = match started {
-            Ok(mut process) => match process.run_on(&Request::of(plan, wanted)) {
-                Ok(run) => (Some(process), Ok(run)),
-                Err(error) => (None, Ok(died(plan, &error))),
-            },
+            Ok(mut process) => {
+                match self.run_unless_stopped(&mut process, &Request::of(plan, wanted)) {
+                    Ok(run) => (Some(process), Ok(run)),
+                    Err(_stopped) if self.activity().is_stopped => {
+                        (None, Err(io::ErrorKind::Interrupted.into()))
+                    }
+                    Err(error) => (None, Ok(died(plan, &error))),
+                }
+            }
             Err(error) => (None, Err(error)),
         };
         self.idle().push(process);
         self.returned.notify_one();
         response
+    }
+
+    fn run_unless_stopped(
+        &self,
+        process: &mut WorkerProcess,
+        request: &Request,
+    ) -> io::Result<RunSummary> {
+        let pid = process.child.id();
+        {
+            let mut activity = self.activity();
+            if activity.is_stopped {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            activity.busy.insert(pid);
+        }
+        let response = process.run_on(request);
+        self.activity().busy.remove(&pid);
+        // Ctrl-C reaches all processes of the terminal, and a worker may notice it before its parent.
+        if response.is_err() && process.was_told_to_stop() {
+            self.stop();
+        }
+        response
+    }
+
+    /// Kills the processes that execute a run, and starts no more runs. Returns whether the pool was
+    /// stopped already.
+    pub(crate) fn stop(&self) -> bool {
+        let mut activity = self.activity();
+        for pid in &activity.busy {
+            let _has_ended_already = send_signal(*pid, Signal::Kill);
+        }
+        std::mem::replace(&mut activity.is_stopped, true)
+    }
+
+    fn activity(&self) -> MutexGuard<'_, Activity> {
+        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn take(&self) -> Option<WorkerProcess> {
@@ -118,6 +169,13 @@ impl WorkerProcess {
         let mut line = String::new();
         self.responses.read_line(&mut line)?;
         Ok(serde_json::from_str(&line)?)
+    }
+
+    /// Waits for the end of the process, and returns whether SIGINT or SIGTERM caused it.
+    fn was_told_to_stop(&mut self) -> bool {
+        drop(self.requests.take());
+        let signal = self.child.wait().ok().and_then(|status| status.signal());
+        [Signal::Interrupt, Signal::Terminate].iter().any(|stop| Some(stop.number()) == signal)
     }
 }
 

@@ -4,6 +4,7 @@
 use super::{CheckerTolerances, Rule, Violation, durability::FinalReplicaContent};
 use crate::{
     history::{Call, Consistency, History, Response},
+    simulated::addresses::host_names,
     timeline::{EventKind, Role, Timeline},
 };
 
@@ -87,7 +88,10 @@ fn one_leader(timeline: &Timeline) -> Option<Violation> {
         at_us: timeline.end_us(),
         rule: Rule::Liveness,
         node: None,
-        what: format!("at the end {leaders:?} lead in the newest term {newest:?}"),
+        what: format!(
+            "at the end, the leaders in the newest term {newest:?} are [{}]",
+            host_names(&leaders)
+        ),
     })
 }
 

@@ -126,6 +126,15 @@ impl RoleRecord {
         self.promotions.last().map_or(0, |last| last.site)
     }
 
+    /// When each site became the primary, from the start of the run; empty for one cluster.
+    pub(crate) fn primaries(&self) -> Vec<(u64, u32)> {
+        let first = (self.topology != Topology::OneCluster).then_some((0, 0));
+        first
+            .into_iter()
+            .chain(self.promotions.iter().map(|next| (next.at_us, next.site)))
+            .collect()
+    }
+
     /// Notes a call that has just returned.
     pub(crate) fn note_response(&mut self, operation: &Operation) {
         let is_stale = matches!(operation.call, Call::Get { consistency: Consistency::Stale, .. });

@@ -11,7 +11,7 @@ use mainstay_world::CrashPoint;
 use crate::{
     checkers::RaftNodeEvent,
     cluster::{Cluster, at, fault_effects::ActiveFault},
-    simulated::disk::DiskFaults,
+    simulated::{addresses::host_names, disk::DiskFaults},
     timeline::{EventKind, FaultKind, FaultStart},
 };
 
@@ -45,7 +45,12 @@ impl Cluster {
             by: by.clone(),
             ..ActiveFault::new(FaultKind::Step(fault), nodes)
         };
-        let links = fault.links(nodes, &self.all_hosts().collect::<Vec<_>>());
+        // A bridge divides the hosts in this order, which must not be that of a file's zones.
+        let mut hosts: Vec<u32> = self.all_hosts().collect();
+        hosts.sort_by_key(|host| {
+            self.spec.places.get(at(*host)).map(|place| (place.cluster, &place.zone))
+        });
+        let links = fault.links(nodes, &hosts);
         if !links.is_empty() {
             let _first = self.begin(ActiveFault { links, ..on(nodes) }, &detail);
         } else if !fault.is_between_nodes() {
@@ -123,7 +128,7 @@ impl Cluster {
         let leads_out = |from, to| is_in(nodes, from) && is_in(others, to);
         links.retain(|(from, to)| leads_out(*from, *to) || leads_out(*to, *from));
         let fault = ActiveFault::new(FaultKind::Step(fault), nodes);
-        self.begin(ActiveFault { links, ..fault }, &format!("only to {others:?}"))
+        self.begin(ActiveFault { links, ..fault }, &format!("only to {}", host_names(others)))
     }
 
     /// Changes the behaviour of the node's disk in a way that no step can.

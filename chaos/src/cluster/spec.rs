@@ -20,6 +20,7 @@ use crate::{
     checkers::Topology,
     cluster::SlowestTimes,
     simulated::addresses::{client_address, client_url, host_name, peer_address},
+    timeline::NodeNames,
 };
 
 /// The number of the witness among the clusters; the sites are 0 and 1.
@@ -94,6 +95,8 @@ pub struct ClusterSpec {
     pub preferred_node: Option<u32>,
     /// The nodes of a scenario file.
     pub places: Vec<Place>,
+    /// The nodes that found their clusters, and so lead first. By default these are the first nodes.
+    pub first_leaders: Vec<u32>,
     /// The configuration from which its options are taken.
     pub options: Option<Arc<Config>>,
     /// The setting `dead_after_ms`, if it is not the default.
@@ -126,6 +129,7 @@ impl Default for ClusterSpec {
             sites: None,
             preferred_node: None,
             places: Vec::new(),
+            first_leaders: Vec::new(),
             options: None,
             dead_after_ms: None,
             planted: None,
@@ -157,21 +161,14 @@ impl ClusterSpec {
         }
     }
 
-    /// The name or the site of each host, for the lanes of a picture.
-    pub(crate) fn describe_places(&self) -> Vec<String> {
+    /// The names, zones and clusters of all hosts.
+    pub(crate) fn node_names(&self) -> NodeNames {
         let place = |node: u32| {
-            let site = self.sites.map(|_sites| match self.topology().cluster_of(node) {
-                site @ (0 | 1) => format!("site {site}"),
-                WITNESS | SPARE_WITNESS => "witness".to_owned(),
-                _ => "clone".to_owned(),
-            });
-            match self.places.get(node as usize) {
-                Some(Place { name, zone, .. }) if zone.is_empty() => name.clone(),
-                Some(Place { name, zone, .. }) => format!("{name}, {zone}"),
-                None => site.unwrap_or_else(|| host_name(node)),
-            }
+            let cluster = self.topology().cluster_of(node);
+            let unnamed = || Place { name: host_name(node), zone: String::new(), cluster };
+            self.places.get(node as usize).cloned().unwrap_or_else(unnamed)
         };
-        (0..self.nodes + self.spares).map(place).collect()
+        NodeNames::new((0..self.nodes + self.spares).map(place).collect())
     }
 
     /// The addresses at which this node may call a witness.
@@ -242,8 +239,9 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
 fn usual_config(spec: &ClusterSpec, node: u32) -> Config {
     let bootstrap_nodes = spec.sites.map(|sites| sites.cluster(node / sites.nodes_each));
     let sites = spec.sites.filter(|_sites| spec.has_archive(node));
+    let mut bootstrap_nodes = bootstrap_nodes.unwrap_or_else(|| (0..spec.nodes).collect());
+    bootstrap_nodes.sort_by_key(|node| !spec.first_leaders.contains(node));
     let peers = bootstrap_nodes
-        .unwrap_or_else(|| (0..spec.nodes).collect())
         .into_iter()
         .map(|node| BootstrapPeer { name: host_name(node), peer_address: peer_address(node) })
         .collect();

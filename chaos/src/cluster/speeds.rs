@@ -7,12 +7,23 @@ use mainstay_scenario::LinkEnd;
 
 use crate::{
     cluster::{Cluster, at},
+    simulated::addresses::host_names,
     slowest_times::SlowestTimes,
     timeline::FaultKind,
 };
 
 /// The most jitter, in percent of a distance or of a sync.
 const JITTER_PERCENT_MAX: u64 = 30;
+
+/// The speeds of links and disks from one moment on.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DrawnSpeeds {
+    pub(crate) at_us: u64,
+    /// The longest round trip between the first nodes of two places, in milliseconds.
+    pub(crate) round_trips_ms: Vec<(u32, u32, u64)>,
+    /// For each node, how long a sync takes, in milliseconds.
+    pub(crate) sync_times_ms: Vec<RangeInclusive<u64>>,
+}
 
 impl Cluster {
     /// Draws the distance between each two places and the speed of each disk, up to the slowest
@@ -22,20 +33,24 @@ impl Cluster {
         if slowest == SlowestTimes::default() {
             return;
         }
-        let mut drawn = Vec::new();
+        let (mut drawn, mut speeds) =
+            (Vec::new(), DrawnSpeeds { at_us: self.now_us(), ..DrawnSpeeds::default() });
         for (number, one) in places.iter().enumerate() {
             for other in &places[..number] {
                 let (least, most) = self.draw_range(slowest.round_trip_ms / 2);
                 self.set_varying_distance(one, other, least..=most);
-                drawn.push(format!("{other:?} to {one:?} {least}-{most}"));
+                drawn.push(format!("{} to {} {least}-{most}", host_names(other), host_names(one)));
+                speeds.round_trips_ms.push((other[0], one[0], 2 * most));
             }
         }
         for node in self.all_hosts() {
             let (least, most) = self.draw_range(slowest.sync_ms);
-            self.usual_disks[at(node)].sync_ms = least.max(1)..=most.max(2);
-            self.apply_disk(node);
-            drawn.push(format!("sync of {node} {least}-{most}"));
+            let sync_ms = least.max(1)..=most.max(2);
+            self.set_sync_time(node, sync_ms.clone());
+            speeds.sync_times_ms.push(sync_ms);
+            drawn.push(format!("sync of node {node} {least}-{most}"));
         }
+        self.record.lock().speeds.push(speeds);
         let drawn = format!("in ms: {}", drawn.join(", "));
         // A cluster that is founded at these speeds has nothing to recover from.
         if self.now_us() == 0 {
@@ -43,6 +58,12 @@ impl Cluster {
         } else {
             self.record_speed_change(&drawn);
         }
+    }
+
+    /// Sets how long a sync of the node's disk takes, for the rest of the run.
+    pub(crate) fn set_sync_time(&mut self, node: u32, ms: RangeInclusive<u64>) {
+        self.usual_disks[at(node)].sync_ms = ms;
+        self.apply_disk(node);
     }
 
     /// Records that links or disks have another speed from now on.

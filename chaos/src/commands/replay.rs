@@ -29,7 +29,10 @@ pub(crate) fn replay(arguments: &ReplayArguments) -> anyhow::Result<ExitCode> {
     }
     output::print_line(comparison(&report.plan.scenario.bounds(), &[&report.measurements]));
     for violation in &report.violations {
-        output::print_line(format_args!("VIOLATION {violation}"));
+        output::print_line(format_args!(
+            "VIOLATION {}",
+            report.timeline.names.translate(violation)
+        ));
     }
     if let Some(path) = &arguments.trace {
         std::fs::write(path, &report.log).with_context(|| format!("write {}", path.display()))?;

@@ -15,6 +15,7 @@ use serde::Serialize;
 use crate::{
     arguments::RunArguments,
     report::{BuildInfo, Report, RunJson, RunSummary, junit, replace_file},
+    scenarios::AnyScenario,
 };
 
 /// The files are written at once after so many failed runs, and else from time to time.
@@ -34,6 +35,8 @@ struct RunsJson<'a> {
 
 pub(super) struct ReportFiles<'a> {
     arguments: &'a RunArguments,
+    /// The names of the scenarios that have no run yet.
+    not_run: Vec<&'a str>,
     /// By the number of the run.
     cases: BTreeMap<usize, junit::JunitTestCase>,
     page: Report,
@@ -44,10 +47,20 @@ pub(super) struct ReportFiles<'a> {
 #[expect(clippy::disallowed_methods, reason = "how often to write is a matter of real time")]
 impl<'a> ReportFiles<'a> {
     /// Writes the files without a run, so that an invalid path is reported at once.
-    pub(super) fn create(arguments: &'a RunArguments) -> anyhow::Result<Self> {
+    pub(super) fn create(
+        arguments: &'a RunArguments,
+        scenarios: &'a [AnyScenario],
+    ) -> anyhow::Result<Self> {
         let page = Report::new(BuildInfo::of_this_program());
-        let mut files =
-            Self { arguments, cases: BTreeMap::new(), page, failed: 0, due: Instant::now() };
+        let not_run = scenarios.iter().map(AnyScenario::name).collect();
+        let mut files = Self {
+            arguments,
+            not_run,
+            cases: BTreeMap::new(),
+            page,
+            failed: 0,
+            due: Instant::now(),
+        };
         files.write(false)?;
         Ok(files)
     }
@@ -60,6 +73,7 @@ impl<'a> ReportFiles<'a> {
     ) -> anyhow::Result<()> {
         let has_failed = !run.violations.is_empty();
         self.failed += usize::from(has_failed);
+        self.not_run.retain(|name| *name != run.scenario);
         let case = junit::JunitTestCase { run: run.to_json(), replay: run.replay.clone(), took };
         self.cases.insert(number, case);
         if self.arguments.report.is_some() {
@@ -84,7 +98,7 @@ impl<'a> ReportFiles<'a> {
         }
         if let Some(path) = &self.arguments.junit {
             let mut document = Vec::new();
-            junit::write(&mut document, &self.cases.values().collect::<Vec<_>>())?;
+            junit::write(&mut document, &self.cases.values().collect::<Vec<_>>(), &self.not_run)?;
             write_file(path, &document, is_final)?;
         }
         if let Some(directory) = &self.arguments.report {

@@ -1,13 +1,15 @@
 //! The order of the runs of one command.
 //!
 //! Without a time limit, every scenario runs with the first seed, then with the next one. With one,
-//! the next run is of the scenario that has had the least time.
+//! the next run is of the scenario that has had the least time, and every scenario that was named runs
+//! at least once, even if the time is up.
 
 use std::{
     ops::RangeInclusive,
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
+use mainstay_scenario::SEED_CYCLE;
 use mainstay_world::Rng;
 
 use crate::{
@@ -33,6 +35,8 @@ pub(super) struct RunList {
 
 struct Entry {
     scenario: AnyScenario,
+    /// Whether the command names it, and not only a group that it belongs to.
+    is_named: bool,
     runs: u64,
     time: Duration,
 }
@@ -53,7 +57,12 @@ impl RunList {
                 FIRST.iter().position(|name| *name == it.name()).unwrap_or(FIRST.len())
             });
         }
-        let entry = |scenario| Entry { scenario, runs: 0, time: Duration::ZERO };
+        let entry = |scenario| Entry {
+            is_named: arguments.names(&scenario),
+            scenario,
+            runs: 0,
+            time: Duration::ZERO,
+        };
         Self {
             entries: scenarios.into_iter().map(entry).collect(),
             seeds,
@@ -66,12 +75,11 @@ impl RunList {
     /// The next run with its number; `None` after the last one or after the time limit.
     #[expect(clippy::disallowed_methods, reason = "how long to run is a matter of real time")]
     pub(super) fn start_next(&mut self) -> Option<(usize, RunPlan)> {
-        if self.until.is_some_and(|until| until <= Instant::now()) {
-            return None;
-        }
+        let is_time_up = self.until.is_some_and(|until| until <= Instant::now());
         let (first, last, is_timed) =
             (*self.seeds.start(), *self.seeds.end(), self.until.is_some());
         let open = self.entries.iter_mut().filter(|entry| entry.runs <= last - first);
+        let open = open.filter(|entry| !is_time_up || entry.is_named && entry.runs == 0);
         let entry = open.min_by_key(|entry| (is_timed.then_some(entry.time), entry.runs))?;
         let (scenario, seed) = (entry.scenario.clone(), first + entry.runs);
         entry.runs += 1;
@@ -88,11 +96,6 @@ impl RunList {
         }
     }
 
-    /// The names of the scenarios that have not run.
-    pub(super) fn left_out(&self) -> Vec<&str> {
-        self.entries.iter().filter(|it| it.runs == 0).map(|it| it.scenario.name()).collect()
-    }
-
     /// The number of runs; `None` if it depends on the time limit.
     pub(super) fn len(&self) -> Option<u64> {
         let seeds = self.seeds.end() - self.seeds.start() + 1;
@@ -105,12 +108,12 @@ impl RunList {
     }
 }
 
-/// New seeds: they start at the current time in milliseconds. A run takes at least a millisecond,
-/// so no earlier command used them.
+/// New seeds. Each second has its own cycle of seeds, which starts with the systematic ones. No command
+/// completes a cycle in a second, so none that started earlier has used them.
 #[expect(clippy::disallowed_methods, reason = "seeds that differ from day to day are the point")]
 fn fresh_seeds() -> RangeInclusive<u64> {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let first = u64::try_from(since_1970.as_millis()).unwrap_or(0);
+    let first = since_1970.as_secs() * SEED_CYCLE + 1;
     first..=first + (SEEDS_MAX - 1)
 }
 
@@ -138,13 +141,22 @@ mod tests {
     }
 
     #[test]
+    fn when_the_time_is_up_only_named_scenarios_that_have_not_run_still_start() {
+        let mut list = list("chaos run --scenario long,idle,steady --for 1h");
+        list.until = list.until.and_then(|until| until.checked_sub(Duration::from_secs(3_600)));
+        let runs = std::iter::from_fn(|| list.start_next());
+        let mut names: Vec<_> = runs.map(|(_at, plan)| plan.scenario.name().to_owned()).collect();
+        names.sort();
+        assert_eq!(names, ["idle", "steady"]);
+    }
+
+    #[test]
     fn a_time_limit_is_shared_equally_and_begins_with_the_swarm() {
         let mut list = list("chaos run --scenario idle,swarm --for 1h");
         let mut names = Vec::new();
         for _run in 0..8 {
             let (_at, plan) = list.start_next().expect("there is time");
             let name = plan.scenario.name().to_owned();
-            assert_eq!(list.left_out().len(), usize::from(names.is_empty()));
             list.ended(&plan, Duration::from_secs(if name == "swarm" { 1 } else { 3 }));
             names.push(name);
         }

@@ -11,10 +11,9 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
-use indicatif::ProgressBar;
 use mainstay_scenario::{Measure, ScenarioFile};
 
-use super::summary;
+use super::{progress::Progress, summary};
 use crate::{
     arguments::ShrinkArguments,
     checkers::Rule,
@@ -22,7 +21,7 @@ use crate::{
     report::{RunSummary, Wanted, counted},
     run::{RunPlan, run},
     scenarios::{AnyScenario, FileScenario},
-    shrink::{self, Candidate},
+    shrink::{self, Candidate, Repeated},
     worker_pool::WorkerPool,
 };
 
@@ -40,6 +39,12 @@ struct Failure {
 }
 
 impl Failure {
+    fn repeated_in(&self, run: &RunSummary) -> Option<Repeated> {
+        let has_all_effects =
+            run.violations.iter().all(|violation| violation.rule != Rule::StepEffect);
+        self.is_in(run).then_some(Repeated { seed: run.seed, has_all_effects })
+    }
+
     fn is_in(&self, run: &RunSummary) -> bool {
         let is_exceeded = |(measure, bound)| run.measurements.get(&measure) > Some(&bound);
         // A step without an effect may precede it until that step is left out.
@@ -55,44 +60,39 @@ pub(crate) fn shrink(arguments: &ShrinkArguments) -> anyhow::Result<ExitCode> {
     let default = || format!("{}-{}-shrunk.toml", plan.scenario.name(), plan.seed).into();
     let path = arguments.into.clone().unwrap_or_else(default);
     ensure!(!path.exists(), "{} exists; remove it, or name another with --into", path.display());
+    let progress = Progress::start(None).context("show the progress")?;
+    progress.set_activity("recording the run".to_owned());
     let (recorded, failure) = record(&plan)?;
     let (faults, rule) = (counted(recorded.faults.len() as u64, "fault"), failure.rule.as_str());
-    output::print_line(format_args!("seed {} breaks {rule} after {faults}", plan.seed));
+    progress.print_line(&format!("seed {} breaks {rule} after {faults}", plan.seed));
 
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let jobs = arguments.jobs.map_or(cores.min(JOBS_MAX), usize::from);
     let processes = WorkerPool::new(std::env::current_exe().context("find this program")?, jobs);
-    let (progress, mut error) = (ProgressBar::new_spinner(), None);
+    let (is_time_up, mut error) = (|| started.elapsed() >= arguments.duration, None);
     let trial = |file: &ScenarioFile, seeds: &[u64]| {
         // As it will be read back.
         let scenario = read_back(&file.to_string(), &path).ok()?;
-        seeds.chunks(jobs).take_while(|_seeds| started.elapsed() < arguments.duration).find_map(
-            |seeds| {
-                progress.inc(seeds.len() as u64);
-                progress.set_message(format!(
-                    "{} runs; trying {} faults",
-                    progress.position(),
-                    file.faults().count()
-                ));
-                let plans = seeds.iter().map(|seed| RunPlan {
-                    scenario: scenario.clone(),
-                    seed: *seed,
-                    ..plan.clone()
-                });
-                let runs =
-                    execute_all(&processes, plans).map_err(|cause| error = Some(cause)).ok()?;
-                runs.iter().find(|run| failure.is_in(run)).map(|run| run.seed)
-            },
-        )
+        seeds.chunks(jobs).take_while(|_seeds| !is_time_up()).find_map(|seeds| {
+            progress
+                .set_activity(format!("trying {}", counted(file.faults().count() as u64, "fault")));
+            let plans = seeds.iter().map(|seed| RunPlan {
+                scenario: scenario.clone(),
+                seed: *seed,
+                ..plan.clone()
+            });
+            let runs = execute_all(&processes, plans).map_err(|cause| error = Some(cause)).ok()?;
+            progress.add_runs(runs.len() as u64);
+            runs.iter().find_map(|run| failure.repeated_in(run))
+        })
     };
-    let shrunk = shrink::shrink(recorded, plan.seed, trial);
-    progress.finish_and_clear();
+    let shrunk = shrink::shrink(recorded.clone(), plan.seed, trial);
+    let (tried, was_cut_short) = (counted(progress.runs(), "run"), is_time_up());
     error.map_or(Ok(()), Err).context("start a process")?;
-    let Some((shrunk, seed)) = shrunk else {
+    let Some((shrunk, seed)) = shrunk.or(was_cut_short.then_some((recorded, plan.seed))) else {
         bail!(
-            "its faults as steps did not break {rule} again in {} runs, so no file was written; the \
-             failure is rare, or needs something that is no step",
-            progress.position()
+            "its faults as steps did not break {rule} again in {tried}, so no file was written; the \
+             failure is rare, or needs something that is no step"
         );
     };
 
@@ -107,15 +107,24 @@ pub(crate) fn shrink(arguments: &ShrinkArguments) -> anyhow::Result<ExitCode> {
         .with_context(|| format!("write {}", path.display()))?;
     let wanted = Wanted { picture: false, pages: Some(arguments.run.report.clone()) };
     let run = processes.execute(&plan, &wanted).context("start a process")?;
-    let plans = (1..=RATE_SEEDS).map(|seed| RunPlan { seed, ..plan.clone() });
-    let runs = execute_all(&processes, plans).context("start a process")?;
+    let verdict = if !was_cut_short {
+        progress.set_activity("checking how often the result fails".to_owned());
+        let plans = (1..=RATE_SEEDS).map(|seed| RunPlan { seed, ..plan.clone() });
+        let runs = execute_all(&processes, plans).context("start a process")?;
+        let failed = runs.iter().filter(|run| failure.is_in(run)).count();
+        format!("it fails with {failed} of {RATE_SEEDS} seeds")
+    } else if failure.is_in(&run) {
+        "the time was up, so a longer --for may make it smaller".to_owned()
+    } else {
+        "the time was up before any seed repeated the failure with it, so try a longer --for"
+            .to_owned()
+    };
+    drop(progress);
+    let (faults, seconds) =
+        (counted(shrunk.faults.len() as u64, "fault"), started.elapsed().as_secs());
     output::print_line(format_args!(
-        "wrote {} with {}, after {} runs in {} s; it fails with {} of {RATE_SEEDS} seeds",
-        path.display(),
-        counted(shrunk.faults.len() as u64, "fault"),
-        progress.position(),
-        started.elapsed().as_secs(),
-        runs.iter().filter(|run| failure.is_in(run)).count()
+        "wrote {} with {faults}, after {tried} in {seconds} s; {verdict}",
+        path.display()
     ));
     summary::failure(&run).into_iter().for_each(output::print_line);
     Ok(ExitCode::SUCCESS)

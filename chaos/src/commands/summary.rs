@@ -1,13 +1,17 @@
 //! What `chaos run` prints for people: each failure, and a few lines at the end.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use mainstay_scenario::{Measure, comparison};
 
+use super::covered;
 use crate::{
     report::{RunJson, RunSummary},
     run::SIMULATED_MS,
-    scenarios::{AnyScenario, NOT_MODELLED},
+    scenarios::{AnyScenario, FileScenario, NOT_MODELLED},
 };
 
 /// The counters that are printed without `--counters`.
@@ -16,22 +20,25 @@ const MAIN_COUNTERS: [&str; 3] = ["faults", "elections", "acknowledged-writes"];
 /// With more scenarios than these, only the user's files get a table.
 const TABLES_MAX: usize = 3;
 
-/// The first violation of a run, the command that replays it, and its page.
+/// The first violation of a run, the command that replays it, its page, and what would help.
 pub(super) fn failure(run: &RunSummary) -> Option<String> {
-    let page = run.page.iter().map(|page| format!("\n       explained in {}", page.display()));
-    Some(format!(
-        "FAILED {}\n       {}{}",
-        run.violations.first()?,
-        run.replay,
-        page.collect::<String>()
-    ))
+    let mut lines = vec![
+        format!("FAILED {}", run.names.translate(run.violations.first()?)),
+        run.replay.clone(),
+    ];
+    lines.extend(run.page.iter().map(|page| format!("explained in {}", page.display())));
+    let mut remedies: Vec<_> =
+        run.answers.iter().filter_map(|answer| answer.remedy.clone()).collect();
+    remedies.dedup();
+    lines.extend(remedies.into_iter().filter(|_remedy| run.planted.is_none()));
+    Some(lines.join("\n       "))
 }
 
 /// All runs of a command.
 pub(super) struct Runs<'a> {
     pub(super) scenarios: &'a [AnyScenario],
     pub(super) runs: Vec<&'a RunJson>,
-    pub(super) left_out: Vec<&'a str>,
+    pub(super) was_interrupted: bool,
 }
 
 impl Runs<'_> {
@@ -60,17 +67,22 @@ impl Runs<'_> {
                 medians.collect::<String>()
             ));
         }
-        if !self.left_out.is_empty() {
-            let (count, all, names) =
-                (self.left_out.len(), self.scenarios.len(), self.left_out.join(", "));
-            lines.push(format!(
-                "{count} of {all} scenarios were left out for lack of time: {names}"
-            ));
+        if self.was_interrupted {
+            lines.push("interrupted: this summary covers only the runs that had ended".to_owned());
+        }
+        let ran: BTreeSet<_> = self.runs.iter().map(|run| run.scenario.as_str()).collect();
+        let names = self.scenarios.iter().map(AnyScenario::name);
+        let left_out: Vec<_> = names.filter(|name| !ran.contains(name)).collect();
+        if !left_out.is_empty() {
+            let (count, all, names) = (left_out.len(), self.scenarios.len(), left_out.join(", "));
+            let why =
+                if self.was_interrupted { "did not run" } else { "were left out for lack of time" };
+            lines.push(format!("{count} of {all} scenarios {why}: {names}"));
         }
         lines.join("\n")
     }
 
-    /// The measured values of single scenarios beside their bounds.
+    /// The measured values of single scenarios beside their bounds, and what their runs have covered.
     fn tables(&self) -> Vec<String> {
         let is_own = |scenario: &AnyScenario| scenario.file().is_some_and(|it| it.path.is_some());
         let mut lines = Vec::new();
@@ -78,7 +90,7 @@ impl Runs<'_> {
             self.scenarios.iter().filter(|it| is_own(it) || self.scenarios.len() <= TABLES_MAX)
         {
             let runs = self.runs.iter().filter(|run| run.scenario == scenario.name());
-            let measured: Vec<_> = runs.map(|run| &run.measurements).collect();
+            let measured: Vec<_> = runs.clone().map(|run| &run.measurements).collect();
             if measured.is_empty() {
                 continue;
             }
@@ -89,8 +101,10 @@ impl Runs<'_> {
                 layout.map_or(String::new(), |layout| format!(" {layout}")),
                 comparison(&scenario.bounds(), &measured)
             ));
-            let remarks = scenario.file().into_iter().flat_map(|it| it.file.remarks());
-            lines.extend(remarks.map(|remark| format!("  {remark}")));
+            let Some(FileScenario { file, .. }) = scenario.file() else { continue };
+            let choices: Vec<_> = runs.filter_map(|run| run.choices.as_ref()).collect();
+            lines.extend(covered::lines(file, &choices));
+            lines.extend(file.remarks().iter().map(|remark| format!("  {remark}")));
         }
         if !lines.is_empty() {
             lines.push(format!("not modelled: {NOT_MODELLED}"));

@@ -1,5 +1,5 @@
-//! The page that explains one failed run: the broken rule, the calls that show it, the nodes at that
-//! moment, and what led there.
+//! The page that explains one failed run: what broke, why, and what would help; then the calls that show
+//! it, the nodes at that moment, and what led there.
 
 use std::{
     fs, io,
@@ -10,16 +10,16 @@ use mainstay_scenario::comparison;
 use maud::{Markup, html};
 
 use super::{
-    BuildInfo,
+    Answer, BuildInfo,
     html::{details, page, table},
     replace_file,
     timeline_picture::{TimelinePicture, legend},
 };
 use crate::{
-    checkers::Violation,
+    checkers::{Rule, Violation},
     history::Operation,
     run::RunReport,
-    timeline::{EventKind, FaultKind, FaultWindow, Role, SecondsDisplay},
+    timeline::{EventKind, FaultKind, FaultWindow, NodeNames, Role, SecondsDisplay},
 };
 
 /// The most calls that are pointed out, events that are listed, and further violations.
@@ -32,43 +32,51 @@ const BEFORE_US_MIN: u64 = 300_000;
 const BEFORE_US_MAX: u64 = 60_000_000;
 
 /// Writes the page into `directory`, and returns its path.
-pub(super) fn write(run: &RunReport, directory: &Path) -> io::Result<PathBuf> {
+pub(super) fn write(run: &RunReport, answers: &[Answer], directory: &Path) -> io::Result<PathBuf> {
     let planted = run.plan.planted.map(|bug| format!("-{bug}")).unwrap_or_default();
     let name = format!("{}{planted}-seed-{}", run.plan.scenario.name(), run.plan.seed);
     let path = directory.join(format!("{name}.html"));
-    let content = run.violations.first().map(|first| content(run, first)).unwrap_or_default();
+    let content =
+        run.violations.first().map(|first| content(run, first, answers)).unwrap_or_default();
     fs::create_dir_all(directory)?;
     replace_file(&path, page(&name, content).into_string().as_bytes())?;
     Ok(path)
 }
 
-fn content(run: &RunReport, violation: &Violation) -> Markup {
+fn content(run: &RunReport, violation: &Violation, answers: &[Answer]) -> Markup {
     let at_us = violation.at_us.min(run.timeline.end_us());
     let calls = quoted_calls(run, violation);
     let mut faults = run.timeline.faults();
     faults.retain(|window| window.fault.kind != FaultKind::Episode && window.began_us <= at_us);
     let (from_us, until_us) = moment_us(&calls, &faults, at_us);
+    // A bound is exceeded over a period, of which the violation marks the end.
+    let period_us = run
+        .periods_us
+        .values()
+        .filter(|period| violation.rule == Rule::Expectation && *period.end() == at_us);
+    let from_us = period_us.map(|period| *period.start()).fold(from_us, u64::min);
+    let names = &run.timeline.names;
     let margin_us = ((until_us - from_us) / 5).max(20_000);
-    let whole = || TimelinePicture::whole(&run.timeline, &run.places);
+    let whole = || TimelinePicture::whole(&run.timeline, &run.primaries);
     let zoomed = whole().zoomed(from_us.saturating_sub(margin_us), until_us + margin_us);
     let (build, bounds) = (BuildInfo::of_this_program(), run.plan.scenario.bounds());
     let further = run.violations.iter().skip(1);
     html! {
         header {
             p.kicker { (run.plan.scenario.name()) " · seed " (run.plan.seed) " · " (violation.rule.as_str()) }
-            h1.bad.rule { "This rule was broken: " (violation.rule.sentence()) }
+            @for answer in answers { (answer_block(answer)) }
             p.facts {
                 "At " (SecondsDisplay(at_us))
-                @if let Some(node) = violation.node { ", on node " (node) }
-                ": " (violation.what) "."
+                @if let Some(node) = violation.node { ", on " (names.name(node)) }
+                ": " (names.translate(&violation.what).trim_end_matches('.')) "."
             }
         }
         h2 { "The moment" }
         (legend())
         (zoomed.with_calls(&run.history.operations, &calls).draw())
-        @if !calls.is_empty() { (calls_table(&calls)) }
+        @if !calls.is_empty() { (calls_table(&calls, names)) }
         h2 { "Faults until then" }
-        (faults_table(&faults, from_us, at_us))
+        (faults_table(&faults, from_us, at_us, names))
         h2 { "What led there" }
         (events_table(run, &calls, until_us))
         @if !bounds.is_empty() {
@@ -78,13 +86,23 @@ fn content(run: &RunReport, violation: &Violation) -> Markup {
         h2 { "The whole run" }
         (whole().draw())
         @if further.len() > 0 {
-            @let list = html! { @for it in further.clone().take(FURTHER_MAX) { p.facts { (it) } } };
+            @let list = html! { @for it in further.clone().take(FURTHER_MAX) { p.facts { (names.translate(it)) } } };
             (details(&format!("Further violations: {}", further.len()), false, list))
         }
         p.provenance {
             code { (run.plan.replay_command()) } " repeats it with commit " (build.commit) " and "
             (build.toolchain) ". With " code { "shrink" } " in place of " code { "replay" }
             ", it becomes a short scenario file."
+        }
+    }
+}
+
+fn answer_block(Answer { headline, cause, remedy }: &Answer) -> Markup {
+    html! {
+        h1.bad.rule { (headline) }
+        dl.answer {
+            @if let Some(cause) = cause { dt { "Cause" } dd { (cause) } }
+            @if let Some(remedy) = remedy { dt { "What would help" } dd { (remedy) } }
         }
     }
 }
@@ -108,13 +126,13 @@ fn moment_us(calls: &[&Operation], faults: &[FaultWindow], at_us: u64) -> (u64, 
     (from_us.min(at_us), ends_us.fold(at_us, u64::max))
 }
 
-fn calls_table(calls: &[&Operation]) -> Markup {
+fn calls_table(calls: &[&Operation], names: &NodeNames) -> Markup {
     let rows = (1..).zip(calls).map(|(number, call): (u32, _)| {
         let returned = call.returned_us.map(|us| SecondsDisplay(us).to_string());
         let cells = [
             number.to_string(),
             format!("client {}", call.client),
-            format!("node {}", call.node),
+            names.name(call.node),
             call.call.to_string(),
             SecondsDisplay(call.invoked_us).to_string(),
             returned.unwrap_or_else(|| "never".to_owned()),
@@ -125,19 +143,18 @@ fn calls_table(calls: &[&Operation]) -> Markup {
     table(["", "from", "to", "call", "sent", "answered", "response"], rows)
 }
 
-fn faults_table(faults: &[FaultWindow], from_us: u64, at_us: u64) -> Markup {
+fn faults_table(faults: &[FaultWindow], from_us: u64, at_us: u64, names: &NodeNames) -> Markup {
     if faults.is_empty() {
         return html! { p { "None: the rule was broken without any fault." } };
     }
     let rows = faults[faults.len().saturating_sub(EVENTS_MAX)..].iter().map(|window| {
         let (fault, is_active) = (&window.fault, window.touches(from_us, at_us));
-        let nodes: Vec<_> = fault.nodes.iter().map(|node| format!("node {node}")).collect();
         let ended = window.ended_us.filter(|us| *us <= at_us);
         let cells = [
             SecondsDisplay(window.began_us).to_string(),
             ended.map_or_else(|| "still active".to_owned(), |us| SecondsDisplay(us).to_string()),
-            format!("#{} {} {}", fault.id, fault.kind.as_str(), fault.detail),
-            nodes.join(", "),
+            format!("#{} {} {}", fault.id, fault.kind.as_str(), names.translate(&fault.detail)),
+            names.list(&fault.nodes),
             fault.kind.sentence().to_owned(),
         ];
         (is_active, cells)
@@ -169,6 +186,8 @@ fn events_table(run: &RunReport, calls: &[&Operation], until_us: u64) -> Markup 
     let rows = lines.into_iter().skip(skipped);
     table(
         ["time", "event"],
-        rows.map(|(us, is_bad, text)| (is_bad, [SecondsDisplay(us).to_string(), text])),
+        rows.map(|(us, is_bad, text)| {
+            (is_bad, [SecondsDisplay(us).to_string(), run.timeline.names.translate(text)])
+        }),
     )
 }

@@ -23,14 +23,18 @@ pub struct JunitTestCase {
     pub took: Duration,
 }
 
-/// Writes the document.
+/// Writes the document. Each scenario in `not_run` is a skipped test case.
 ///
 /// # Errors
 /// If writing fails.
-pub fn write(mut out: impl Write, cases: &[&JunitTestCase]) -> io::Result<()> {
+pub fn write(mut out: impl Write, cases: &[&JunitTestCase], not_run: &[&str]) -> io::Result<()> {
     let failures = cases.iter().filter(|case| !case.run.violations.is_empty()).count();
     let seconds: f64 = cases.iter().map(|case| case.took.as_secs_f64()).sum();
-    let counts = format!("tests=\"{}\" failures=\"{failures}\" time=\"{seconds:.3}\"", cases.len());
+    let tests = cases.len() + not_run.len();
+    let mut counts = format!("tests=\"{tests}\" failures=\"{failures}\" time=\"{seconds:.3}\"");
+    if !not_run.is_empty() {
+        counts.push_str(&format!(" skipped=\"{}\"", not_run.len()));
+    }
     writeln!(out, "<?xml version=\"1.0\" encoding=\"UTF-8\"?>")?;
     writeln!(out, "<testsuites {counts}>\n<testsuite name=\"chaos\" {counts}>")?;
     for case in cases {
@@ -50,6 +54,13 @@ pub fn write(mut out: impl Write, cases: &[&JunitTestCase]) -> io::Result<()> {
             writeln!(out, "{}", escaped(violation))?;
         }
         writeln!(out, "{}\n</failure>\n</testcase>", escaped(&case.replay))?;
+    }
+    for scenario in not_run {
+        let scenario = escaped(scenario);
+        writeln!(
+            out,
+            "<testcase classname=\"{scenario}\" name=\"not run\">\n<skipped/>\n</testcase>"
+        )?;
     }
     writeln!(out, "</testsuite>\n</testsuites>")
 }
@@ -80,7 +91,7 @@ mod tests {
     fn a_failed_run_is_a_failed_test_case_with_the_command_that_replays_it() {
         let mut out = Vec::new();
         let cases = [case(1, &[]), case(2, &["lost-write: a < b \u{1}", "liveness: none"])];
-        write(&mut out, &cases.each_ref()).expect("memory takes everything");
+        write(&mut out, &cases.each_ref(), &[]).expect("memory takes everything");
         let text = String::from_utf8(out).expect("it is text");
         assert_eq!(
             text,

@@ -2,14 +2,15 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use mainstay_scenario::Measurements;
+use mainstay_scenario::{Measurements, Variation};
 use serde::{Deserialize, Serialize};
 
-use super::{failure_page, timeline_picture::TimelinePicture};
+use super::{Answer, answer::answers, failure_page, timeline_picture::TimelinePicture};
 use crate::{
     checkers::{Coverage, Violation, durability::WriteLoss, recovery_time::FaultRecovery},
     output,
-    run::{RunPlan, RunReport},
+    run::{Choices, RunPlan, RunReport},
+    timeline::NodeNames,
 };
 
 /// What is made of a run while its whole record is at hand.
@@ -36,8 +37,14 @@ pub struct RunSummary {
     pub trace_hash: u128,
     /// Its length in simulated milliseconds.
     pub simulated_ms: u64,
-    /// The violations.
+    /// The violations. Their texts number the nodes.
     pub violations: Vec<Violation>,
+    /// What the nodes are called.
+    pub names: NodeNames,
+    /// What broke, why, and what would help.
+    pub answers: Vec<Answer>,
+    /// What the seed has chosen for a scenario file.
+    pub choices: Option<Choices>,
     /// The number of events of each kind.
     pub coverage: Coverage,
     /// The faults, and the time to recover from each.
@@ -69,6 +76,9 @@ pub struct RunJson {
     pub longest_recovery_ms: Option<u64>,
     /// What the clients have measured.
     pub measurements: Measurements,
+    /// What the seed has chosen for a scenario file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub choices: Option<Choices>,
 }
 
 impl RunSummary {
@@ -86,9 +96,12 @@ impl RunSummary {
     /// Summarises a run. A page that cannot be written is reported, and changes no result.
     #[must_use]
     pub fn of(run: RunReport, wanted: &Wanted) -> Self {
+        let (answers, names) = (answers(&run), run.timeline.names.clone());
+        let variation =
+            run.plan.scenario.file().map(|scenario| Variation::new(&scenario.file, run.plan.seed));
         let pages = wanted.pages.as_ref().filter(|_directory| !run.violations.is_empty());
         let page = pages.and_then(|directory| {
-            let written = failure_page::write(&run, directory).inspect_err(|error| {
+            let written = failure_page::write(&run, &answers, directory).inspect_err(|error| {
                 let directory = directory.display();
                 output::print_error(format_args!(
                     "chaos: no page in {directory} (--report): {error}"
@@ -96,10 +109,13 @@ impl RunSummary {
             });
             written.ok()
         });
-        let draw = || TimelinePicture::whole(&run.timeline, &run.places).draw().into_string();
+        let draw = || TimelinePicture::whole(&run.timeline, &run.primaries).draw().into_string();
         Self {
             picture: wanted.picture.then(draw),
             page,
+            choices: variation.map(|variation| Choices::new(&variation, &run.played, &names)),
+            names,
+            answers,
             trace_hash: run.trace_hash,
             simulated_ms: run.simulated_ms,
             violations: run.violations,
@@ -119,13 +135,18 @@ impl RunSummary {
             scenario: self.scenario.clone(),
             seed: self.seed,
             trace_hash: format!("{:032x}", self.trace_hash),
-            violations: self.violations.iter().map(ToString::to_string).collect(),
+            violations: self
+                .violations
+                .iter()
+                .map(|violation| self.names.translate(violation))
+                .collect(),
             coverage: self.coverage.iter().map(|(name, count)| (name.to_owned(), count)).collect(),
             longest_recovery_ms: is_single
                 .filter_map(FaultRecovery::took_us)
                 .max()
                 .map(|us| us / 1_000),
             measurements: self.measurements.clone(),
+            choices: self.choices.clone(),
         }
     }
 }

@@ -91,7 +91,7 @@ fn a_report_begins_with_the_violations_and_the_commands_that_replay_them() {
     let recovery = page.find("<h2>Recovery</h2>").expect("a section of recoveries");
     assert!(violations < recovery);
     assert!(page.contains("chaos replay --scenario split-brain --seed 7"));
-    assert!(page.contains("it leads where &lt;node 0&gt; led"));
+    assert!(page.contains("it leads where &lt;n1&gt; led"));
 }
 
 #[test]
@@ -106,8 +106,7 @@ fn recovery_times_and_losses_are_shown() {
 #[test]
 fn the_picture_has_roles_terms_faults_and_writes() {
     let picture = picture(&timeline());
-    for part in ["term 1", "partition 0", "node 0 acknowledged 100 writes", "role-leader", "healed"]
-    {
+    for part in ["term 1", "partition n1", "n1 acknowledged 100 writes", "role-leader", "healed"] {
         assert!(picture.contains(part), "{part} in {picture}");
     }
 }

@@ -6,10 +6,12 @@
 
 use std::collections::BTreeSet;
 
+use mainstay_scenario::Place;
 use maud::{Markup, html};
 
 use super::html::{grid_line, px};
 use crate::{
+    cluster::{SPARE_WITNESS, WITNESS},
     history::Operation,
     timeline::{
         EventKind, FaultKind, FaultWindow, Role, SecondsDisplay, Timeline, TimelineNodeState,
@@ -39,7 +41,8 @@ const LETTER: f64 = 6.2;
 
 /// The legend of the colours.
 pub(super) fn legend() -> Markup {
-    const KEYS: [(&str, &str); 10] = [
+    const KEYS: [(&str, &str); 11] = [
+        ("primary", "primary site"),
         ("role-leader", "leader"),
         ("role-candidate", "candidate"),
         ("role-follower", "follower"),
@@ -57,8 +60,8 @@ pub(super) fn legend() -> Markup {
 /// A period of a run as a picture.
 pub(super) struct TimelinePicture<'a> {
     timeline: &'a Timeline,
-    /// Where each node is.
-    places: &'a [String],
+    /// With two sites: when a site became the primary, and which one.
+    primaries: &'a [(u64, u32)],
     from_us: u64,
     end_us: u64,
     /// All calls of the run, and those that are pointed out. Their clients get lanes.
@@ -76,9 +79,9 @@ struct FaultLabel {
 
 impl<'a> TimelinePicture<'a> {
     /// The whole run.
-    pub(super) fn whole(timeline: &'a Timeline, places: &'a [String]) -> Self {
+    pub(super) fn whole(timeline: &'a Timeline, primaries: &'a [(u64, u32)]) -> Self {
         let end_us = timeline.end_us().max(1);
-        Self { timeline, places, from_us: 0, end_us, calls: &[], marked: &[], lanes_top: 0.0 }
+        Self { timeline, primaries, from_us: 0, end_us, calls: &[], marked: &[], lanes_top: 0.0 }
     }
 
     pub(super) fn zoomed(self, from_us: u64, end_us: u64) -> Self {
@@ -155,14 +158,45 @@ impl<'a> TimelinePicture<'a> {
 
     fn lanes(&self) -> Markup {
         html! {
-            @for (node, spans) in self.timeline.spans().iter().enumerate() {
-                @let top = self.lane_top(node) + 6.0;
-                text.label x=(LEFT - 10.0) y=(top + 14.0) text-anchor="end" { "node " (node) }
-                @if let Some(place) = self.places.get(node).filter(|place| !place.is_empty()) {
-                    text.dim x=(LEFT - 10.0) y=(top + 28.0) text-anchor="end" { (place) }
+            @for (node, spans) in (0_u32..).zip(self.timeline.spans()) {
+                @let top = self.lane_top(node as usize) + 6.0;
+                text.label x=(LEFT - 10.0) y=(top + 14.0) text-anchor="end" { (self.timeline.names.name(node)) }
+                @if let Some(place) = self.timeline.names.places().get(node as usize) {
+                    @for (line, text) in [28.0, 41.0].into_iter().zip(self.describe(place)) {
+                        text.dim x=(LEFT - 10.0) y=(top + line) text-anchor="end" { (text) }
+                    }
+                    (self.times_as_primary(place.cluster, top))
                 }
                 @for span in spans.iter().filter(|it| self.shows(it.from_us, it.until_us)) {
                     (self.span(span, top))
+                }
+            }
+        }
+    }
+
+    /// The zone of a node, and with two sites the role of its cluster when the picture begins.
+    fn describe<'p>(&self, place: &'p Place) -> impl Iterator<Item = &'p str> {
+        let primary = self.primaries.iter().rfind(|(since_us, _site)| *since_us <= self.from_us);
+        let role = primary.map(|(_since_us, primary)| match place.cluster {
+            site if site == *primary => "primary",
+            0 | 1 => "standby",
+            WITNESS | SPARE_WITNESS => "witness",
+            _ => "clone",
+        });
+        Some(place.zone.as_str()).filter(|zone| !zone.is_empty()).into_iter().chain(role)
+    }
+
+    /// Draws a bar above a lane for each period in which its site is the primary.
+    fn times_as_primary(&self, site: u32, top: f64) -> Markup {
+        let ends_us =
+            self.primaries.iter().skip(1).map(|(since_us, _site)| *since_us).chain([u64::MAX]);
+        html! {
+            @for ((from_us, primary), until_us) in self.primaries.iter().zip(ends_us) {
+                @if *primary == site && self.shows(*from_us, until_us) {
+                    @let (from, until) = (self.x(*from_us), self.x(until_us));
+                    rect.primary x=(px(from)) y=(top - 5.0) width=(px(until - from)) height="4" {
+                        title { "the primary site since " (SecondsDisplay(*from_us)) }
+                    }
                 }
             }
         }
@@ -176,7 +210,7 @@ impl<'a> TimelinePicture<'a> {
             let width = (self.x(until_us(call)) - from).max(2.0);
             html! {
                 rect class=(class) x=(px(from)) y=(top + 20.0) width=(px(width)) height="12" {
-                    title { (call) }
+                    title { (self.timeline.names.translate(call)) }
                 }
             }
         };
@@ -189,7 +223,7 @@ impl<'a> TimelinePicture<'a> {
                     (bar(call, "call", top))
                 }
                 @for (at, call) in self.marked.iter().enumerate().filter(|it| it.1.client == client) {
-                    @let text = format!("{}: {} on node {}", at + 1, call.call, call.node);
+                    @let text = format!("{}: {} on {}", at + 1, call.call, self.timeline.names.name(call.node));
                     @let from = self.x(call.invoked_us);
                     @let is_left = leans_left(from, &text);
                     (bar(call, "call marked", top))
@@ -244,11 +278,11 @@ impl<'a> TimelinePicture<'a> {
             format!("M{left:.1} {bottom:.1}v-{height:.1}h{:.1}v{height:.1}z", width - 0.6)
         };
         html! {
-            @for (node, counts) in counts.iter().enumerate() {
-                @let bottom = self.lane_top(node) + 6.0 + ROLE_BAR + 4.0 + WRITES_BAR;
+            @for (node, counts) in (0_u32..).zip(&counts) {
+                @let bottom = self.lane_top(node as usize) + 6.0 + ROLE_BAR + 4.0 + WRITES_BAR;
                 @let used = counts.iter().enumerate().filter(|(_, count)| **count > 0);
                 path.writes d={ @for (at, count) in used { (column(at, *count, bottom)) } } {
-                    title { "node " (node) " acknowledged " (counts.iter().sum::<u32>()) " writes" }
+                    title { (self.timeline.names.name(node)) " acknowledged " (counts.iter().sum::<u32>()) " writes" }
                 }
                 line.base x1=(LEFT) y1=(bottom) x2=(WIDTH - RIGHT) y2=(bottom) {}
             }
@@ -290,7 +324,7 @@ impl<'a> TimelinePicture<'a> {
             @for (class, what, at_us) in marks.filter(|mark| self.shows(mark.2, mark.2)) {
                 @let x = px(self.x(at_us));
                 line class=(class) x1=(x) y1=(self.lanes_top) x2=(x) y2=(self.lanes_bottom()) {
-                    title { (what) ", " (SecondsDisplay(at_us)) }
+                    title { (self.timeline.names.translate(what)) ", " (SecondsDisplay(at_us)) }
                 }
             }
         }
@@ -302,10 +336,11 @@ impl<'a> TimelinePicture<'a> {
         let mut labels = Vec::new();
         let faults = self.timeline.faults().into_iter();
         for window in faults.filter(|window| window.touches(self.from_us, self.end_us)) {
-            let nodes: Vec<_> = window.fault.nodes.iter().map(ToString::to_string).collect();
             let text = match window.fault.kind {
                 FaultKind::Episode => window.fault.detail.clone(),
-                kind => format!("{} {}", kind.as_str(), nodes.join(" ")),
+                kind => {
+                    format!("{} {}", kind.as_str(), self.timeline.names.list(&window.fault.nodes))
+                }
             };
             let from = self.x(window.began_us);
             let until = self.x(window.ended_us.unwrap_or(self.end_us));

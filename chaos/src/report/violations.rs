@@ -44,13 +44,13 @@ fn card(run: &RunSummary) -> Markup {
                     dt {
                         (violation.rule.as_str()) " "
                         span.when {
-                            @if let Some(node) = violation.node { "node " (node) ", " }
+                            @if let Some(node) = violation.node { (run.names.name(node)) ", " }
                             // Violations found after the end of a run have no time.
                             @if violation.at_us == u64::MAX { "at the end" }
                             @else { (SecondsDisplay(violation.at_us)) }
                         }
                     }
-                    dd { (violation.what) br; span.sentence { (violation.rule.sentence()) } }
+                    dd { (run.names.translate(&violation.what)) br; span.sentence { (violation.rule.sentence()) } }
                 }
             }
             @if run.violations.len() > VIOLATIONS_MAX {

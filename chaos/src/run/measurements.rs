@@ -1,5 +1,7 @@
 //! Measures pauses, losses and latencies in the history of a run, and compares them with bounds.
 
+use std::{collections::BTreeMap, ops::RangeInclusive};
+
 use mainstay_scenario::{
     CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, longest_pause_us, measure,
     unmet_bounds,
@@ -16,10 +18,15 @@ use crate::{
     timeline::FaultKind,
 };
 
+/// The fault with the worst latency is searched among this many.
+const COMPARED_FAULTS_MAX: usize = 50;
+
 pub(super) struct Measured {
     pub(super) values: Measurements,
     /// When the steps began.
     pub(super) from_us: u64,
+    /// When each value arose, where that is known.
+    pub(super) periods_us: BTreeMap<Measure, RangeInclusive<u64>>,
     /// The end of the longest pause of writes.
     pause_ended_us: u64,
     /// Why the standby did not end that pause.
@@ -74,7 +81,8 @@ pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteL
         from_us: window.began_us,
         until_us: window.ended_us.unwrap_or(u64::MAX),
     });
-    let mut values = measure(calls, &faults.collect::<Vec<_>>());
+    let faults: Vec<_> = faults.collect();
+    let mut values = measure(calls, &faults);
     let lost = values.remove(&Measure::LostWrites).zip(loss);
     values.extend(lost.map(|(lost, loss)| (Measure::LostWrites, lost.max(loss.lost))));
     let elections = elections.iter().filter(|it| {
@@ -88,7 +96,43 @@ pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteL
         longest_pause_us(calls).unwrap_or((from_us, from_us, false));
     let standby_reason = (topology != Topology::OneCluster && !changes_site)
         .then(|| record.roles.why_no_takeover(pause_began_us..pause_ended_us));
-    Measured { values, from_us, pause_ended_us, standby_reason }
+    let mut periods_us = periods_us(calls, &faults, &values);
+    periods_us.extend(
+        [Measure::WritePause, Measure::Rto]
+            .map(|measure| (measure, pause_began_us..=pause_ended_us)),
+    );
+    Measured { values, from_us, periods_us, pause_ended_us, standby_reason }
+}
+
+/// When writes were lost, and when the calls were made that took longest during a fault.
+fn periods_us(
+    calls: &[ObservedCall],
+    faults: &[FaultPeriod],
+    values: &Measurements,
+) -> BTreeMap<Measure, RangeInclusive<u64>> {
+    let mut periods_us = BTreeMap::new();
+    if let Some(first_lost) = calls.iter().position(|call| call.outcome == CallOutcome::Lost) {
+        // Until the failover, because the fault that caused it may have begun after the last lost write.
+        let mut later = calls[first_lost..].iter();
+        let kept = later.find(|call| {
+            call.is_write
+                && call.outcome == CallOutcome::Succeeded
+                && call.site != calls[first_lost].site
+        });
+        let period_us = calls[first_lost].sent_us..=kept.map_or(u64::MAX, |call| call.completed_us);
+        periods_us.extend(
+            [Measure::Rpo, Measure::LostWrites].map(|measure| (measure, period_us.clone())),
+        );
+    }
+    for fault in faults.iter().take(COMPARED_FAULTS_MAX) {
+        let alone = measure(calls, &[*fault]);
+        for latency in [Measure::WriteLatencyWithFaults, Measure::ReadLatencyWithFaults] {
+            if alone.contains_key(&latency) && alone.get(&latency) == values.get(&latency) {
+                periods_us.entry(latency).or_insert(fault.from_us..=fault.until_us);
+            }
+        }
+    }
+    periods_us
 }
 
 impl Measured {
@@ -100,7 +144,13 @@ impl Measured {
                 what =
                     format!("{what}. In the longest pause the standby did not take over; {reason}");
             }
-            Violation { at_us: self.pause_ended_us, rule: Rule::Expectation, node: None, what }
+            let period_us = self.periods_us.get(&measure).filter(|period| *period.end() < u64::MAX);
+            Violation {
+                at_us: period_us.map_or(self.pause_ended_us, |period| *period.end()),
+                rule: Rule::Expectation,
+                node: None,
+                what,
+            }
         })
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
-use mainstay_scenario::{Fault, ScenarioError, ScenarioFile, Topology, Workload};
+use mainstay_scenario::{Fault, ScenarioError, ScenarioFile, Topology, Variation, Workload};
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 
@@ -61,7 +61,15 @@ impl FileScenario {
         Self { name, path: Some(path.to_owned()), file }
     }
 
-    pub(super) fn spec(&self) -> ClusterSpec {
+    /// The cluster and the clients of a seed.
+    pub(super) fn draw(&self, seed: u64) -> (ClusterSpec, Workload) {
+        let Variation { first_leaders, workload, .. } = Variation::new(&self.file, seed);
+        // The other clients leave a node that is slow, so its reads would not be measured.
+        let workload = Workload { has_local_readers: workload.local_writers > 0, ..workload };
+        (ClusterSpec { first_leaders, ..self.spec() }, workload)
+    }
+
+    fn spec(&self) -> ClusterSpec {
         let ScenarioFile { topology, options, simulation, .. } = &self.file;
         let config = options.resolve(topology.has_sites).expect("was checked with the file");
         let sites = topology.has_sites.then(|| SitesSpec {
@@ -102,18 +110,15 @@ impl FileScenario {
         }
     }
 
-    /// The other clients leave a node that is slow, so its reads would not be measured.
-    pub(super) fn workload(&self) -> Workload {
-        let given = self.file.workload.clone();
-        Workload { has_local_readers: given.local_writers > 0, ..given }
-    }
-
-    pub(super) fn play(&self, driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
-        let topology = &self.file.topology;
+    pub(super) fn play(&self, driver: &mut ScenarioDriver, seed: u64) -> Result<(), WaitTimeout> {
+        let (topology, variation) = (&self.file.topology, Variation::new(&self.file, seed));
         let places = topology.places();
         for (one, place) in (0..).zip(&places) {
             for (other, other_place) in (0..one).zip(&places) {
                 driver.set_distance(&[one], &[other], topology.one_way_ms(place, other_place));
+            }
+            if let Some(ms) = self.file.simulation.sync_times_ms.get(&place.name) {
+                driver.set_sync_time(one, ms.clone());
             }
         }
         if self.file.simulation.has_task_delays {
@@ -124,7 +129,7 @@ impl FileScenario {
         driver.bucket().set_usual(store);
         if !topology.has_sites {
             driver.begin()?;
-            let mut steps = Steps::begin(&self.file, driver);
+            let mut steps = Steps::begin_varied(&self.file, &variation, driver);
             let is_calm = self.path.is_none() && self.file.faults().next().is_none();
             while steps.play_due(driver) {
                 if is_calm {
@@ -138,7 +143,7 @@ impl FileScenario {
         let mut pair = TwoSiteDriver::of(driver);
         pair.settle()?;
         pair.begin(STEPS_EPISODE);
-        let mut steps = Steps::begin(&self.file, &mut pair);
+        let mut steps = Steps::begin_varied(&self.file, &variation, &mut pair);
         while steps.play_due(&mut pair) {
             pair.run_for(1);
         }

@@ -2,14 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_scenario::{Action, ClusterView, Fault, Injection, Player, ScenarioFile};
+use mainstay_scenario::{
+    Action, Case, ClusterView, Fault, Injection, MissedStep, Player, ScenarioFile, Variation,
+};
 
-use crate::{checkers::Rule, cluster::FaultId, driver::ScenarioDriver};
+use crate::{checkers::Rule, cluster::FaultId, driver::ScenarioDriver, run::PlayedStep};
+
+/// The longest wait for the upload of a segment: more than the longest archive interval at two sites.
+const UPLOAD_WAIT_MS_MAX: u64 = 5_000;
 
 /// The steps of one run.
 pub(super) struct Steps<'a> {
+    file: &'a ScenarioFile,
     player: Player<'a>,
     began_us: u64,
+    /// Whether the next fault waits until a segment is about to be stored.
+    aims_at_upload: bool,
     /// Whether a step without an effect fails the run.
     pub(super) needs_effects: bool,
     /// By the id of their injection, each with the number of calls to its disks that had failed.
@@ -44,36 +52,80 @@ impl ClusterView for View<'_> {
 }
 
 impl<'a> Steps<'a> {
-    /// The time of the steps begins now.
+    /// The time of the steps begins now, and they make all their choices at random.
     pub(super) fn begin(file: &'a ScenarioFile, driver: &mut ScenarioDriver) -> Self {
-        let player = Player::new(file, driver.rng().next_u64());
+        Self::begin_case(file, None, driver)
+    }
+
+    /// Waits for the moment that the seed has chosen, at which the time of the steps begins.
+    pub(super) fn begin_varied(
+        file: &'a ScenarioFile,
+        variation: &Variation,
+        driver: &mut ScenarioDriver,
+    ) -> Self {
+        driver.run_ms(variation.start_delay_ms);
+        driver.record().lock().start_delay_ms = variation.start_delay_ms;
+        Self {
+            aims_at_upload: variation.aims_at_upload,
+            ..Self::begin_case(file, variation.case, driver)
+        }
+    }
+
+    fn begin_case(file: &'a ScenarioFile, case: Option<Case>, driver: &mut ScenarioDriver) -> Self {
+        let player = Player::new(file, driver.rng().next_u64(), case);
         let began_us = driver.now_us();
         driver.record().lock().steps_began_us = Some(began_us);
-        Self { player, began_us, needs_effects: true, active: BTreeMap::new() }
+        Self {
+            file,
+            player,
+            began_us,
+            aims_at_upload: false,
+            needs_effects: true,
+            active: BTreeMap::new(),
+        }
     }
 
     /// Applies what is due. Returns whether more is to come.
     pub(super) fn play_due(&mut self, driver: &mut ScenarioDriver) -> bool {
-        let began_us = self.began_us;
-        while let Some(action) = self.player.poll(&View { driver, began_us }) {
-            let without_effect = match action {
+        while let Some(action) = self.player.poll(&View { driver, began_us: self.began_us }) {
+            let missed = match action {
                 Action::Begin(step) => {
-                    self.inject(driver, &step).and_then(|why| step.without_effect(why))
+                    if std::mem::take(&mut self.aims_at_upload) {
+                        self.wait_for_upload(driver);
+                    }
+                    self.inject(driver, &step).and_then(|why| step.missed(why))
                 }
-                Action::End(step) => {
-                    self.end(driver, &step).and_then(|why| step.without_effect(why))
-                }
-                Action::NoEffect(what) => Some(what),
+                Action::End(step) => self.end(driver, &step).and_then(|why| step.missed(why)),
+                Action::NoEffect(missed) => Some(missed),
                 Action::NoWrites(what) => {
                     driver.require(false, Rule::Liveness, || what);
                     None
                 }
             };
-            if let Some(what) = without_effect.filter(|_what| self.needs_effects) {
-                driver.require(false, Rule::StepEffect, || what);
-            }
+            missed.iter().for_each(|missed| self.note_missed(driver, missed));
         }
-        !driver.is_over() && !self.player.is_over(View { driver, began_us }.now_ms())
+        !driver.is_over() && !self.player.is_over(View { driver, began_us: self.began_us }.now_ms())
+    }
+
+    /// Waits until the last moment before a segment is stored. All steps move by that time.
+    fn wait_for_upload(&mut self, driver: &mut ScenarioDriver) {
+        let from_us = driver.now_us();
+        // If nothing is uploaded, any moment is as good as another.
+        let _timeout = driver.wait("upload", UPLOAD_WAIT_MS_MAX, |driver| {
+            let now_ms = driver.now_us() / 1_000;
+            (now_ms..=now_ms + 1).contains(&driver.bucket().segment_due_ms())
+        });
+        let waited_us = driver.now_us() - from_us;
+        self.began_us += waited_us;
+        let mut record = driver.record().lock();
+        record.steps_began_us = Some(self.began_us);
+        record.start_delay_ms += waited_us / 1_000;
+    }
+
+    fn note_missed(&self, driver: &ScenarioDriver, missed: &MissedStep) {
+        change_played(driver, missed.id, |step| step.had_effect = false);
+        let is_allowed = !self.needs_effects || !self.file.needs_effect(missed.step);
+        driver.require(is_allowed, Rule::StepEffect, || missed.to_string());
     }
 
     /// Returns why the fault has no effect, if that is so.
@@ -81,13 +133,20 @@ impl<'a> Steps<'a> {
         let failed_before = failed_calls(driver, &step.nodes);
         let id = driver.inject_by(step.fault, &step.nodes, step.by.clone());
         self.active.insert(step.id, (id, failed_before));
+        let (injection, began_us, had_effect) = (step.clone(), driver.now_us(), !id.is_empty());
+        driver.record().lock().played.push(PlayedStep {
+            injection,
+            began_us,
+            ended_us: None,
+            had_effect,
+        });
         // A running node reads hardly anything.
         if step.fault == Fault::FailedRead {
             let kill = driver.inject(Fault::Kill, &step.nodes);
             driver.end(kill);
         }
         id.is_empty().then_some(match step.fault {
-            Fault::LostDisk | Fault::BitFlip => "no majority of sound disks would be left",
+            Fault::LostDisk | Fault::BitFlip => "no majority of intact disks would be left",
             Fault::Bridge => "it needs one node of three or more",
             _ => "there is no other node",
         })
@@ -96,6 +155,7 @@ impl<'a> Steps<'a> {
     /// Returns why the fault has had no effect, if that is so.
     fn end(&mut self, driver: &mut ScenarioDriver, step: &Injection) -> Option<&'static str> {
         let (id, failed_before) = self.active.remove(&step.id)?;
+        change_played(driver, step.id, |played| played.ended_us = Some(driver.now_us()));
         // A node whose storage has failed is started again, as by a supervisor.
         let kill = step.fault.fails_a_call().then(|| driver.inject(Fault::Kill, &step.nodes));
         driver.end(id);
@@ -106,6 +166,14 @@ impl<'a> Steps<'a> {
         driver.end(kill?);
         (failed_calls(driver, &step.nodes) == failed_before)
             .then_some("the disk got no such call; make it last longer")
+    }
+}
+
+fn change_played(driver: &ScenarioDriver, id: u64, change: impl FnOnce(&mut PlayedStep)) {
+    if let Some(step) =
+        driver.record().lock().played.iter_mut().rfind(|step| step.injection.id == id)
+    {
+        change(step);
     }
 }
 

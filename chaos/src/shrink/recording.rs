@@ -3,10 +3,10 @@
 use std::ops::RangeInclusive;
 
 use mainstay_node::Profile;
-use mainstay_scenario::{Fault, Place, ScenarioFile, Simulation, Start, Step, Target};
+use mainstay_scenario::{ClientMix, Fault, Place, ScenarioFile, Simulation, Start, Step, Target};
 
 use crate::{
-    cluster::ClusterSpec,
+    cluster::{ClusterSpec, DrawnSpeeds},
     run::RunReport,
     simulated::addresses::host_name,
     timeline::{FaultKind, Role, TimelineNodeState, TimelineSpan},
@@ -26,6 +26,8 @@ pub(crate) struct Candidate {
     pub(super) tail_ms: u64,
     /// Whether steps name nodes by their numbers. Roles stay meaningful with other seeds and commits.
     pub(super) is_by_number: bool,
+    /// Whether the zones exist only to describe the distances that the seed drew.
+    pub(super) has_drawn_distances: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,11 +47,23 @@ impl Candidate {
     pub(crate) fn record(run: &RunReport, until_us: u64) -> Option<Self> {
         let (spec, workload) = run.plan.draw();
         let mut base = match run.plan.scenario.file() {
-            Some(scenario) => scenario.file.clone(),
+            Some(scenario) => ScenarioFile {
+                workload: Workload { has_local_readers: false, ..workload },
+                ..scenario.file.clone()
+            },
             None if spec.sites.is_some() => return None,
             None => describe(&spec, workload),
         };
         (base.summary, base.further_rounds, base.random) = (String::new(), 0, None);
+        // The file states all that the seed has chosen, so that other seeds repeat it.
+        base.workload.mix.get_or_insert(ClientMix::Default);
+        let first_leaders =
+            if spec.first_leaders.is_empty() { &[0][..] } else { &spec.first_leaders };
+        base.topology.first_leaders =
+            first_leaders.iter().map(|node| run.timeline.names.name(*node)).collect();
+        base.simulation.start_delay_ms = Some(run.start_delay_ms);
+        let speeds = run.speeds.iter().rfind(|speeds| speeds.at_us <= until_us);
+        speeds.iter().for_each(|speeds| write_down(speeds, &mut base));
         base.simulation.has_cold_values = spec.has_cold_values;
         base.simulation.has_compression = spec.has_compression;
         base.simulation.has_task_delays = run.has_task_delays;
@@ -87,12 +101,27 @@ impl Candidate {
         for fault in &mut faults {
             fault.nodes.sort_unstable();
             fault.nodes.dedup();
+            let shortest_ms = if fault.fault.fails_a_call() { shortest_fault_ms(&base) } else { 1 };
+            fault.for_ms = fault.for_ms.max(shortest_ms);
             let leader = leader_at(&spans, &spec, run.steps_began_us + 1_000 * fault.at_ms);
             fault.roles = roles(&fault.nodes, leader, &spec);
         }
         let last_ms = faults.iter().map(|it| it.at_ms + it.for_ms).max().unwrap_or(0);
         let tail_ms = end_ms.saturating_sub(last_ms).max(MARGIN_MS);
-        Some(Self { base, faults, tail_ms, is_by_number: false })
+        Some(Self {
+            base,
+            faults,
+            tail_ms,
+            is_by_number: false,
+            has_drawn_distances: speeds.is_some(),
+        })
+    }
+
+    pub(super) fn drop_drawn_distances(&mut self) {
+        if std::mem::take(&mut self.has_drawn_distances) {
+            self.base.topology.zones.clear();
+            self.base.topology.round_trips_ms.clear();
+        }
     }
 
     pub(crate) fn file(&self) -> ScenarioFile {
@@ -138,6 +167,23 @@ impl Candidate {
             topology.nodes = topology.nodes.min(3);
         }
     }
+}
+
+/// A shorter fault could fit between two calls, and so have no effect with some seeds.
+pub(super) fn shortest_fault_ms(file: &ScenarioFile) -> u64 {
+    2 * file.workload.pause_ms.end() + 4 * (file.slowest_ms().0 + file.slowest_ms().1)
+}
+
+/// Adds the speeds to a file. Distances lie between zones, so each node gets a zone of its own.
+fn write_down(speeds: &DrawnSpeeds, file: &mut ScenarioFile) {
+    let zone = |node: u32| format!("zone{}", node + 1);
+    let nodes = 0..file.topology.nodes;
+    file.topology.zones = nodes.clone().map(|node| (zone(node), 1)).collect();
+    let round_trips = speeds.round_trips_ms.iter();
+    file.topology.round_trips_ms =
+        round_trips.map(|(one, other, ms)| (zone(*one), zone(*other), *ms)).collect();
+    file.simulation.sync_times_ms =
+        nodes.map(host_name).zip(speeds.sync_times_ms.clone()).collect();
 }
 
 /// The node of the sites that led in the highest term just before `at_us`.

@@ -28,6 +28,11 @@ pub(crate) fn host_name(node: u32) -> String {
     format!("n{}", node + 1)
 }
 
+/// The names of several nodes, separated by commas.
+pub(crate) fn host_names(nodes: &[u32]) -> String {
+    nodes.iter().map(|node| host_name(*node)).collect::<Vec<_>>().join(", ")
+}
+
 /// The node with this name; `None` for any other host.
 pub(crate) fn node_named(name: &str) -> Option<u32> {
     name.strip_prefix('n')?.parse::<u32>().ok()?.checked_sub(1)

@@ -94,6 +94,8 @@ struct BucketState {
     hanging: Vec<u32>,
     /// How many of a thousand calls fail, whatever they ask for.
     failing_per_mille: u64,
+    /// When the put of the newest segment takes effect, in simulated milliseconds.
+    segment_due_ms: u64,
 }
 
 /// The outcome of a put.
@@ -116,6 +118,7 @@ impl SimulatedBucket {
             cut_off: Vec::new(),
             hanging: Vec::new(),
             failing_per_mille: 0,
+            segment_due_ms: 0,
         };
         Self { state: Arc::new(Mutex::new(state)), host: None, place: String::new() }
     }
@@ -166,6 +169,11 @@ impl SimulatedBucket {
         std::mem::take(&mut self.state().requests)
     }
 
+    /// When the put of the newest segment takes or took effect, in simulated milliseconds.
+    pub(crate) fn segment_due_ms(&self) -> u64 {
+        self.state().segment_due_ms
+    }
+
     /// Direct access to the objects of the usual store, without injected faults.
     #[must_use]
     pub fn objects(&self) -> Arc<MemoryObjectStore> {
@@ -187,6 +195,7 @@ impl SimulatedBucket {
     async fn simulate_call(
         &self,
         count: fn(&mut BilledRequestCounts),
+        created_name: Option<&str>,
     ) -> Result<StoreId, ObjectError> {
         let Some(host) = self.host else { return Ok(self.state().stores.of(None)) };
         let (ms, hangs) = {
@@ -198,6 +207,9 @@ impl SimulatedBucket {
         };
         if hangs {
             std::future::pending::<()>().await;
+        }
+        if created_name.is_some_and(|name| name.contains("/segments/")) {
+            self.state().segment_due_ms = now_ms() + ms;
         }
         sleep(Duration::from_millis(ms)).await;
         let mut state = self.state();
@@ -247,7 +259,7 @@ impl ObjectStore for SimulatedBucket {
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
         Box::pin(async move {
-            let store = self.simulate_call(|requests| requests.puts += 1).await?;
+            let store = self.simulate_call(|requests| requests.puts += 1, Some(name)).await?;
             let put_outcome = self.put_outcome();
             let stores = &mut self.state().stores;
             match put_outcome {
@@ -273,7 +285,7 @@ impl ObjectStore for SimulatedBucket {
         bytes_max: usize,
     ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
         Box::pin(async move {
-            let store = self.simulate_call(|requests| requests.gets += 1).await?;
+            let store = self.simulate_call(|requests| requests.gets += 1, None).await?;
             self.objects_of(store).get(name, bytes_max).await
         })
     }
@@ -284,7 +296,7 @@ impl ObjectStore for SimulatedBucket {
         after: &'a str,
     ) -> BoxFuture<'a, Result<Vec<ObjectEntry>, ObjectError>> {
         Box::pin(async move {
-            let store = self.simulate_call(|requests| requests.lists += 1).await?;
+            let store = self.simulate_call(|requests| requests.lists += 1, None).await?;
             let mut page = self.objects_of(store).list(prefix, after).await?;
             let BucketState { rng, quirks, .. } = &mut *self.state();
             if quirks.has_stale_listings && prefix.ends_with("/segments/") {
@@ -300,7 +312,7 @@ impl ObjectStore for SimulatedBucket {
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
         Box::pin(async move {
-            let store = self.simulate_call(|_free| {}).await?;
+            let store = self.simulate_call(|_free| {}, None).await?;
             if self.state().quirks.refuses_deletes {
                 return Err(ObjectError::new(ObjectErrorKind::Refused, "it denies the access"));
             }

@@ -12,6 +12,7 @@ use crate::{
     cluster::{SPARE_WITNESS, WITNESS},
     driver::archive_check::restored_revision,
     simulated::addresses::client_url,
+    simulated::addresses::host_names,
     sites::{
         failure_episodes::order_switchover, pair_driver::TwoSiteDriver, site_loss::lose_the_primary,
     },
@@ -95,7 +96,7 @@ pub(crate) fn restart_with_other_options(pair: &mut TwoSiteDriver<'_>, primary: 
     if pair.rng().percent(70) {
         nodes.truncate(1);
     }
-    pair.note(format!("nodes {nodes:?} are restarted with {change:?}"));
+    pair.note(format!("{} are restarted with {change:?}", host_names(&nodes)));
     let is_whole_site = nodes.len() == pair.sites.cluster(site).len();
     match change {
         OptionChange::Ack(ArchiveAck::Before | ArchiveAck::Bounded) if is_whole_site => {

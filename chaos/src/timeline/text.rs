@@ -6,7 +6,10 @@
 
 use std::fmt::{self, Write as _};
 
-use super::{Event, EventKind, Role, SecondsDisplay, Timeline, Voter, lanes::TimelineLanes};
+use super::{
+    Event, EventKind, NodeNames, Role, SecondsDisplay, Timeline, Voter, lanes::TimelineLanes,
+};
+use crate::simulated::addresses::{host_name, host_names};
 
 /// The maximum width of a line.
 const WIDTH: usize = 100;
@@ -15,6 +18,7 @@ impl fmt::Display for Timeline {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut page = TextWriter {
             lanes: TimelineLanes::new(self.node_count()),
+            names: &self.names,
             writes: CollapsedEvents::default(),
             out: formatter,
         };
@@ -36,6 +40,7 @@ impl fmt::Display for Event {
 
 struct TextWriter<'a, 'b> {
     lanes: TimelineLanes,
+    names: &'a NodeNames,
     writes: CollapsedEvents,
     out: &'a mut fmt::Formatter<'b>,
 }
@@ -58,7 +63,7 @@ impl TextWriter<'_, '_> {
         }
         self.flush_writes()?;
         self.lanes.follow(event);
-        self.line(event.at_us, mark(&event.kind), &event.to_string())
+        self.line(event.at_us, mark(&event.kind), &self.names.translate(event))
     }
 
     fn flush_writes(&mut self) -> fmt::Result {
@@ -142,14 +147,10 @@ fn what_happened(kind: &EventKind) -> String {
         EventKind::Role { role: Role::Leader, term } => format!("LEADS term {term}"),
         EventKind::Role { role, term } => format!("is {} in term {term}", role.as_str()),
         EventKind::FaultBegan(fault) => {
-            let nodes: Vec<_> = fault.nodes.iter().map(ToString::to_string).collect();
             let mut what = format!("{} #{}", fault.kind.as_str(), fault.id);
-            match nodes.len() {
-                0 => {}
-                1 => what.push_str(" of node "),
-                _ => what.push_str(" of nodes "),
+            if !fault.nodes.is_empty() {
+                what.push_str(&format!(" of {}", host_names(&fault.nodes)));
             }
-            what.push_str(&nodes.join(", "));
             if !fault.detail.is_empty() {
                 what.push_str(": ");
                 what.push_str(&fault.detail);
@@ -171,7 +172,7 @@ fn what_happened(kind: &EventKind) -> String {
         EventKind::TornTail { bytes } => format!("cut a torn tail of {bytes} bytes off its log"),
         EventKind::DamageFound { what, .. } => format!("reports: {what}"),
         EventKind::StorageFailed => "says that its storage failed".to_owned(),
-        EventKind::LeadershipTransferred { to } => format!("hands leadership to node {to}"),
+        EventKind::LeadershipTransferred { to } => format!("transfers leadership to node {to}"),
         EventKind::Named { id } => format!("has node id {id:016x}"),
         EventKind::VotersChange { from, to } => {
             format!("changes the voters from {} to {}", voters(from), voters(to))
@@ -180,17 +181,17 @@ fn what_happened(kind: &EventKind) -> String {
         EventKind::Healed => "all faults are over; the cluster must recover".to_owned(),
         EventKind::Violation { what } => format!("VIOLATION {what}"),
         EventKind::Note(note) => note.clone(),
-        EventKind::Ended(why) => format!("it has ended: {why}"),
+        EventKind::Ended(why) => format!("has exited: {why}"),
     }
 }
 
-/// The numbers of the hosts, with the node id where two voters have the same host.
+/// The names of the hosts, with the node id where two voters have the same host.
 fn voters(voters: &[Voter]) -> String {
     let show = |voter: &Voter| {
         let on_host = voters.iter().filter(|other| other.node == voter.node).count();
         match on_host {
-            1 => voter.node.to_string(),
-            _ => format!("{} ({:016x})", voter.node, voter.id),
+            1 => host_name(voter.node),
+            _ => format!("{} ({:016x})", host_name(voter.node), voter.id),
         }
     };
     let shown: Vec<_> = voters.iter().map(show).collect();
@@ -260,14 +261,14 @@ mod tests {
     #[test]
     fn the_text_shows_time_lanes_and_what_happened() {
         let text = timeline().to_string();
-        assert!(text.contains("    0.300 s  o L o    node 1 LEADS term 1\n"), "{text}");
+        assert!(text.contains("    0.300 s  o L o    n2 LEADS term 1\n"), "{text}");
         assert!(
             text.contains("    0.500 s  o L o    40 writes acknowledged (revisions 2 to 41), 1 write forwarded\n"),
             "{text}"
         );
         assert!(text.contains("    2.500 s  o x o  - #4 is over\n"), "{text}");
         assert!(
-            text.contains("   12.500 s  o x o  ! node 2 VIOLATION one-leader-per-term\n"),
+            text.contains("   12.500 s  o x o  ! n3 VIOLATION one-leader-per-term\n"),
             "{text}"
         );
     }

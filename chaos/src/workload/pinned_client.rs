@@ -1,5 +1,5 @@
-//! A client that always writes to the same node and renews a lease there, even after
-//! errors.
+//! A client that always writes to the same node, even after errors. Unless the workload is plain, it
+//! also renews a lease there.
 //!
 //! Clients that change nodes after an error hide the nodes that do not serve requests. A pinned
 //! client shows for how long its node was unavailable. It retries soon after an error, and
@@ -29,6 +29,7 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
     let mut calls = 0_u64;
     while !control.is_stopped() {
         let call = match lease {
+            _ if workload.is_plain() => put(&caller, calls),
             None => Call::LeaseGrant { ttl_ms },
             Some(lease) if calls.is_multiple_of(WRITES_PER_RENEWAL + 1) => {
                 Call::LeaseKeepAlive { lease }

@@ -6,6 +6,8 @@ use std::{
     process::{Command, Stdio},
 };
 
+use mainstay_process::{Signal, send_signal};
+
 use crate::{CHAOS, chaos_in};
 
 #[test]
@@ -47,7 +49,50 @@ fn scenarios_that_a_time_limit_leaves_out_are_named() {
     let (_rest, names) = text.split_once("left out for lack of time: ").expect(&text);
     let runs = fs::read_to_string(directory.path().join("runs.json")).expect("it was written");
     let ran = runs.matches("\"scenario\"").count();
-    assert_eq!(ran + names.split(", ").count(), mainstay_chaos::scenarios::short().count());
+    assert_eq!(
+        ran + names.lines().next().expect(&text).split(", ").count(),
+        mainstay_chaos::scenarios::short().count()
+    );
+}
+
+#[test]
+fn every_named_file_runs_although_the_time_is_up() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let names: Vec<_> = (0..6).map(|number| format!("file-{number}.toml")).collect();
+    for name in &names {
+        fs::write(directory.path().join(name), "topology.nodes = 1\nstep = [{ for = '10s' }]")
+            .expect("is written");
+    }
+    let (code, text) =
+        chaos_in(directory.path(), &format!("run {} --for 1s --junit runs.xml", names.join(" ")));
+    assert!(code == 0 && !text.contains("left out"), "{text}");
+    let junit = fs::read_to_string(directory.path().join("runs.xml")).expect("it was written");
+    for number in 0..6 {
+        assert!(junit.contains(&format!("classname=\"file-{number}\" name=\"seed ")), "{junit}");
+    }
+}
+
+#[test]
+fn a_long_run_prints_progress_to_a_pipe_and_its_summary_after_an_interrupt() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let words = "run --scenario jitter-for-an-hour,steady --seeds 1..1000 --junit runs.xml";
+    let mut run = Command::new(CHAOS);
+    run.args(words.split(' ')).current_dir(directory.path());
+    let mut run =
+        run.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
+    let mut progress = String::new();
+    io::BufReader::new(run.stderr.as_mut().expect("is piped"))
+        .read_line(&mut progress)
+        .expect("is text");
+    send_signal(run.id(), Signal::Interrupt).expect("it runs");
+    let output = run.wait_with_output().expect("it exits");
+
+    assert!(progress.starts_with("progress: 0 of 2000 runs after "), "{progress}");
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(output.status.code(), Some(130), "{text}");
+    assert!(text.contains("0 runs, 0 with violations") && text.contains("interrupted"), "{text}");
+    let junit = fs::read_to_string(directory.path().join("runs.xml")).expect("it was written");
+    assert_eq!(junit.matches("<skipped/>").count(), 2, "{junit}");
 }
 
 #[test]

@@ -7,6 +7,7 @@
 mod command_line;
 mod determinism;
 mod guide;
+mod layouts;
 mod planted_bugs;
 mod scenario_files;
 mod scenarios;

@@ -3,14 +3,27 @@
 use std::{fs, process::Command};
 
 use mainstay_scenario::Fault;
+use tempfile::TempDir;
 
 use crate::{CHAOS, chaos_in, clean_run};
 
 /// Runs the file `my.toml` with this text.
 fn run(text: &str) -> (i32, String) {
+    chaos_in(directory_with(text).path(), "run my.toml")
+}
+
+fn directory_with(text: &str) -> TempDir {
     let directory = tempfile::tempdir().expect("a directory");
     fs::write(directory.path().join("my.toml"), text).expect("is written");
-    chaos_in(directory.path(), "run my.toml")
+    directory
+}
+
+/// The part of the first seed's failure page above the pictures, and the rest.
+fn failure_page(directory: &TempDir) -> (String, String) {
+    let page = fs::read_to_string(directory.path().join("chaos-report/my-seed-1.html"));
+    let page = page.expect("it was written");
+    let (header, rest) = page.split_once("</header>").expect("it has a header");
+    (header.to_owned(), rest.to_owned())
 }
 
 /// The words of the line about `key` in the table of the summary.
@@ -102,7 +115,7 @@ fn no_figure_of_a_generated_file_is_below_what_the_file_implies() {
     let mut python = Command::new("python3");
     python
         .args([script, "--chaos", CHAOS])
-        .args("--files 25 --real 0 --seed 1 --jobs 1".split(' '));
+        .args("--files 25 --real 0 --failovers 0 --seed 1 --jobs 1".split(' '));
     let output = python.output().expect("python3 is installed");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("25 files"), "{text}{output:?}");
@@ -110,11 +123,71 @@ fn no_figure_of_a_generated_file_is_below_what_the_file_implies() {
 }
 
 #[test]
-fn a_step_without_an_effect_fails_the_run() {
+fn a_step_without_an_effect_gets_a_warning_and_fails_the_run() {
     let (code, text) = run("[[step]]\nfault = 'kill'\non = 'node 1'\nfor = '2s'
         [[step]]\nat = '1s'\nfault = 'pause'\non = 'n2'\nfor = '1s'");
     assert_eq!(code, 1, "{text}");
-    assert!(text.contains("pause in line 7 had no effect: none of its nodes ran"), "{text}");
+    assert!(text.contains("pause in line 7 had no effect: none of its nodes runs"), "{text}");
+    assert!(text.contains("warning: my.toml, line 7: pause can have no effect"), "{text}");
+    assert!(text.contains("a problem of the scenario file, not of the cluster"), "{text}");
+}
+
+#[test]
+fn a_zone_with_a_majority_fails_in_either_order_and_the_page_starts_with_the_answer() {
+    for (zones, nodes) in [("office = 1, dc = 2", "n2, n3"), ("dc = 2, office = 1", "n1, n2")] {
+        let directory = directory_with(&format!(
+            "topology.zones = {{ {zones} }}
+            step = [{{ fault = 'power-loss', on = 'zone of leader', for = '3s' }}]
+            expect.write_pause = '2s'"
+        ));
+        let (code, text) = chaos_in(directory.path(), "run my.toml --seeds 1..2");
+        assert!(code == 1 && text.contains("2 runs, 1 with violations"), "{text}");
+        assert!(
+            text.contains(&format!("dc in 1 run ({nodes})")) && text.contains("office in 1 run"),
+            "{text}"
+        );
+        let (header, rest) = failure_page(&directory);
+        let cause = format!("The step in line 2: power-loss of {nodes}");
+        for wanted in
+            ["Writes paused for 3.", "more than the bound of 2.00 s", &cause, "in the zone dc"]
+        {
+            assert!(header.contains(wanted), "{wanted} in {header}");
+        }
+        assert!(!rest.contains("node 0") && !rest.contains("node 1"), "{rest}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn plain_writes_lose_a_whole_archive_interval_and_the_page_names_the_remedy_and_the_primary() {
+    let directory = directory_with(
+        "options = { permit_ttl_ms = 3000, archive_interval_ms = 2000 }
+        topology = { sites = { primary = 'a', standby = 'b', witness = 'c' }, nodes = 1 }
+        step = [{ fault = 'kill', on = 'primary', for = '6s' }]
+        expect.rpo = '1s'",
+    );
+    let (code, text) = chaos_in(directory.path(), "run my.toml");
+    assert!(code == 1 && milliseconds(&text, "rpo") > 1_900.0, "{text}");
+    let (header, rest) = failure_page(&directory);
+    for wanted in ["kill of a1", "archive_ack = &quot;after&quot;", "archive_interval_ms"] {
+        assert!(header.contains(wanted), "{wanted} in {header}");
+    }
+    assert!(rest.contains("<rect class=\"primary\"") && rest.contains("b1 LEADS"), "{rest}");
+}
+
+#[test]
+fn shrink_writes_what_it_has_when_the_time_is_up_with_all_that_the_seed_chose() {
+    let directory = directory_with(
+        "step = [{ at = '20s', fault = 'kill', on = 'all', for = '3s' }]
+        expect.write_pause = '2s'",
+    );
+    let (code, text) =
+        chaos_in(directory.path(), "shrink my.toml --seed 2 --for 1s --jobs 1 --into small.toml");
+    assert!(code == 0 && text.contains("wrote small.toml"), "{text}");
+    let small = fs::read_to_string(directory.path().join("small.toml")).expect("it was written");
+    for wanted in ["first_leader = \"n2\"", "mix = \"plain\"", "leases = 0", "start_delay = "] {
+        assert!(small.contains(wanted), "{wanted} in {small}");
+    }
 }
 
 #[test]

@@ -61,7 +61,9 @@ pub(crate) fn read(
     Ok(bounds)
 }
 
-const fn why_missing(measure: Measure) -> &'static str {
+/// Why a run may have no value for this measure.
+#[must_use]
+pub const fn why_not_measured(measure: Measure) -> &'static str {
     match measure {
         Measure::WritePause | Measure::Elections => "no write was acknowledged",
         Measure::LostWrites => "the writes could not be read back",
@@ -81,7 +83,7 @@ pub fn unmet_bounds(bounds: &Measurements, measured: &Measurements) -> Vec<(Meas
         let sentence = match measured.get(measure) {
             Some(value) if value <= bound => return None,
             Some(value) => format!("{key} is {}, and its bound {shown}", measure.show(*value)),
-            None => format!("{key} was not measured: {}", why_missing(*measure)),
+            None => format!("{key} was not measured: {}", why_not_measured(*measure)),
         };
         Some((*measure, sentence))
     });
@@ -104,7 +106,7 @@ pub fn comparison(bounds: &Measurements, runs: &[&Measurements]) -> String {
             (_, None) => String::new(),
             (Some(worst), Some(bound)) if worst > bound => "EXCEEDED".to_owned(),
             _ if values.len() == runs.len() && worst.is_some() => "met".to_owned(),
-            _ => format!("NOT MEASURED: {}", why_missing(measure)),
+            _ => format!("NOT MEASURED: {}", why_not_measured(measure)),
         };
         if had_faults && matches!(measure, Measure::WriteLatency | Measure::ReadLatency) {
             verdict.push_str(" (leaves out the calls during faults)");

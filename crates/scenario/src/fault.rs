@@ -199,6 +199,17 @@ impl Fault {
         matches!(self, Self::Kill | Self::PowerLoss | Self::LostDisk)
     }
 
+    /// Whether its nodes stop counting for a quorum while it lasts.
+    #[must_use]
+    pub const fn takes_nodes_out(self) -> bool {
+        use Fault::{
+            DiskFull, DiskStall, DropIncoming, DropOutgoing, Hold, Partition, Pause, Reject,
+        };
+        self.keeps_down()
+            || matches!(self, Partition | DropIncoming | DropOutgoing | Hold | Reject)
+            || matches!(self, Pause | DiskStall | DiskFull)
+    }
+
     /// Whether it makes one call to the disk fail.
     #[must_use]
     pub const fn fails_a_call(self) -> bool {

@@ -1,6 +1,7 @@
 //! A whole scenario file: reading it with the configuration that it names, and writing it.
 
 use std::{
+    collections::BTreeSet,
     fmt, fs,
     io::{self, Read as _},
     ops::RangeInclusive,
@@ -15,7 +16,10 @@ use crate::{
     fault::Fault,
     measure::{AFTERMATH_MS, Measurements},
     options::{self, GivenOption, NodeOptions},
+    player::MissedStep,
     reader::{self, Field, Parsed, Table, unknown},
+    rehearsal,
+    simulation::Simulation,
     step::{COUNT_MAX, RandomFaults, Start, Step, Target},
     topology::Topology,
     units::quoted_time,
@@ -68,19 +72,8 @@ pub struct ScenarioFile {
     pub bounds: Measurements,
     /// What is probably a mistake, but does not keep the file from running.
     pub warnings: Vec<LineError>,
-}
-
-/// The section `[simulation]`, which makes rare paths of the node frequent.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Simulation {
-    /// A snapshot is taken after so many bytes of log.
-    pub snapshot_after_bytes: Option<u32>,
-    /// Whether nearly all values are read from value files.
-    pub has_cold_values: bool,
-    /// Whether short values are compressed, too.
-    pub has_compression: bool,
-    /// Whether tasks are delayed where their order matters.
-    pub has_task_delays: bool,
+    /// The indexes of the steps that have an effect with some seeds and none with others.
+    pub seed_dependent_steps: BTreeSet<usize>,
 }
 
 impl ScenarioFile {
@@ -110,6 +103,7 @@ impl ScenarioFile {
         let config = file.options.resolve(file.topology.has_sites)?;
         file.check(&table, &config.preferred_zone).map_err(invalid(path))?;
         file.warnings.extend(file.faults_without_effect());
+        file.note_missed_steps();
         let bounds = bounds::read(&table, &file.preconditions(), &mut file.warnings);
         file.bounds = bounds.map_err(invalid(path))?;
         Ok(file)
@@ -154,11 +148,12 @@ impl ScenarioFile {
             further_rounds: table.read("rounds", |it| it.count(1..=COUNT_MAX))?.unwrap_or(1) - 1,
             options,
             workload: Workload::read(table)?,
-            simulation: Simulation::read(table)?,
+            simulation: Simulation::read(table, &topology)?,
             steps: Step::read_all(table, &topology)?,
             random: table.read("random", RandomFaults::read)?,
             bounds: Measurements::new(),
             warnings: Vec::new(),
+            seed_dependent_steps: BTreeSet::new(),
             topology,
         })
     }
@@ -204,6 +199,19 @@ impl ScenarioFile {
             line: random.line,
             cause: "none of these faults has an effect on a single node".to_owned(),
         })
+    }
+
+    fn note_missed_steps(&mut self) {
+        let missed = rehearsal::missed_steps(self);
+        self.seed_dependent_steps = missed.sometimes.iter().map(|missed| missed.step).collect();
+        self.warnings.extend(missed.always.iter().map(MissedStep::warning));
+    }
+
+    /// Whether a run fails if the step with this index has no effect in it. It does not if that is due
+    /// to a choice of the seed, such as the first leader.
+    #[must_use]
+    pub fn needs_effect(&self, step: usize) -> bool {
+        !self.seed_dependent_steps.contains(&step)
     }
 
     /// Checks what depends on several sections.
@@ -271,7 +279,9 @@ impl ScenarioFile {
         };
         let distance_ms = self.topology.round_trips_ms.iter().map(|(_one, _other, ms)| *ms).max();
         let delay_ms = 2 * (largest_ms(Fault::Delay) + largest_ms(Fault::ClientDelay));
-        let sync_ms = largest_ms(Fault::SlowDisk).min(SUPPORTED_MS_MAX);
+        let usual_sync_ms = self.simulation.sync_times_ms.values().map(|ms| *ms.end()).max();
+        let sync_ms = usual_sync_ms.unwrap_or(0) + largest_ms(Fault::SlowDisk);
+        let sync_ms = sync_ms.min(SUPPORTED_MS_MAX);
         (distance_ms.unwrap_or(0) + delay_ms.min(SUPPORTED_MS_MAX), sync_ms)
     }
 
@@ -304,42 +314,6 @@ fn read_config(path: &Path) -> Result<Vec<GivenOption>, ScenarioError> {
     mainstay_node::Options::from_toml(&text, path)?;
     let tree = reader::parse(&text).map_err(invalid(path))?;
     options::given(&text, &Table::of(&text, &tree), "").map_err(invalid(path))
-}
-
-impl Simulation {
-    fn read(file: &Table<'_>) -> Parsed<Self> {
-        let table = file.section(
-            "simulation",
-            &["snapshot_after", "cold_values", "compression", "task_delays"],
-        )?;
-        Ok(Self {
-            snapshot_after_bytes: table.read("snapshot_after", |it| it.size(4_096..=1 << 30))?,
-            has_cold_values: table.read("cold_values", Field::switch)?.unwrap_or_default(),
-            has_compression: table.read("compression", Field::switch)?.unwrap_or_default(),
-            has_task_delays: table.read("task_delays", Field::switch)?.unwrap_or_default(),
-        })
-    }
-}
-
-impl fmt::Display for Simulation {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if *self != Self::default() {
-            writeln!(out, "\n[simulation]")?;
-        }
-        if let Some(bytes) = self.snapshot_after_bytes {
-            writeln!(out, "snapshot_after = {bytes}")?;
-        }
-        if self.has_cold_values {
-            writeln!(out, "cold_values = true")?;
-        }
-        if self.has_compression {
-            writeln!(out, "compression = true")?;
-        }
-        if self.has_task_delays {
-            writeln!(out, "task_delays = true")?;
-        }
-        Ok(())
-    }
 }
 
 impl fmt::Display for ScenarioFile {

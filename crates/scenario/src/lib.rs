@@ -1,8 +1,9 @@
 //! Scenario files, which `chaos` plays in a simulation and `mainstay dev` on real processes.
 //!
 //! A [`ScenarioFile`] has a [`Topology`], a [`Workload`], [`Step`]s and bounds. The [`Player`] turns
-//! its steps into [`Action`]s, which the caller applies to its cluster. Afterwards [`measure`]
-//! computes from the calls of the clients what the bounds are compared with.
+//! its steps into [`Action`]s, which the caller applies to its cluster. A [`Variation`] is what a seed
+//! chooses where the file leaves the choice open. Afterwards [`measure`] computes from the calls of the
+//! clients what the bounds are compared with.
 //!
 //! `docs/reference/scenarios.md` describes the format. This crate is internal: its interface may
 //! change in any version.
@@ -15,20 +16,25 @@ mod measure;
 mod options;
 mod player;
 mod reader;
+mod rehearsal;
+mod simulation;
 mod step;
 mod topology;
 mod units;
+mod variation;
 mod workload;
 
-pub use bounds::{comparison, unmet_bounds};
+pub use bounds::{comparison, unmet_bounds, why_not_measured};
 pub use error::{LineError, ScenarioError};
 pub use fault::{Fault, LinkEnd};
-pub use file::{SUPPORTED_MS_MAX, ScenarioFile, Simulation};
+pub use file::{SUPPORTED_MS_MAX, ScenarioFile};
 pub use measure::{
     CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, longest_pause_us, measure,
 };
 pub use options::NodeOptions;
-pub use player::{Action, ClusterView, Injection, Player};
+pub use player::{Action, ClusterView, Injection, MissedStep, Player};
+pub use simulation::Simulation;
 pub use step::{RandomFaults, Start, Step, Target};
 pub use topology::{Place, Topology, WITNESS};
-pub use workload::{Api, Workload};
+pub use variation::{Case, SEED_CYCLE, SYSTEMATIC_SEEDS, Variation};
+pub use workload::{Api, ClientMix, Workload};

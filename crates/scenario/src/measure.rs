@@ -59,7 +59,9 @@ impl Measure {
         ("read_latency_with_faults", Self::ReadLatencyWithFaults),
     ];
 
-    pub(crate) const fn key(self) -> &'static str {
+    /// Its key in `[expect]`.
+    #[must_use]
+    pub const fn key(self) -> &'static str {
         Self::KEYS[self as usize].0
     }
 

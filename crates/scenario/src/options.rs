@@ -88,7 +88,8 @@ impl NodeOptions {
     }
 
     /// Whether an option is this string.
-    pub(crate) fn is(&self, name: &str, text: &str) -> bool {
+    #[must_use]
+    pub fn is(&self, name: &str, text: &str) -> bool {
         self.values.get(name) == Some(&toml::Value::from(text).to_string())
     }
 

@@ -3,15 +3,23 @@
 //! It only decides: the caller lets time pass, says what the cluster is like, and applies the
 //! actions. So a file means the same in a simulation and on real processes.
 
-use std::{collections::VecDeque, ops::RangeInclusive};
+mod choices;
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    fmt,
+    ops::RangeInclusive,
+};
 
 use mainstay_world::Rng;
 
+use self::choices::{Chooser, OtherSteps, WorstEnd};
 use crate::{
+    error::LineError,
     fault::Fault,
     file::ScenarioFile,
     step::{RandomFaults, Start, Step, Target},
-    topology::{Place, WITNESS},
+    variation::Case,
 };
 
 /// For how long a step waits for a leader, and after its time for its writes, in milliseconds.
@@ -39,8 +47,10 @@ pub trait ClusterView {
 pub struct Injection {
     /// Its number in this run.
     pub id: u64,
-    /// The line of its step; `None` for a random fault, which need not have an effect.
-    pub line: Option<usize>,
+    /// The index of its step; `None` for a random fault, which need not have an effect.
+    pub step: Option<usize>,
+    /// The line of its step, or of the list of random faults.
+    pub line: usize,
     /// Its kind.
     pub fault: Fault,
     /// The nodes.
@@ -57,17 +67,44 @@ pub enum Action {
     Begin(Injection),
     /// End it.
     End(Injection),
-    /// Fail the run, because a step found no nodes. The player goes on.
-    NoEffect(String),
+    /// A step found no nodes, or made no difference to them. The player goes on.
+    NoEffect(MissedStep),
     /// Fail the run, because the writes of a step were not acknowledged. The player goes on.
     NoWrites(String),
 }
 
+/// A step that had no effect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissedStep {
+    /// The number of its injection.
+    pub id: u64,
+    /// Its index.
+    pub step: usize,
+    line: usize,
+    fault: Fault,
+    why: String,
+}
+
+impl MissedStep {
+    /// The warning for a step that has no effect with any seed.
+    pub(crate) fn warning(&self) -> LineError {
+        let cause = format!("{} can have no effect: {}", self.fault, self.why);
+        LineError { line: self.line, cause }
+    }
+}
+
+impl fmt::Display for MissedStep {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} in line {} had no effect: {}", self.fault, self.line, self.why)
+    }
+}
+
 impl Injection {
-    /// The sentence for a fault that had no effect for this reason; `None` for a random one.
+    /// Describes that it had no effect for this reason; `None` for a random fault.
     #[must_use]
-    pub fn without_effect(&self, why: &str) -> Option<String> {
-        Some(format!("{} in line {} had no effect: {why}", self.fault, self.line?))
+    pub fn missed(&self, why: &str) -> Option<MissedStep> {
+        let (id, line, fault) = (self.id, self.line, self.fault);
+        Some(MissedStep { id, step: self.step?, line, fault, why: why.to_owned() })
     }
 
     /// The amount without its sign.
@@ -95,7 +132,7 @@ impl ActiveStep {
         std::mem::take(&mut self.lacks_effect).then_some(())?;
         self.injection
             .as_ref()?
-            .without_effect("none of its nodes ran meanwhile")
+            .missed("none of its nodes runs while it lasts")
             .map(Action::NoEffect)
     }
 }
@@ -104,10 +141,13 @@ impl ActiveStep {
 #[derive(Debug)]
 pub struct Player<'a> {
     file: &'a ScenarioFile,
-    places: Vec<Place>,
-    rng: Rng,
-    /// The steps of this round that have not begun.
-    waiting: VecDeque<&'a Step>,
+    chooser: Chooser,
+    /// How a step chooses when it is played for the first time. Its repetitions choose at random.
+    case: Option<Case>,
+    /// The indexes of the steps that have begun at least once.
+    begun: BTreeSet<usize>,
+    /// The indexes of the steps of this round that have not begun.
+    waiting: VecDeque<usize>,
     /// When the first of them begins, once that is known.
     due_ms: Option<u64>,
     rounds_left: u32,
@@ -123,9 +163,9 @@ pub struct Player<'a> {
 }
 
 impl<'a> Player<'a> {
-    /// A player whose choices follow from `seed`.
+    /// A player whose choices follow from `seed`, and from the `case` of its [`Variation`](crate::Variation).
     #[must_use]
-    pub fn new(file: &'a ScenarioFile, seed: u64) -> Self {
+    pub fn new(file: &'a ScenarioFile, seed: u64, case: Option<Case>) -> Self {
         let mut rng = Rng::derive(seed, "steps", 0);
         let random = file.random.as_ref();
         Self {
@@ -133,8 +173,9 @@ impl<'a> Player<'a> {
             random_due_ms: random.map_or(0, |random| rng.between(random.every_ms.clone())),
             rounds_left: if file.steps.is_empty() { 0 } else { file.further_rounds + 1 },
             file,
-            places: file.topology.places(),
-            rng,
+            chooser: Chooser::new(&file.topology, rng),
+            case,
+            begun: BTreeSet::new(),
             waiting: VecDeque::new(),
             due_ms: None,
             round_began_ms: 0,
@@ -172,8 +213,15 @@ impl<'a> Player<'a> {
     #[must_use]
     pub fn has_faults_left(&self) -> bool {
         let later_rounds = self.file.steps.iter().filter(|_step| self.rounds_left > 0);
-        let mut steps = self.waiting.iter().copied().chain(later_rounds);
+        let mut steps = self.waiting.iter().map(|step| &self.file.steps[*step]).chain(later_rounds);
         self.random_left > 0 || steps.any(|step| !step.faults.is_empty())
+    }
+
+    /// The next time at which an action may be due; `None` after the last one.
+    pub(crate) fn next_due_ms(&self, now_ms: u64) -> Option<u64> {
+        let ends_ms = self.active.iter().filter_map(|step| step.until_ms);
+        let times_ms = ends_ms.chain(self.due_ms).flat_map(|ms| [ms, ms + 1, ms + WAIT_MS_MAX]);
+        times_ms.chain(self.end_ms).filter(|ms| *ms > now_ms).min()
     }
 
     /// Notes the faults under which a node has run, or that alone have kept one down.
@@ -218,15 +266,18 @@ impl<'a> Player<'a> {
         let now_ms = view.now_ms();
         let is_idle = self.active.iter().all(|it| it.line.is_none() || it.until_ms.is_none());
         if self.waiting.is_empty() && is_idle && self.rounds_left > 0 {
-            let repeated = |step: &'a Step| (0..step.repeat).map(move |_time| step);
-            self.waiting = self.file.steps.iter().flat_map(repeated).collect();
+            let repeated = |(index, step): (usize, &Step)| (0..step.repeat).map(move |_time| index);
+            self.waiting = self.file.steps.iter().enumerate().flat_map(repeated).collect();
             (self.rounds_left, self.round_began_ms) = (self.rounds_left - 1, now_ms);
         }
-        let step = *self.waiting.front()?;
+        let index = *self.waiting.front()?;
+        let (step, case) = (&self.file.steps[index], self.case_of(index));
+        let mut start_ms =
+            |ms: &RangeInclusive<u64>| self.chooser.value(ms.clone(), WorstEnd::Lowest, case);
         let due_ms = match (self.due_ms, &step.start) {
             (Some(due_ms), _) => due_ms,
-            (None, Start::At(ms)) => now_ms.max(self.round_began_ms + self.rng.between(ms.clone())),
-            (None, Start::After(ms)) if is_idle => now_ms + self.rng.between(ms.clone()),
+            (None, Start::At(ms)) => now_ms.max(self.round_began_ms + start_ms(ms)),
+            (None, Start::After(ms)) if is_idle => now_ms + start_ms(ms),
             (None, Start::After(_)) => return None,
         };
         self.due_ms = Some(due_ms);
@@ -238,18 +289,25 @@ impl<'a> Player<'a> {
         }
         self.waiting.pop_front();
         self.due_ms = None;
+        self.begun.insert(index);
         let mut injection = None;
         if !step.faults.is_empty() {
-            let fault = *self.rng.pick(&step.faults);
-            let nodes = self.select(&step.on, view);
-            let drawn = self.draw(Some(step.line), fault, nodes.clone(), step.by.clone());
+            let fault = self.chooser.fault(&step.faults, case);
+            let nodes = self.chooser.nodes(&step.on, &self.other_steps(step), view, case);
+            let drawn = Injection {
+                step: Some(index),
+                line: step.line,
+                nodes: nodes.clone().unwrap_or_default(),
+                ..self.next_injection(fault, step.by.clone(), case)
+            };
             let Some(nodes) = nodes else {
                 let why = if lacks_leader() { "there is no leader" } else { "no such node runs" };
-                return Some(drawn.without_effect(why).map(Action::NoEffect));
+                return Some(drawn.missed(why).map(Action::NoEffect));
             };
             (self.previous_nodes, injection) = (nodes, Some(drawn));
         }
-        let for_ms = self.rng.between(step.for_ms.clone().unwrap_or(0..=0));
+        let for_ms =
+            self.chooser.value(step.for_ms.clone().unwrap_or(0..=0), WorstEnd::Highest, case);
         let has_end = step.has_end() || injection.as_ref().is_some_and(|it| it.fault.is_instant());
         let lacks_effect = injection.as_ref().is_some_and(|it| match it.fault {
             Fault::Kill | Fault::Pause => !it.nodes.iter().any(|node| view.is_up(*node)),
@@ -266,23 +324,44 @@ impl<'a> Player<'a> {
         Some(injection.map(Action::Begin))
     }
 
+    fn case_of(&self, step: usize) -> Option<Case> {
+        self.case.filter(|_case| !self.begun.contains(&step))
+    }
+
+    fn other_steps(&self, step: &Step) -> OtherSteps {
+        let active = self.active.iter().filter_map(|step| step.injection.as_ref());
+        let later = self.waiting.iter().map(|index| &self.file.steps[*index]);
+        let overlapping =
+            later.take_while(|later| !step.has_end() || matches!(later.start, Start::At(_)));
+        OtherSteps {
+            previous: self.previous_nodes.clone(),
+            struck: active.flat_map(|injection| injection.nodes.clone()).collect(),
+            upcoming: overlapping.flat_map(|later| later.on.clone()).collect(),
+        }
+    }
+
     fn begin_random(&mut self, view: &impl ClusterView) -> Option<Option<Action>> {
         let (file, now_ms) = (self.file, view.now_ms());
-        let RandomFaults { kinds, every_ms, for_ms, .. } = file.random.as_ref()?;
+        let RandomFaults { line, kinds, every_ms, for_ms, .. } = file.random.as_ref()?;
         if self.random_left == 0 || now_ms < self.random_due_ms {
             return None;
         }
         // If no node runs, this waits for the end of a fault that has one.
-        let is_on_leader = view.leader().is_some() && self.rng.percent(50);
-        let nodes =
-            self.select(&[if is_on_leader { Target::Leader } else { Target::Random }], view);
+        let is_on_leader = view.leader().is_some() && self.chooser.rng.percent(50);
+        let target = if is_on_leader { Target::Leader } else { Target::Random };
+        let nodes = self.chooser.nodes(&[target], &OtherSteps::default(), view, None);
         if nodes.is_none() && self.active.iter().any(|step| step.until_ms.is_some()) {
             return None;
         }
         self.random_left -= 1;
-        self.random_due_ms = now_ms + self.rng.between(every_ms.clone());
-        let (fault, until_ms) = (*self.rng.pick(kinds), now_ms + self.rng.between(for_ms.clone()));
-        let injection = nodes.map(|nodes| self.draw(None, fault, Some(nodes), None));
+        let rng = &mut self.chooser.rng;
+        self.random_due_ms = now_ms + rng.between(every_ms.clone());
+        let (fault, until_ms) = (*rng.pick(kinds), now_ms + rng.between(for_ms.clone()));
+        let injection = nodes.map(|nodes| Injection {
+            line: *line,
+            nodes,
+            ..self.next_injection(fault, None, None)
+        });
         self.active.push(ActiveStep {
             injection: injection.clone(),
             line: None,
@@ -308,65 +387,23 @@ impl<'a> Player<'a> {
         lack_of_effect.or_else(|| self.active.pop()?.injection.map(Action::End))
     }
 
-    fn draw(
+    /// The next injection with its number and its amount, but without a step or nodes.
+    fn next_injection(
         &mut self,
-        line: Option<usize>,
         fault: Fault,
-        nodes: Option<Vec<u32>>,
         by: Option<RangeInclusive<i64>>,
+        case: Option<Case>,
     ) -> Injection {
         let mut by = by.or_else(|| Some(fault.amount()?.default)).unwrap_or(0..=0);
         if fault.has_constant_amount() && fault.amount().is_some() {
-            let drawn =
-                by.start() + self.rng.between(0..=by.end().abs_diff(*by.start())).cast_signed();
+            let is_limit = matches!(fault, Fault::Bandwidth | Fault::DropLarge);
+            let worst = if is_limit { WorstEnd::Lowest } else { WorstEnd::Highest };
+            let offset = self.chooser.value(0..=by.end().abs_diff(*by.start()), worst, case);
+            let drawn = by.start() + offset.cast_signed();
             by = drawn..=drawn;
         }
         self.injected += 1;
-        Injection { id: self.injected, line, fault, nodes: nodes.unwrap_or_default(), by }
-    }
-
-    /// The nodes of all targets in ascending order; `None` if one of the targets has none.
-    fn select(&mut self, targets: &[Target], view: &impl ClusterView) -> Option<Vec<u32>> {
-        let (places, mut selected) = (&self.places, Vec::new());
-        let with = |is_wanted: &dyn Fn(u32, &Place) -> bool| -> Vec<u32> {
-            let all = (0..).zip(places);
-            all.filter(|(node, place)| is_wanted(*node, place)).map(|(node, _place)| node).collect()
-        };
-        let zone_of = |cluster: u32| {
-            let own = places.iter().find(|place| place.cluster == cluster);
-            with(&|_node, place| own.is_some_and(|own| own.zone == place.zone))
-        };
-        for target in if targets.is_empty() { &[Target::All] } else { targets } {
-            let nodes = match target {
-                Target::Leader => vec![view.leader()?],
-                Target::Follower | Target::Random => {
-                    let spared = view.leader().filter(|_leader| *target == Target::Follower);
-                    let free = with(&|node, place| {
-                        let is_free = !selected.contains(&node) && Some(node) != spared;
-                        is_free && place.cluster == view.primary() && view.is_up(node)
-                    });
-                    if free.is_empty() { free } else { vec![*self.rng.pick(&free)] }
-                }
-                Target::Same => self.previous_nodes.clone(),
-                Target::All => with(&|_node, _place| true),
-                Target::ZoneOfLeader => {
-                    let zone = &places.get(view.leader()? as usize)?.zone;
-                    with(&|_node, place| place.zone == *zone)
-                }
-                Target::Primary => zone_of(view.primary()),
-                Target::Standby => zone_of(u32::from(view.primary() == 0)),
-                Target::Witness => with(&|_node, place| place.cluster == WITNESS),
-                Target::Zone(zone) => with(&|_node, place| place.zone == *zone),
-                Target::Node(name) => with(&|_node, place| place.name == *name),
-            };
-            if nodes.is_empty() {
-                return None;
-            }
-            selected.extend(nodes);
-        }
-        selected.sort_unstable();
-        selected.dedup();
-        Some(selected)
+        Injection { id: self.injected, step: None, line: 0, fault, nodes: Vec::new(), by }
     }
 }
 

@@ -174,8 +174,12 @@ impl Step {
     }
 }
 
+/// Sorts the faults, so that their order in the file does not matter. The most disruptive come first.
 fn read_faults(field: Field<'_>) -> Parsed<Vec<Fault>> {
-    field.items()?.into_iter().map(|item| item.choice("fault", Fault::NAMES)).collect()
+    let faults = field.items()?.into_iter().map(|item| item.choice("fault", Fault::NAMES));
+    let mut faults = faults.collect::<Parsed<Vec<_>>>()?;
+    faults.sort_by_key(|fault| (!fault.takes_nodes_out(), *fault));
+    Ok(faults)
 }
 
 fn read_amount(by: Field<'_>, faults: &[Fault]) -> Parsed<RangeInclusive<i64>> {
@@ -186,6 +190,17 @@ fn read_amount(by: Field<'_>, faults: &[Fault]) -> Parsed<RangeInclusive<i64>> {
 }
 
 impl Target {
+    /// Whether it selects one of several possible nodes.
+    pub(crate) const fn is_a_choice(&self) -> bool {
+        matches!(self, Self::Follower | Self::Random)
+    }
+
+    /// Whether a failover between sites changes the nodes that it selects.
+    pub(crate) const fn depends_on_the_primary(&self) -> bool {
+        self.is_a_choice()
+            || matches!(self, Self::Leader | Self::ZoneOfLeader | Self::Primary | Self::Standby)
+    }
+
     fn read(field: Field<'_>, topology: &Topology) -> Parsed<Self> {
         let zones = topology.zones.iter().map(|(name, _nodes)| Self::Zone(name.clone()));
         let nodes: Vec<_> =

@@ -1,12 +1,12 @@
 //! Where the nodes are: zones, the distances between them, and the roles of two sites.
 
-use std::{fmt, ops::RangeInclusive};
+use std::{cmp::Reverse, fmt, ops::RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     reader::{Field, Parsed, Table, unknown},
-    units::{quoted_time, quoted_times},
+    units::{quoted_time, quoted_times, quoted_words},
 };
 
 /// The number of the witness among the clusters; the sites are 0 and 1.
@@ -45,10 +45,12 @@ pub struct Topology {
     pub latency_ms: RangeInclusive<u64>,
     /// What a call to the object store takes, in milliseconds.
     pub store_latency_ms: RangeInclusive<u64>,
+    /// The names of the nodes or zones that may lead first; all may if there are none.
+    pub first_leaders: Vec<String>,
 }
 
 /// Where a node is.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
     /// Its name, in files and in `mainstay dev`.
     pub name: String,
@@ -67,6 +69,7 @@ impl Default for Topology {
             round_trips_ms: Vec::new(),
             latency_ms: 0..=2,
             store_latency_ms: 0..=0,
+            first_leaders: Vec::new(),
         }
     }
 }
@@ -74,7 +77,8 @@ impl Default for Topology {
 impl Topology {
     /// `founders` is the number of nodes that the options of a node list.
     pub(crate) fn read(file: &Table<'_>, founders: Option<u32>) -> Parsed<Self> {
-        let keys = ["nodes", "zones", "sites", "round_trips", "latency", "store_latency"];
+        let keys =
+            ["nodes", "zones", "sites", "round_trips", "latency", "store_latency", "first_leader"];
         let (table, default) = (file.section("topology", &keys)?, Self::default());
         let times = |key| table.read(key, |field| field.times(0..=ROUND_TRIP_MS_MAX));
         let nodes = table.read("nodes", |it| it.count(1..=NODES_MAX))?;
@@ -93,7 +97,22 @@ impl Topology {
             (None, _nodes) => {}
         }
         table.read("round_trips", |field| topology.read_round_trips(field))?;
+        table.read("first_leader", |field| topology.read_first_leaders(field))?;
         Ok(topology)
+    }
+
+    fn read_first_leaders(&mut self, field: Field<'_>) -> Parsed<()> {
+        let zones = self.zones.iter().map(|(name, _nodes)| name.clone());
+        let valid: Vec<_> =
+            zones.chain(self.places().into_iter().map(|place| place.name)).collect();
+        for item in field.items()? {
+            let name = item.text()?.to_owned();
+            if !valid.contains(&name) {
+                return Err(item.error(unknown("zone or node", &name, &valid)));
+            }
+            self.first_leaders.push(name);
+        }
+        Ok(())
     }
 
     fn read_zones(&mut self, zones: Field<'_>) -> Parsed<()> {
@@ -191,6 +210,20 @@ impl Topology {
         [of_sites, of_witness].concat()
     }
 
+    /// The numbers of all nodes, sorted by cluster, then by the size and the name of their zone. Unlike
+    /// the numbers themselves, this order does not depend on the order of the zones in the file.
+    #[must_use]
+    pub fn nodes_by_zone(&self) -> Vec<u32> {
+        let places = self.places();
+        let mut nodes: Vec<u32> = (0..).take(places.len()).collect();
+        nodes.sort_by_key(|node| {
+            let Place { zone, cluster, .. } = &places[*node as usize];
+            let size = places.iter().filter(|place| place.zone == *zone).count();
+            (*cluster, Reverse(size), zone)
+        });
+        nodes
+    }
+
     /// The nodes and their zones, as a line for people.
     #[must_use]
     pub fn layout(&self) -> String {
@@ -250,6 +283,9 @@ impl fmt::Display for Topology {
         }
         if self.store_latency_ms != default.store_latency_ms {
             writeln!(out, "store_latency = {}", quoted_times(&self.store_latency_ms))?;
+        }
+        if !self.first_leaders.is_empty() {
+            writeln!(out, "first_leader = {}", quoted_words(&self.first_leaders))?;
         }
         Ok(())
     }

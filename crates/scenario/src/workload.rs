@@ -1,6 +1,6 @@
 //! The simulated clients of a scenario.
 
-use std::{fmt, ops::RangeInclusive};
+use std::{collections::BTreeSet, fmt, ops::RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
@@ -27,9 +27,37 @@ pub enum Api {
 
 const APIS: [(&str, Api); 3] = [("native", Api::Native), ("etcd", Api::Etcd), ("both", Api::Both)];
 
+/// Which clients run where a file does not say so.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ClientMix {
+    /// Every key of the workload has its default.
+    Default,
+    /// The clients only put and get. Leases would make a primary site archive its writes early.
+    Plain,
+    /// The seed draws the API and the number of clients of each kind.
+    Varied,
+}
+
+impl ClientMix {
+    /// All mixes, with their names in a file.
+    pub const NAMES: [(&str, Self); 3] =
+        [("default", Self::Default), ("plain", Self::Plain), ("varied", Self::Varied)];
+
+    /// Its name in a file.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        Self::NAMES[self as usize].0
+    }
+}
+
 /// The section `[workload]`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workload {
+    /// `None` if the seeds take all mixes in turn.
+    pub mix: Option<ClientMix>,
+    /// The keys that the file sets. No mix changes their values.
+    pub given_keys: BTreeSet<String>,
     /// The API.
     pub api: Api,
     /// The clients that write and read shared keys through any node.
@@ -77,6 +105,8 @@ pub struct Workload {
 impl Default for Workload {
     fn default() -> Self {
         Self {
+            mix: None,
+            given_keys: BTreeSet::new(),
             api: Api::Native,
             writers: 4,
             keys: 6,
@@ -103,6 +133,12 @@ impl Default for Workload {
 }
 
 impl Workload {
+    /// Whether the writers only put and get, without sessions or leases.
+    #[must_use]
+    pub fn is_plain(&self) -> bool {
+        self.mix == Some(ClientMix::Plain)
+    }
+
     pub(crate) fn read(file: &Table<'_>) -> Parsed<Self> {
         let default = Self::default();
         let table = file.section("workload", &default.entries().map(|(key, _value)| key))?;
@@ -121,6 +157,8 @@ impl Workload {
         let value_bytes = table.read("value_size", |field| field.size(0..=64 * 1024))?;
         let lock_ttl_ms = table.read("lock_ttl", |field| field.time(2_000..=60_000))?;
         Ok(Self {
+            mix: table.read("mix", |field| field.choice("mix", &ClientMix::NAMES))?,
+            given_keys: table.fields.iter().map(|field| field.key.to_owned()).collect(),
             api: table.read("api", |field| field.choice("API", &APIS))?.unwrap_or(default.api),
             writers: count("writers", 1, default.writers)?,
             keys: table
@@ -144,9 +182,10 @@ impl Workload {
     }
 
     /// All keys, with their values as TOML.
-    fn entries(&self) -> [(&'static str, String); 16] {
+    fn entries(&self) -> [(&'static str, String); 17] {
         let api = APIS.iter().filter(|(_name, api)| *api == self.api);
         [
+            ("mix", self.mix.iter().map(|mix| format!("{:?}", mix.name())).collect()),
             ("api", api.map(|(name, _api)| format!("{name:?}")).collect()),
             ("writers", self.writers.to_string()),
             ("keys", self.keys.to_string()),
@@ -173,7 +212,8 @@ impl fmt::Display for Workload {
             writeln!(out, "\n[workload]")?;
         }
         let entries = self.entries().into_iter().zip(Self::default().entries());
-        let mut changed = entries.filter(|(own, default)| own != default);
+        let mut changed =
+            entries.filter(|(own, default)| own != default || self.given_keys.contains(own.0));
         changed.try_for_each(|((key, value), _default)| writeln!(out, "{key} = {value}"))
     }
 }

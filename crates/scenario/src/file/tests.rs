@@ -16,14 +16,19 @@ protection = { client_rate = 100 }
 zones = { fra = 2, eu-west = 2, lon = 1 }
 round_trips = { fra-eu-west = "8ms", lon-fra = "15ms", eu-west-lon = "0.5ms" }
 latency = "1ms..3ms"
+first_leader = ["lon", "n1"]
 [workload]
 api = "etcd"
+mix = "plain"
+leases = 2
 locks = 2
 stale_reads = "30%"
 value_size = "1KiB"
 [simulation]
 snapshot_after = "8KiB"
 task_delays = true
+start_delay = "250ms"
+sync_times = { n2 = "5ms..9ms" }
 [[step]]
 at = "5s"
 fault = "power-loss"
@@ -74,6 +79,7 @@ fn content(mut file: ScenarioFile) -> ScenarioFile {
     file.steps.iter_mut().for_each(|step| step.line = 0);
     file.random.iter_mut().for_each(|random| random.line = 0);
     file.options.ignored.clear();
+    file.warnings.iter_mut().for_each(|warning| warning.line = 0);
     file
 }
 
@@ -115,6 +121,8 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
         ),
         (zones("round_trips = { fra-ams = '1ms' }"), "line 3: fra-lon has no round trip"),
         (zones("round_trips = { fra-amz = '1ms' }"), "did you mean \"fra-ams\"?"),
+        (zones("first_leader = 'n7'"), "line 3: unknown zone or node \"n7\""),
+        ("simulation.sync_times.n4 = '5ms'".to_owned(), "line 1: unknown key \"n4\""),
         (zones("nodes = 3"), "line 3: give zones or nodes, not both"),
         (zones("[options]\npreferred_zone = 'lonn'"), "did you mean \"lon\"?"),
         (

@@ -37,7 +37,7 @@ impl ClusterView for FakeCluster {
 /// A line for each action, and one for the end.
 fn play(text: &str) -> Vec<String> {
     let file = ScenarioFile::parse(text, Path::new("my.toml")).expect("is valid");
-    let mut player = Player::new(&file, 1);
+    let mut player = Player::new(&file, 1, None);
     let (mut cluster, mut lines) = (FakeCluster::default(), Vec::new());
     loop {
         while let Some(action) = player.poll(&cluster) {
@@ -53,7 +53,8 @@ fn play(text: &str) -> Vec<String> {
                     }
                     format!("end of {fault}")
                 }
-                Action::NoEffect(what) | Action::NoWrites(what) => what,
+                Action::NoEffect(missed) => missed.to_string(),
+                Action::NoWrites(what) => what,
             };
             lines.push(format!("{} {what}", cluster.now_ms));
         }
@@ -126,7 +127,7 @@ fn a_fault_has_no_effect_in_no_time_or_on_a_node_that_another_one_keeps_down() {
         { at = '4s', fault = 'kill', on = 'n1', for = '2s' },
     ]";
     let failures: Vec<_> = play(steps).into_iter().filter(|it| it.contains("no effect")).collect();
-    let why = "had no effect: none of its nodes ran meanwhile";
+    let why = "had no effect: none of its nodes runs while it lasts";
     assert_eq!(
         failures,
         ["1000 partition in line 3", "3000 hold in line 5", "4000 kill in line 7"]

@@ -1,0 +1,59 @@
+//! What the seed of a run has chosen for a scenario file, and which nodes its steps have struck.
+
+use std::collections::BTreeSet;
+
+use mainstay_scenario::{ClientMix, Injection, Variation};
+use serde::{Deserialize, Serialize};
+
+use crate::timeline::NodeNames;
+
+/// A fault of a step that has begun.
+#[derive(Debug, Clone)]
+pub(crate) struct PlayedStep {
+    pub(crate) injection: Injection,
+    pub(crate) began_us: u64,
+    /// `None` if the run ended first.
+    pub(crate) ended_us: Option<u64>,
+    pub(crate) had_effect: bool,
+}
+
+/// The choices of one run, with the names of the nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Choices {
+    /// The first leader of each cluster.
+    pub first_leaders: Vec<String>,
+    /// The clients.
+    pub mix: ClientMix,
+    /// The faults that had an effect, each once.
+    pub strikes: BTreeSet<Strike>,
+}
+
+/// A fault and its nodes.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Strike {
+    /// The index of its step in the file; `None` for a random fault.
+    pub step: Option<usize>,
+    /// The line of its step.
+    pub line: usize,
+    /// Its name.
+    pub fault: String,
+    /// The names of its nodes.
+    pub nodes: Vec<String>,
+}
+
+impl Choices {
+    pub(crate) fn new(variation: &Variation, played: &[PlayedStep], names: &NodeNames) -> Self {
+        let names_of = |nodes: &[u32]| nodes.iter().map(|node| names.name(*node)).collect();
+        let strike = |PlayedStep { injection, .. }: &PlayedStep| Strike {
+            step: injection.step,
+            line: injection.line,
+            fault: injection.fault.to_string(),
+            nodes: names_of(&injection.nodes),
+        };
+        Self {
+            first_leaders: names_of(&variation.first_leaders),
+            mix: variation.workload.mix.unwrap_or(ClientMix::Default),
+            strikes: played.iter().filter(|step| step.had_effect).map(strike).collect(),
+        }
+    }
+}
