@@ -28,7 +28,7 @@ use crate::{
             health::HealthArguments, leader::LeaderArguments, member::MemberArguments,
             protection::ProtectionArguments, read_only::ReadOnlyArguments,
             refusals::RefusalsArguments, reliability::ReliabilityArguments,
-            repairs::RepairsArguments, scrub::ScrubArguments,
+            repairs::RepairsArguments, scrub::ScrubArguments, status::StatusArguments,
         },
         completion::CompletionArguments,
         config::ConfigArguments,
@@ -111,7 +111,7 @@ pub(crate) enum Command {
     /// Make the cluster read-only, or accept writes again
     ReadOnly(ReadOnlyArguments),
     /// Show the state of the cluster and its members
-    Status,
+    Status(StatusArguments),
     /// List, add, promote and remove members
     Member(MemberArguments),
     /// Enable or disable authentication
@@ -286,7 +286,7 @@ impl Command {
             | Self::Explain(_)
             | Self::Lock(_)
             | Self::Elect(_)
-            | Self::Status
+            | Self::Status(_)
             | Self::Detector(_)
             | Self::Refusals(_)
             | Self::Repairs(_)

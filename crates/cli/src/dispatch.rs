@@ -78,7 +78,7 @@ async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Resu
         Command::ReadOnly(read_only) => read_only::run(&read_only, &client, output).await,
         Command::Snapshot(snapshot) => snapshot::run(snapshot, &client, output).await,
         Command::Dr(dr) => dr::run(dr, &client, output).await,
-        Command::Status => status::run(&client, output).await,
+        Command::Status(status) => status::run(&status, &client, output).await,
         Command::Member(member) => member::run(&member, &client, output).await,
         Command::Auth(auth) => enable::run(&auth, &client, output).await,
         Command::User(user) => user::run(user, &client, output).await,

@@ -5,6 +5,8 @@ pub(crate) mod format;
 pub(crate) mod stdio;
 pub(crate) mod table;
 
+use std::io::{self, IsTerminal as _};
+
 use clap::ValueEnum;
 
 /// The output format.
@@ -17,4 +19,11 @@ pub(crate) enum Output {
     Table,
     /// JSON as the HTTP API writes it: bytes in base64, 64-bit numbers as strings.
     Json,
+}
+
+impl Output {
+    /// Whether a command leaves out its details: in a table on a terminal, unless it is asked for them.
+    pub(crate) fn is_brief(self, is_verbose: bool) -> bool {
+        self == Self::Table && !is_verbose && io::stdout().is_terminal()
+    }
 }

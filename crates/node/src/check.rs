@@ -34,6 +34,16 @@ pub async fn check(config: &Config) -> Result<(), RunError> {
     Scope::production().run(Box::pin(open_all(config))).await
 }
 
+/// Whether `data_dir` belongs to a node that its cluster has removed. It is `false` for a directory that
+/// cannot be read; starting a node there reports why.
+pub async fn was_removed(data_dir: &Path) -> bool {
+    let Ok(disk) = ReadOnlyDisk::start(data_dir, "check", Arc::new(|_bytes| {})) else {
+        return false;
+    };
+    let disk: Arc<dyn Disk> = Arc::new(disk);
+    matches!(NodeRecord::load(&disk).await, Ok(Some(record)) if record.removed)
+}
+
 async fn open_all(config: &Config) -> Result<(), RunError> {
     let (data_dir, layout) = (&config.data_dir, etcd_data::layout(config)?);
     let directory = &layout.node_dir(data_dir);

@@ -41,7 +41,7 @@ mod ticker;
 mod tls;
 mod wiring;
 
-pub use check::check;
+pub use check::{check, was_removed};
 pub use config::check_name;
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,

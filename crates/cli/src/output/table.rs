@@ -36,9 +36,10 @@ impl Table {
 
     /// Adds a row, which must have as many cells as the head. Line breaks and control characters in
     /// a cell are escaped.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
-        debug_assert_eq!(N, self.head.len(), "as long as the head");
-        self.rows.push(cells.iter().map(|cell| legible_line(cell)).collect());
+    pub(crate) fn row(&mut self, cells: impl IntoIterator<Item = String>) {
+        let row: Vec<_> = cells.into_iter().map(|cell| legible_line(&cell)).collect();
+        debug_assert_eq!(row.len(), self.head.len(), "as long as the head");
+        self.rows.push(row);
     }
 
     /// The table for `--output table`; otherwise its rows, whole and with tabs between the cells.

@@ -1,6 +1,7 @@
 //! Tests `mainstay dev`: a cluster of child processes that can be restarted, observed and ended.
 
 mod faults;
+mod members;
 pub(crate) mod scenario;
 mod workflows;
 

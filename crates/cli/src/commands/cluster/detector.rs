@@ -19,12 +19,21 @@ PHI grows while a peer is silent; at its LIMITS the peer is suspected, then coun
 Times are in ms. SILENCE, PRE-VOTE, VOTE and READY are the phases of an election; - is not measured.
 ";
 
+const ELECTION_COLUMNS: [&str; 9] =
+    ["TERM", "LEADER", "BEFORE", "UTC", "WHY", "SILENCE", "PRE-VOTE", "VOTE", "READY"];
+
+/// The number of columns before the phases.
+const BRIEF_COLUMNS: usize = 5;
+
 #[derive(Debug, Args)]
 pub(crate) struct DetectorArguments {
     /// The number of elections to show
     #[arg(long, env = "MAINSTAY_LIMIT", default_value_t = 20, value_name = "COUNT")]
     #[arg(value_parser = clap::value_parser!(u32).range(0..=1_000))]
     limit: u32,
+    /// On a terminal, also show the phases of each election, and how the node judges its peers
+    #[arg(short, long)]
+    verbose: bool,
 }
 
 /// The output in JSON.
@@ -51,6 +60,9 @@ pub(crate) async fn run(
     match output {
         Output::Json => screen.json(&Document { detector: &detector, times })?,
         Output::Simple => screen.write_all(lines(&detector, times.as_ref()).as_bytes())?,
+        Output::Table if output.is_brief(arguments.verbose) => {
+            screen.write_all(elections_table(&detector.elections, BRIEF_COLUMNS).as_bytes())?;
+        }
         Output::Table => {
             screen.write_all(headline(&detector.node).as_bytes())?;
             screen.write_all(
@@ -59,7 +71,9 @@ pub(crate) async fn run(
             screen.write_all(b"\n")?;
             screen.write_all(peers_table(&detector).as_bytes())?;
             screen.write_all(b"\n")?;
-            screen.write_all(elections_table(&detector.elections).as_bytes())?;
+            screen.write_all(
+                elections_table(&detector.elections, ELECTION_COLUMNS.len()).as_bytes(),
+            )?;
             screen.write_all(LEGEND.as_bytes())?;
         }
     }
@@ -200,27 +214,30 @@ fn peers_table(detector: &FailureDetector) -> String {
     table.render()
 }
 
-/// Times of the phases are in milliseconds.
-fn elections_table(elections: &[Election]) -> String {
+/// The first `columns` columns. Times of the phases are in milliseconds.
+fn elections_table(elections: &[Election], columns: usize) -> String {
     if elections.is_empty() {
         return "no elections are known\n".to_owned();
     }
-    let head = ["TERM", "LEADER", "BEFORE", "UTC", "WHY", "SILENCE", "PRE-VOTE", "VOTE", "READY"];
-    let mut table = Table::new(&head);
+    let mut table = Table::new(&ELECTION_COLUMNS[..columns]);
     for election in elections {
         let [silence, pre_vote, vote, ready] = phases(&election.phases);
-        table.row([
-            election.term.to_string(),
-            name(election.leader_name.as_deref(), election.leader),
-            previous(election),
-            // The year is omitted to keep the line short; the elections shown are recent.
-            show_time(election.at_ms).chars().skip("2026-".len()).collect(),
-            reason(election),
-            silence,
-            pre_vote,
-            vote,
-            ready,
-        ]);
+        table.row(
+            [
+                election.term.to_string(),
+                name(election.leader_name.as_deref(), election.leader),
+                previous(election),
+                // The year is omitted to keep the line short; the elections shown are recent.
+                show_time(election.at_ms).chars().skip("2026-".len()).collect(),
+                reason(election),
+                silence,
+                pre_vote,
+                vote,
+                ready,
+            ]
+            .into_iter()
+            .take(columns),
+        );
     }
     table.render()
 }
@@ -357,7 +374,7 @@ mod tests {
         (node.scheduling_lag_ms, node.oldest_sync_ms) = (12_345.6, 123_456.7);
         let text = headline(&detector.node)
             + &peers_table(&detector)
-            + &elections_table(&detector.elections);
+            + &elections_table(&detector.elections, ELECTION_COLUMNS.len());
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
         assert!(!text.contains('…'), "{text}");
         for part in ["node-3", "suspect", "287.2", "silence: phi 8.2 > 8", "11-14 22:13:20", "312"]
@@ -405,7 +422,7 @@ mod tests {
 
     #[test]
     fn a_cluster_without_elections_says_so() {
-        assert_eq!(elections_table(&[]), "no elections are known\n");
+        assert_eq!(elections_table(&[], BRIEF_COLUMNS), "no elections are known\n");
         let unknown = Election { numbers: BTreeMap::new(), ..election("lag", &[]) };
         assert_eq!(reason(&unknown), "lag: - ms");
         assert_eq!(reason(&election("no_leader", &[])), "no leader");

@@ -8,6 +8,7 @@
 
 use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, time::Duration};
 
+use clap::Args;
 use mainstay_client::{
     Autopilot, AutopilotAdvice, Client, Cluster, Member, NodeState,
     diagnosis::{
@@ -33,7 +34,18 @@ use crate::{
 /// The timeout for one member on a fast network.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit> {
+#[derive(Debug, Args)]
+pub(crate) struct StatusArguments {
+    /// On a terminal, also show ids, revisions, round trips, and what each member has verified
+    #[arg(short, long)]
+    verbose: bool,
+}
+
+pub(crate) async fn run(
+    arguments: &StatusArguments,
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
     // Members that do not respond in time are shown without their state.
     let deadline = Instant::now() + client.options().timeout;
     let left = || deadline.since(Instant::now()).min(MEMBER_TIMEOUT);
@@ -56,6 +68,11 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
         let times = site.iter().flat_map(|site| &site.times);
         document["times"] = times.map(|(id, it)| (id.to_string(), serde_json::json!(it))).collect();
         screen.json(&document)?;
+        screen.finish()?;
+        return Ok(Exit::Done);
+    }
+    if output.is_brief(arguments.verbose) {
+        screen.write_all(brief(&examination).as_bytes())?;
         screen.finish()?;
         return Ok(Exit::Done);
     }
@@ -86,6 +103,32 @@ pub(crate) async fn run(client: &Client, output: Output) -> anyhow::Result<Exit>
     screen.write_all(text.as_bytes())?;
     screen.finish()?;
     Ok(Exit::Done)
+}
+
+/// The verdict, and one table with the members of all sites.
+fn brief(examination: &Examination) -> String {
+    let (verdict, sites) = (diagnosis::text(&examination.diagnosis), &examination.deployment.sites);
+    if sites.iter().all(|site| site.members.is_empty()) {
+        return verdict;
+    }
+    let first_column = usize::from(sites.len() == 1);
+    let mut table =
+        Table::new(&["SITE", "NAME", "ROLE", "STATE", "LAG", "CLIENTS"][first_column..]);
+    for site in sites {
+        let name = if site.name.is_empty() { site.label() } else { site.name.clone() };
+        for member in &site.members {
+            let cells = [
+                format!("{name} ({})", site.role.as_str()),
+                member.name.clone(),
+                member.role.as_str().to_owned(),
+                member.state.as_str().to_owned(),
+                member.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
+                member.client_urls.iter().map(|url| bare(url)).collect::<Vec<_>>().join(","),
+            ];
+            table.row(cells.into_iter().skip(first_column));
+        }
+    }
+    format!("{verdict}\n{}", table.render())
 }
 
 /// The examination, and the cluster as its majority sees it.

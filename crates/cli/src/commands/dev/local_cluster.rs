@@ -8,6 +8,7 @@
 mod faults;
 mod layout;
 mod leader_monitor;
+mod members;
 mod node_process;
 mod remote_control;
 mod scenario;
@@ -20,7 +21,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::{Args, Subcommand};
 use mainstay_client::Credentials;
 use mainstay_process::Signal;
@@ -48,8 +49,6 @@ use crate::{
 const START_MAX: Duration = Duration::from_secs(20);
 /// How long the nodes may take for an orderly shutdown.
 const END_MAX: Duration = Duration::from_secs(15);
-/// How often a starting node is polled.
-const START_POLL: Duration = Duration::from_millis(5);
 
 #[derive(Debug, Args)]
 pub(crate) struct DevArguments {
@@ -191,13 +190,15 @@ async fn run_cluster(
         arguments.sites,
     )?;
     layout.archive = arguments.archive;
+    members::leave_out_removed(&mut layout).await?;
     let _lock = prepare(&mut layout, arguments.tls)?;
     faults::reset(&layout, Vec::new())?;
     let Some(mut cluster) = start_nodes(&layout, credentials, &mut signals).await? else {
         return Ok(Exit::Done);
     };
     welcome(&layout, &cluster, start)?;
-    let monitors = cluster.leaders.into_iter().map(LeaderMonitor::new).collect();
+    let prefixes = clusters(&cluster.nodes).map(|nodes| nodes[0].plan().cluster_prefix());
+    let monitors = prefixes.zip(cluster.leaders.into_iter().map(LeaderMonitor::new)).collect();
     supervise(&layout, &mut cluster.nodes, &mut signals, monitors, start).await?;
     note("ending the nodes");
     end_all(&mut cluster.nodes, &mut signals).await;
@@ -211,7 +212,7 @@ fn prepare(layout: &mut DevClusterLayout, has_tls: bool) -> anyhow::Result<DataD
     let lock = DataDirLock::take(&layout.directory)?;
     layout.remove_dev_json()?;
     if has_tls {
-        layout.certificates = Some(certificates(&layout.directory.join("tls"))?);
+        layout.certificates = Some(certificates(&layout.directory.join(layout::TLS_DIRECTORY))?);
     }
     Ok(lock)
 }
@@ -232,7 +233,7 @@ async fn start_nodes(
     signals: &mut Signals,
 ) -> anyhow::Result<Option<StartedCluster>> {
     let start = |plan| NodeProcess::start(plan, layout, credentials.clone());
-    let nodes = layout.nodes.iter().map(start).collect::<anyhow::Result<_>>()?;
+    let nodes = layout.remaining_nodes().map(start).collect::<anyhow::Result<_>>()?;
     let mut cluster = StartedCluster { nodes, leaders: Vec::new(), invitation: None };
     let started = tokio::select! {
         started = wait_until_up(layout, &mut cluster) => started.map(Some),
@@ -260,27 +261,15 @@ async fn wait_until_up(
     StartedCluster { nodes, leaders, invitation }: &mut StartedCluster,
 ) -> anyhow::Result<()> {
     let start = Instant::now();
-    for node in nodes.iter_mut() {
-        node.id = loop {
-            if let Some(death) = node.death() {
-                bail!("{}", with_log(node, "did not start", &death));
-            }
-            match node.client().cluster().await {
-                Ok(response) => break response.header.member_id,
-                Err(error) if node_process::needs_user(&error) => {
-                    bail!("the cluster in this directory has users: name one with --user");
-                }
-                Err(_starting) => {}
-            }
-            if start.elapsed() > START_MAX {
-                bail!("{} does not respond; its log is {}", node.name(), node.log().display());
-            }
-            sleep(START_POLL).await;
-        };
-    }
+    members::wait_for_responses(layout, nodes, start).await?;
     for cluster in clusters(nodes) {
         leaders.push(
-            timeout(START_MAX.saturating_sub(start.elapsed()), first_leader(cluster)).await.ok(),
+            timeout(
+                START_MAX.saturating_sub(start.elapsed()),
+                members::first_leader(cluster, layout.is_new),
+            )
+            .await
+            .ok(),
         );
     }
     while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
@@ -320,29 +309,12 @@ fn clusters(nodes: &[NodeProcess]) -> impl Iterator<Item = &[NodeProcess]> {
     nodes.chunk_by(|one, other| one.plan().is_peer_of(other.plan()))
 }
 
-/// Waits until all nodes name the same leader and know all members. Only then is the membership
-/// stored on other disks than the founder's, so that the cluster survives the loss of any node.
-async fn first_leader(nodes: &[NodeProcess]) -> Leader {
-    loop {
-        let mut leaders = Vec::new();
-        for node in nodes {
-            let Ok(response) = node.client().cluster().await else { break };
-            let knows_all = response.value.members.len() == nodes.len();
-            leaders.extend(leader_monitor::leader_of(&response.value).filter(|_leader| knows_all));
-        }
-        if leaders.len() == nodes.len() && leaders.iter().all(|leader| *leader == leaders[0]) {
-            return leaders.swap_remove(0);
-        }
-        sleep(START_POLL).await;
-    }
-}
-
 /// Reports what happens to the nodes, until a signal arrives.
 async fn supervise(
     layout: &DevClusterLayout,
-    nodes: &mut [NodeProcess],
+    nodes: &mut Vec<NodeProcess>,
     signals: &mut Signals,
-    mut monitors: Vec<LeaderMonitor>,
+    mut monitors: BTreeMap<String, LeaderMonitor>,
     start: Instant,
 ) -> anyhow::Result<()> {
     let mut told_ms = BTreeMap::new();
@@ -352,8 +324,18 @@ async fn supervise(
             _ = signals.restart.recv() => true,
             () = sleep(leader_monitor::POLL) => false,
         };
+        let mut removed = Vec::new();
         for node in nodes.iter_mut() {
             if let Some(death) = node.new_death() {
+                if mainstay_node::was_removed(&layout.data_dir(node.plan())).await {
+                    line(&format!(
+                        "[{}] {} was removed from the cluster, and has exited",
+                        since(start),
+                        node.name()
+                    ))?;
+                    removed.push(node.name().to_owned());
+                    continue;
+                }
                 let text = death_later(node, &death, layout);
                 line(&format!("[{}] {text}", since(start)))?;
             }
@@ -362,12 +344,14 @@ async fn supervise(
                 line(&format!("[{}] {} was started again", since(start), node.name()))?;
             }
         }
-        if restarts {
+        nodes.retain(|node| !removed.contains(&node.plan().name));
+        if restarts || !removed.is_empty() {
             write_dev_json(layout, nodes)?;
         }
         let mut news = sites::news(nodes, &mut told_ms).await;
-        for (monitor, cluster) in monitors.iter_mut().zip(clusters(nodes)) {
+        for cluster in clusters(nodes) {
             let prefix = cluster[0].plan().cluster_prefix();
+            let Some(monitor) = monitors.get_mut(&prefix) else { continue };
             news.extend(monitor.poll(cluster).await.map(|text| prefix + &text));
         }
         for text in news {

@@ -8,13 +8,17 @@ use crate::PROGRAM;
 
 /// Plays the scenario `text` beside `command`.
 pub(crate) async fn play(text: &str, command: &[&str]) -> CommandOutput {
+    play_with(&[], text, command).await
+}
+
+async fn play_with(flags: &[&str], text: &str, command: &[&str]) -> CommandOutput {
     let _permit = cluster_permit().await;
     let commands = CommandLine::new(PROGRAM);
     let [file, data] =
         ["my.toml", "data"].map(|it| commands.directory().join(it).display().to_string());
     fs::write(&file, text).expect("is written");
-    let words = ["dev", "--scenario", &file, "--data-dir", &data, "--"];
-    let mut process = commands.start(&[&words, command].concat());
+    let words = ["dev", "--scenario", &file, "--data-dir", &data];
+    let mut process = commands.start(&[&words, flags, &["--"], command].concat());
     // The steps may take longer than one wait allows.
     while process.ended().is_none() {
         let before = process.stderr();
@@ -85,6 +89,32 @@ async fn the_steps_wait_for_the_first_call_and_the_children_of_the_command_end_w
     let (before, _after) = played.expect_exit(0).stderr.split_once("] kill of").expect("it began");
     assert!(before.contains("starts\n"), "{}", played.stderr);
     assert!(!fs::exists(format!("/proc/{}", played.stdout.trim())).expect("there is /proc"));
+}
+
+#[tokio::test]
+async fn when_the_steps_are_done_a_killed_node_serves_again() {
+    let script = format!(
+        "{PROGRAM} put k v --timeout 1m >&2
+        until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do curl -s \"${{MAINSTAY_ENDPOINTS%%,*}}/livez\" >&2; done
+        curl -fsS \"${{MAINSTAY_ENDPOINTS##*,}}/v1/kv/k\""
+    );
+    let text = "options.profile = 'wan'\nstep = [{ fault = 'kill', on = 'n3', for = '2s' }]";
+    assert_eq!(play(text, &["sh", "-c", &script]).await.expect_exit(0).stdout, "v");
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn over_tls_only_answered_requests_count_and_failed_handshakes_do_not() {
+    let text = "step = [{ for = '100ms' }]";
+    let url = "\"${MAINSTAY_ENDPOINTS%%,*}/livez\"";
+    let untrusting = format!("curl -s {url}; curl -s --http2 {url}; true");
+    let played = play_with(&["--tls"], text, &["sh", "-c", &untrusting]).await;
+    assert!(played.expect_exit(1).stderr.contains("has made no call"), "{}", played.stderr);
+
+    let curl = "curl -fsS --cacert \"$MAINSTAY_CACERT\"";
+    let trusting = format!("{curl} --http1.1 {url} {url} && {curl} --http2 {url} {url} {url}");
+    let played = play_with(&["--tls"], text, &["sh", "-c", &trusting]).await;
+    assert!(played.expect_exit(0).stderr.contains("has made 5 calls"), "{}", played.stderr);
 }
 
 #[tokio::test]

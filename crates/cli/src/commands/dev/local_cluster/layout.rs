@@ -5,7 +5,7 @@
 //! describes the running nodes, and is replaced as a whole when all nodes have started.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, Write as _},
     net::{Ipv4Addr, TcpListener},
@@ -30,6 +30,8 @@ const NODES: u16 = 3;
 const LAYOUT_JSON: &str = "layout.json";
 /// The file that describes the running nodes.
 pub(super) const DEV_JSON: &str = "dev.json";
+/// The directory for certificates, within that of the cluster.
+pub(super) const TLS_DIRECTORY: &str = "tls";
 /// The directory without `--data-dir`.
 pub(super) const DIRECTORY: &str = "./mainstay-dev";
 
@@ -38,6 +40,11 @@ pub(super) const DIRECTORY: &str = "./mainstay-dev";
 pub(super) struct DevClusterLayout {
     pub(super) directory: PathBuf,
     pub(super) nodes: Vec<NodeConfig>,
+    /// The names of those that their cluster has removed.
+    pub(super) removed: BTreeSet<String>,
+    /// The names of the nodes that found their clusters, and so lead first. By default these are the
+    /// first nodes.
+    pub(super) first_leaders: Vec<String>,
     /// Where the nodes archive, if they do.
     pub(super) archive: Option<String>,
     /// The options of the nodes, if a scenario gives them.
@@ -157,6 +164,8 @@ impl DevClusterLayout {
         Ok(Self {
             directory: directory.to_owned(),
             nodes,
+            removed: BTreeSet::new(),
+            first_leaders: Vec::new(),
             archive: None,
             options: None,
             certificates: None,
@@ -181,7 +190,7 @@ impl DevClusterLayout {
 
     /// Returns an error if another process uses one of the ports.
     pub(super) fn check_ports(&self) -> anyhow::Result<()> {
-        for plan in &self.nodes {
+        for plan in self.remaining_nodes() {
             for (address, whose) in [(&plan.client_addr, "clients"), (&plan.peer_addr, "peers")] {
                 match TcpListener::bind(address) {
                     Ok(_free) => {}
@@ -216,6 +225,11 @@ impl DevClusterLayout {
         Ok(())
     }
 
+    /// The nodes that their cluster has not removed.
+    pub(super) fn remaining_nodes(&self) -> impl Iterator<Item = &NodeConfig> {
+        self.nodes.iter().filter(|plan| !self.removed.contains(&plan.name))
+    }
+
     pub(super) fn data_dir(&self, plan: &NodeConfig) -> PathBuf {
         self.directory.join(&plan.name)
     }
@@ -228,13 +242,10 @@ impl DevClusterLayout {
 
     /// `NAME=PEER,...`, the same list for every node of a cluster.
     pub(super) fn bootstrap(&self, own: &NodeConfig) -> String {
-        let entry = |plan: &NodeConfig| format!("{}={}", plan.name, plan.peer_addr);
-        self.nodes
-            .iter()
-            .filter(|plan| plan.is_peer_of(own))
-            .map(entry)
-            .collect::<Vec<_>>()
-            .join(",")
+        let mut peers: Vec<_> = self.nodes.iter().filter(|plan| plan.is_peer_of(own)).collect();
+        peers.sort_by_key(|plan| !self.first_leaders.contains(&plan.name));
+        let entries = peers.iter().map(|plan| format!("{}={}", plan.name, plan.peer_addr));
+        entries.collect::<Vec<_>>().join(",")
     }
 
     /// Replaces `dev.json`.
@@ -286,23 +297,21 @@ impl DevClusterLayout {
 
     /// The addresses and logs of the nodes, and the first commands to try.
     pub(super) fn welcome(&self) -> String {
-        let mut text = String::new();
-        for plan in &self.nodes {
+        let (mut text, nodes) = (String::new(), self.remaining_nodes().collect::<Vec<_>>());
+        for plan in &nodes {
             let log = self.log(plan);
             text.push_str(&format!("  {}  {}  log {}\n", plan.name, self.url(plan), log.display()));
         }
-        let urls = self
-            .nodes
+        let urls = nodes
             .iter()
             .filter(|plan| !plan.is_witness)
             .map(|plan| self.url(plan))
             .collect::<Vec<_>>()
             .join(",");
         let program = program();
-        let curl_at = self
-            .nodes
+        let curl_at = nodes
             .iter()
-            .rfind(|plan| plan.is_peer_of(&self.nodes[0]))
+            .rfind(|plan| plan.is_peer_of(nodes[0]))
             .map(|plan| self.url(plan))
             .unwrap_or_default();
         let (mut trust, mut curl) = (String::new(), "curl".to_owned());
@@ -319,7 +328,7 @@ impl DevClusterLayout {
              {curl} {curl_at}/v1/kv/greeting\n  \
              {}\n\n\
              Ctrl-C ends the cluster; the same command continues it.",
-            self.command(&format!("kill {}", self.nodes[0].name)),
+            self.command(&format!("kill {}", nodes[0].name)),
         ));
         text
     }
@@ -509,6 +518,8 @@ mod tests {
         let layout = DevClusterLayout {
             directory: PathBuf::new(),
             nodes: vec![plan],
+            removed: BTreeSet::new(),
+            first_leaders: Vec::new(),
             archive: None,
             options: None,
             certificates: None,

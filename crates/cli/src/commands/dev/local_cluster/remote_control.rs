@@ -19,7 +19,11 @@ use mainstay_scenario::Fault;
 use mainstay_world::{DataDirError, DataDirLock, Instant, sleep};
 use serde::Deserialize;
 
-use super::{faults, layout::DEV_JSON, node_process};
+use super::{
+    faults,
+    layout::{DEV_JSON, TLS_DIRECTORY},
+    node_process,
+};
 use crate::{
     exit::{CommandRefused, Exit, UsageError},
     output::stdio::line,
@@ -103,8 +107,10 @@ impl RunningCluster {
     async fn leader(&self) -> anyhow::Result<String> {
         let mut clients = Vec::new();
         for node in self.nodes.iter().filter(|node| node.role != "witness") {
-            let cacert =
-                node.client_url.starts_with("https").then(|| self.directory.join("tls/ca.crt"));
+            let cacert = node
+                .client_url
+                .starts_with("https")
+                .then(|| self.directory.join(TLS_DIRECTORY).join("ca.crt"));
             let client = node_process::client(&node.client_url, cacert, BTreeMap::new())?;
             clients.push((node, client.with_credentials(self.credentials.clone())));
         }
@@ -187,7 +193,8 @@ impl RunningCluster {
         wait_until("`dev` has not started the nodes; see its output", || {
             let now = Self::read(&self.directory)?;
             let is_restarted = |old: &&RunningNode| {
-                now.nodes.iter().any(|it| it.name == old.name && it.pid != old.pid)
+                // A node that the cluster has removed is no longer listed.
+                now.nodes.iter().all(|node| node.name != old.name || node.pid != old.pid)
             };
             if dead.iter().all(is_restarted) {
                 return Ok(true);

@@ -5,7 +5,9 @@
 
 mod call_counter;
 mod command;
+mod http_messages;
 mod observer;
+mod relay;
 mod steps;
 
 use std::{
@@ -15,10 +17,12 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use mainstay_fault_injection::{LinkEffect, LinkFault, Party};
-use mainstay_scenario::{Place, Player, ScenarioFile, Topology, comparison, unmet_bounds};
+use mainstay_scenario::{
+    Place, Player, ScenarioFile, Topology, Variation, comparison, unmet_bounds,
+};
 use mainstay_world::{Instant, random_u64, sleep, with_causes};
 
-use self::{call_counter::CallCounter, command::UserCommand, observer::Observer, steps::Steps};
+use self::{command::UserCommand, observer::Observer, steps::Steps};
 use super::{
     DevArguments, Signals, end_all, faults,
     layout::{self, DevClusterLayout},
@@ -47,20 +51,24 @@ pub(super) async fn run(
     let directory = temporary.as_ref().map_or(&*arguments.data_dir, |it| it.path());
     let places = file.topology.places();
     let mut layout = plan(&file, &places, std::path::absolute(directory)?, arguments.base_port)?;
+    let seed = arguments.seed.unwrap_or_else(|| random_u64() % 1_000_000);
+    let variation = Variation::new(&file, seed);
+    layout.first_leaders =
+        variation.first_leaders.iter().map(|node| places[*node as usize].name.clone()).collect();
     let _lock = prepare(&mut layout, arguments.tls)?;
     if !arguments.program.is_empty() {
         layout.hide_nodes()?;
     }
-    let calls = CallCounter::listen(&layout).await?;
+    let calls = relay::listen(&layout).await?;
     faults::reset(&layout, distances(&file, &places, &layout))?;
     // Messages name the logs, so they stay unless all goes well.
     temporary.iter_mut().for_each(|directory| directory.disable_cleanup(true));
     let Some(mut cluster) = start_nodes(&layout, None, &mut signals).await? else {
         return Ok(Exit::Failed);
     };
-    let seed = arguments.seed.unwrap_or_else(|| random_u64() % 1_000_000);
     let nodes = file.topology.layout();
     note(&format!("playing {} with --seed {seed} on {nodes}", path.display()));
+    note(&format!("{} leads first", layout.first_leaders[0]));
     if file.topology.has_sites && cluster.invitation.is_none() {
         end_all(&mut cluster.nodes, &mut signals).await;
         bail!("the standby did not get ready; the logs are in {}", layout.directory.display());
@@ -77,7 +85,13 @@ pub(super) async fn run(
                 return Ok(vec![failure]);
             }
         }
-        let steps = Steps::new(Player::new(&file, seed), &layout, &mut cluster.nodes, &observer);
+        let steps = Steps::new(
+            &file,
+            Player::new(&file, seed, variation.case),
+            &layout,
+            &mut cluster.nodes,
+            &observer,
+        );
         play(&file, &layout, steps, &observer, command.as_mut()).await
     };
     let failures = tokio::select! {
@@ -160,6 +174,8 @@ async fn play(
     mut command: Option<&mut UserCommand>,
 ) -> anyhow::Result<Vec<String>> {
     let began = Instant::now();
+    // The canary's leases make a primary site archive its writes early, which would hide most of the RPO.
+    observer.set_canary_paused(file.topology.has_sites && file.options.is("failover", "on"));
     while steps.play_due().await? {
         let Some(command) = &mut command else {
             sleep(steps::POLL).await;
@@ -176,11 +192,14 @@ async fn play(
         }
         sleep(steps::POLL).await;
     }
+    observer.set_canary_paused(false);
+    let recovered = observer.wait_for_recovery().await;
+    // Without a recovery, too, so that the command ends.
     fs::write(layout.directory.join(command::STEPS_DONE), "")
         .context("mark the end of the steps")?;
     let (mut failures, faults) = steps.finish();
     let periods: Vec<_> = faults.iter().map(|fault| fault.period(observer)).collect();
-    let (measured, unchecked) = observer.conclude(began, &periods).await;
+    let (measured, unchecked) = observer.conclude(began, &periods, recovered).await;
     note(&comparison(&file.bounds, &[&measured]));
     failures.extend(unchecked);
     failures.extend(observer::loss(&measured, file.topology.has_sites));

@@ -49,8 +49,11 @@ pub(super) fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<Str
 /// Instructions for killing the primary, once the standby would take over; `None` until then.
 pub(super) async fn invitation(nodes: &[NodeProcess], layout: &DevClusterLayout) -> Option<String> {
     // Storing the first rules outdates the primary's report, so the statuses count only afterwards.
-    for node in nodes.iter().filter(|node| !node.plan().is_witness) {
-        node.client().pair().await.ok().filter(|pair| pair.value.stored)?;
+    for node in nodes.iter().filter(|node| !node.plan().is_witness && node.is_running()) {
+        let is_member = !node.client().cluster().await.ok()?.value.members.is_empty();
+        if is_member {
+            node.client().pair().await.ok().filter(|pair| pair.value.stored)?;
+        }
     }
     let sites = statuses(nodes).await;
     let is_ready = sites.len() == 2

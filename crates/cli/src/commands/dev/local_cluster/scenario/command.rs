@@ -26,7 +26,7 @@ use crate::{
     process_tree::ProcessTree,
 };
 
-/// The file that is created when the last step has ended.
+/// The file that is created when the cluster has recovered from the last step.
 pub(super) const STEPS_DONE: &str = "steps-done";
 
 /// The time from SIGTERM to SIGKILL.
@@ -93,14 +93,13 @@ impl UserCommand {
         let start = Instant::now();
         while self.calls.total() == 0 {
             if let Some(code) = self.poll().await?.filter(|_code| self.calls.total() == 0) {
-                let silent =
-                    "the command ended and has made no call; the nodes are in MAINSTAY_ENDPOINTS";
+                let silent = "the command ended and has made no call that a node answered; the nodes are in MAINSTAY_ENDPOINTS";
                 return Ok(failure(code).or(Some(silent.to_owned())));
             }
             if start.elapsed() > patience {
                 return Ok(Some(format!(
-                    "the command has made no call within {}, so no step has begun; build it \
-                     beforehand, or raise --start-timeout",
+                    "the command has made no call within {}, so no step has begun; only a request \
+                     that a node answers counts. If the command is slow to start, raise --start-timeout",
                     show_ms(whole_ms(patience))
                 )));
             }

@@ -41,6 +41,7 @@ pub(super) struct Observer {
     /// For each node that serves clients: a client of it alone, and its site.
     nodes: Vec<(Client, u32)>,
     member_ids: Vec<u64>,
+    names: Vec<String>,
     start: Instant,
     seen: RefCell<Observations>,
 }
@@ -58,12 +59,18 @@ struct Observations {
     violations: Vec<String>,
     /// When the canary began its last round in which it checked something.
     checked_us: u64,
+    /// By node, when the last write was sent that it has acknowledged and then returned to a read.
+    served_us: BTreeMap<u32, u64>,
+    /// By node, when it was last asked for the leader and named one.
+    knew_leader_us: BTreeMap<u32, u64>,
+    is_canary_paused: bool,
     are_probes_stopped: bool,
 }
 
 impl Observer {
     pub(super) fn new(nodes: &[NodeProcess], places: &[Place], file: &ScenarioFile) -> Self {
         let member_ids = nodes.iter().map(|node| node.id).collect();
+        let names = places.iter().map(|place| place.name.clone()).collect();
         let timeout = CALL_MAX + Duration::from_millis(4 * file.slowest_ms().0);
         let nodes = nodes.iter().zip(places).filter(|(_node, place)| place.cluster != WITNESS);
         let nodes = nodes.map(|(node, place)| {
@@ -76,7 +83,13 @@ impl Observer {
             };
             (node.client().with_options(options), place.cluster)
         });
-        Self { nodes: nodes.collect(), member_ids, start: Instant::now(), seen: RefCell::default() }
+        Self {
+            nodes: nodes.collect(),
+            member_ids,
+            names,
+            start: Instant::now(),
+            seen: RefCell::default(),
+        }
     }
 
     pub(super) fn time_us(&self, time: Instant) -> u64 {
@@ -102,6 +115,11 @@ impl Observer {
         (last.elapsed() < LEADER_FRESH).then_some(*node)
     }
 
+    /// A paused canary finishes its round, and starts no other.
+    pub(super) fn set_canary_paused(&self, is_paused: bool) {
+        self.seen.borrow_mut().is_canary_paused = is_paused;
+    }
+
     /// What the canary has found.
     pub(super) fn violations(&self) -> Vec<String> {
         self.seen.borrow().violations.clone()
@@ -110,7 +128,7 @@ impl Observer {
     /// Observes until it is dropped, or the canary cannot run.
     pub(super) async fn run(&self) -> anyhow::Error {
         let nodes = (0..).zip(&self.nodes).map(async |(node, (client, site))| {
-            tokio::join!(self.probe(node, client, *site), self.follow_leader(client, *site));
+            tokio::join!(self.probe(node, client, *site), self.follow_leader(node, client, *site));
         });
         let probes = async {
             join_all(nodes).await;
@@ -140,25 +158,31 @@ impl Observer {
             let sent_us = self.now_us();
             let written = client.put(PutRequest::new(key.clone(), "")).await;
             note(sent_us, true, written.is_ok());
-            if let Ok(written) = written {
+            if let Ok(written) = &written {
                 self.seen.borrow_mut().add_write(
                     key.clone(),
                     written.value.revision,
                     (site, sent_us),
                 );
             }
-            let sent_us = self.now_us();
-            note(sent_us, false, client.get(GetRequest::new(key.clone())).await.is_ok());
+            let read_us = self.now_us();
+            let read = client.get(GetRequest::new(key.clone())).await;
+            note(read_us, false, read.is_ok());
+            if written.is_ok() && read.is_ok() {
+                self.seen.borrow_mut().served_us.insert(node, sent_us);
+            }
             sleep(PAUSE).await;
         }
     }
 
-    async fn follow_leader(&self, client: &Client, site: u32) {
+    async fn follow_leader(&self, asked: u32, client: &Client, site: u32) {
         while !self.seen.borrow().are_probes_stopped {
+            let asked_us = self.now_us();
             if let Ok(response) = client.cluster().await
                 && let Some((node, _id)) =
                     (0..).zip(&self.member_ids).find(|it| Some(*it.1) == response.value.leader)
             {
+                self.seen.borrow_mut().knew_leader_us.insert(asked, asked_us);
                 let (now, leaders) = (Instant::now(), &mut self.seen.borrow_mut().leaders);
                 let known = leaders.entry((site, response.value.term)).or_insert((node, now, now));
                 *known = (node, known.1, now);
@@ -183,6 +207,10 @@ impl Observer {
         let canary = |site| Canary::new(self.client_of(site), prefix.clone());
         let mut canaries = BTreeMap::new();
         loop {
+            if self.seen.borrow().is_canary_paused {
+                sleep(PAUSE).await;
+                continue;
+            }
             let (site, began_us) = (self.primary(), self.now_us());
             let round =
                 Box::pin(canaries.entry(site).or_insert_with(|| canary(site)).round()).await?;
@@ -212,16 +240,34 @@ impl Observer {
         self.wait("no write was acknowledged", |seen| seen.last_write.1 >= now_us).await
     }
 
-    /// After the last fault: waits for the recovery, stops the probes, and measures their calls. Also
-    /// returns why the cluster could not be checked, if that is so.
+    /// Waits until every node that takes writes has served a new write and a read, and every node of a
+    /// standby knows its leader.
+    pub(super) async fn wait_for_recovery(&self) -> anyhow::Result<()> {
+        let healed_us = self.now_us();
+        self.wait_for_write().await?;
+        for ((node, (_client, site)), name) in (0..).zip(&self.nodes).zip(&self.names) {
+            let has_recovered = |seen: &Observations| {
+                let is_primary = *site == seen.last_write.0;
+                let times_us = if is_primary { &seen.served_us } else { &seen.knew_leader_us };
+                times_us.get(&node) >= Some(&healed_us)
+            };
+            self.wait(&format!("after the last fault, {name} did not recover"), has_recovered)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Stops the probes, and measures their calls. Also returns why the cluster could not be checked, if
+    /// that is so. `recovered` is the result of [`Self::wait_for_recovery`].
     pub(super) async fn conclude(
         &self,
         steps_began: Instant,
         faults: &[FaultPeriod],
+        recovered: anyhow::Result<()>,
     ) -> (Measurements, Option<String>) {
         let healed_us = self.now_us();
         let lost = async {
-            self.wait_for_write().await?;
+            recovered?;
             self.wait("the canary could check nothing", |seen| seen.checked_us >= healed_us)
                 .await?;
             self.seen.borrow_mut().are_probes_stopped = true;

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use mainstay_fault_injection::InjectedFault;
 use mainstay_process::Signal;
-use mainstay_scenario::{Action, ClusterView, Fault, FaultPeriod, Injection, Player};
+use mainstay_scenario::{
+    Action, ClusterView, Fault, FaultPeriod, Injection, MissedStep, Player, ScenarioFile,
+};
 use mainstay_world::{Instant, whole_ms};
 
 use super::observer::Observer;
@@ -21,6 +23,7 @@ pub(super) const POLL: Duration = Duration::from_millis(10);
 
 /// The steps of one run.
 pub(super) struct Steps<'a> {
+    file: &'a ScenarioFile,
     player: Player<'a>,
     cluster: Cluster<'a>,
     layout: &'a DevClusterLayout,
@@ -80,13 +83,14 @@ impl ClusterView for Cluster<'_> {
 impl<'a> Steps<'a> {
     /// The time of the steps begins now.
     pub(super) fn new(
+        file: &'a ScenarioFile,
         player: Player<'a>,
         layout: &'a DevClusterLayout,
         nodes: &'a mut [NodeProcess],
         observer: &'a Observer,
     ) -> Self {
         let cluster = Cluster { nodes, observer, start: Instant::now() };
-        Self { player, cluster, layout, played: Vec::new(), failures: Vec::new() }
+        Self { file, player, cluster, layout, played: Vec::new(), failures: Vec::new() }
     }
 
     /// Applies what is due. Returns whether more is to come.
@@ -99,7 +103,8 @@ impl<'a> Steps<'a> {
             match action {
                 Action::Begin(injection) => self.begin(injection).await?,
                 Action::End(injection) => self.end(&injection).await?,
-                Action::NoEffect(what) | Action::NoWrites(what) => self.failures.push(what),
+                Action::NoEffect(missed) => self.note_missed(&missed),
+                Action::NoWrites(what) => self.failures.push(what),
             }
         }
         Ok(!self.player.is_over(self.cluster.now_ms()))
@@ -114,14 +119,28 @@ impl<'a> Steps<'a> {
         (self.failures, self.played)
     }
 
+    fn note_missed(&mut self, missed: &MissedStep) {
+        if self.file.needs_effect(missed.step) {
+            self.failures.push(missed.to_string());
+        } else {
+            note(&format!("with this seed, {missed}"));
+        }
+    }
+
     async fn begin(&mut self, injection: Injection) -> anyhow::Result<()> {
         let names: Vec<_> = self.cluster.nodes.iter().map(|node| node.name().to_owned()).collect();
         let group: Vec<_> =
             injection.nodes.iter().map(|node| names[*node as usize].clone()).collect();
-        let injected = match faults::injected(injection.fault, &group, &names, injection.amount()) {
+        // A bridge divides the nodes in this order, which must not be that of the file's zones.
+        let all = self.file.topology.nodes_by_zone().into_iter();
+        let all: Vec<_> = all.map(|node| names[node as usize].clone()).collect();
+        let injected = match faults::injected(injection.fault, &group, &all, injection.amount()) {
             Ok(injected) => InjectedFault { id: injection.id, ..injected },
             Err(why) => {
-                self.failures.extend(injection.without_effect(&why.to_string()));
+                injection
+                    .missed(&why.to_string())
+                    .iter()
+                    .for_each(|missed| self.note_missed(missed));
                 return Ok(());
             }
         };
