@@ -21,6 +21,8 @@ SECONDS = 15  # all faults of one cluster end before
 IN_TRANSIT_MS = 200  # responses that are under way when a fault begins still arrive
 BETWEEN_WRITES_MS = 600  # so much of a period may have no write
 PERMIT_MS = 4_000
+FAILOVER_MARGIN_MS = 5_000  # by so much, the loss of a site outlasts its permit
+REAL_FAILOVERS_EACH = 3
 RECOVERY_MS = 8_000  # a bound that is so far above the implied pause is meant to hold
 
 
@@ -170,19 +172,55 @@ def faults_of_run(scenario: Scenario, values: dict[str, int], violations: list[s
     return wrong + [text for text in violations if not text.startswith("expectation")]
 
 
-def play(mainstay: str, file: Path) -> tuple[bool, int]:
-    """Whether the file passes on real processes, and its pause in milliseconds."""
-    words = [mainstay, "dev", "--scenario", file.name, "--data-dir", file.stem]
+def play(mainstay: str, file: Path, seed: int) -> tuple[bool, dict[str, int]]:
+    """Whether the file passes on real processes, and its times in milliseconds by their keys."""
+    words = [mainstay, "dev", "--scenario", file.name, "--data-dir", f"{file.stem}-{seed}"]
+    words += ["--seed", str(seed)]
     done = subprocess.run(words, cwd=file.parent, capture_output=True, text=True, check=False)
-    row = re.search(r"write_pause +([0-9.]+) (m?s)", done.stderr)
-    if row is None:
+    rows = re.findall(r"(?m)^ +([a-z_]+) +([0-9.]+) (m?s)", done.stderr)
+    if not rows:
         sys.exit(f"{file.read_text()}{done.stderr}")
-    return done.returncode == 0, round(float(row[1]) * (1 if row[2] == "ms" else 1_000))
+    times = {key: round(float(value) * (1 if unit == "ms" else 1_000)) for key, value, unit in rows}
+    return done.returncode == 0, times
+
+
+def failover_file(rng: random.Random, number: int) -> str:
+    """The primary site is lost for long enough that the standby takes over."""
+    faults = [["kill"], ["pause"], ["partition", "store-outage"]][number % 3]
+    permit_ms = rng.choice([3_000, 4_000, 10_000])
+    times = f'at = "1s", for = "{permit_ms + FAILOVER_MARGIN_MS}ms"'
+    steps = "".join(f'  {{ {times}, fault = "{fault}", on = "primary" }},\n' for fault in faults)
+    return (
+        f"options.permit_ttl_ms = {permit_ms}\n"
+        f"options.archive_interval_ms = {rng.choice([500, 1_000, 2_000])}\n"
+        'topology.sites = { primary = "x", standby = "y", witness = "z" }\n'
+        f"topology.nodes = {[1, 3][number % 2]}\n"
+        f'topology.round_trips = "{rng.choice([2, 10, 30])}ms"\n'
+        f'topology.store_latency = "{rng.choice(["5ms..10ms", "20ms..60ms"])}"\n'
+        f"step = [\n{steps}]\n"
+    )
+
+
+def compare_failover(chaos: str, mainstay: str, jobs: int, file: Path) -> bool:
+    """Whether the simulator's worst RTO and RPO are at least those of real processes."""
+    words = [chaos, "run", file.name, "--seeds", "1..10", "--jobs", str(jobs), "--json", "runs.json"]
+    has_passed = subprocess.run(words, cwd=file.parent, capture_output=True, check=False).returncode == 0
+    runs = json.loads((file.parent / "runs.json").read_text())["runs"]
+    plays = [play(mainstay, file, seed) for seed in range(1, 1 + REAL_FAILOVERS_EACH)]
+    is_right = has_passed and all(has_passed for has_passed, _times in plays)
+    for key in ("rto", "rpo"):
+        simulated_ms = max(run["measurements"].get(f"{key}_ms", -1) for run in runs)
+        real_ms = max(times.get(key, sys.maxsize) for _has_passed, times in plays)
+        print(f"{file.name}: worst {key} simulated {simulated_ms} ms, real {real_ms}", flush=True)
+        is_right &= simulated_ms >= real_ms
+    if not is_right:
+        print(f"WRONG {file.name}\n{file.read_text()}", flush=True)
+    return is_right
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    for name in ("files", "real", "seed", "jobs"):
+    for name in ("files", "real", "failovers", "seed", "jobs"):
         parser.add_argument(f"--{name}", type=int, required=True)
     parser.add_argument("--chaos", required=True)
     parser.add_argument("--mainstay", default="")
@@ -201,7 +239,8 @@ def main() -> int:
             wrong = faults_of_run(scenario, run["measurements"], run["violations"])
             if at < options.real:
                 simulated_ms = run["measurements"]["write_pause_ms"]
-                has_passed, real_ms = play(options.mainstay, file)
+                has_passed, times = play(options.mainstay, file, options.seed)
+                real_ms = times["write_pause"]
                 print(
                     f"{file.name}: implied {scenario.pause_ms} ms, simulated {simulated_ms}, "
                     f"real {real_ms}; bound {scenario.bound_ms}",
@@ -214,6 +253,10 @@ def main() -> int:
             if wrong:
                 print(f"WRONG {file.name}: {'; '.join(wrong)}\n{scenario.toml()}", flush=True)
                 failed += 1
+        for at in range(options.failovers):
+            file = Path(name, f"failover-{at}.toml")
+            file.write_text(failover_file(random.Random(f"{options.seed} {at}"), at))
+            failed += not compare_failover(options.chaos, options.mainstay, options.jobs, file)
     failovers = sum("rto_ms" in run["measurements"] for run in runs)
     losses = sum(run["measurements"].get("lost_writes", 0) > 0 for run in runs)
     print(f"{len(runs)} files, {failovers} with a failover, {losses} with a loss; {failed} wrong")
