@@ -163,7 +163,7 @@ impl Report {
                         "Each lane is a node: its role over time above, the writes it acknowledged \
                         below. Failing runs are shown first, then one clean run of each scenario."
                     }
-                    (timeline_picture::legend())
+                    (timeline_picture::legend(true))
                     @for (number, (run, picture)) in drawn.into_iter().enumerate() {
                         (html::details(&picture_title(run), number < 4, PreEscaped(picture.clone())))
                     }

@@ -10,6 +10,7 @@ use mainstay_scenario::{Measure, ScenarioFile, why_not_measured};
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 
+use super::counted;
 use crate::{
     checkers::{Rule, Violation},
     cluster::ClusterSpec,
@@ -132,16 +133,19 @@ impl UnmetBound<'_> {
         let what = match measure {
             Measure::WritePause => format!("Writes paused for {value}"),
             Measure::LostWrites => {
-                format!("The number of acknowledged writes that were lost is {value}")
+                format!("The run lost {}", counted(measured, "acknowledged write"))
             }
             Measure::Rto => format!("The recovery time (RTO) was {value}"),
             Measure::Rpo => format!("The failover lost the writes of {value} (RPO)"),
-            Measure::Elections => format!("The number of elections was {value}"),
+            Measure::Elections => format!("The run had {}", counted(measured, "election")),
             Measure::WriteLatency => format!("Without faults, writes took up to {value}"),
             Measure::ReadLatency => format!("Without faults, reads took up to {value}"),
             Measure::WriteLatencyWithFaults => format!("During a fault, writes took up to {value}"),
             Measure::ReadLatencyWithFaults => format!("During a fault, reads took up to {value}"),
         };
+        if self.bound == 0 {
+            return format!("{what}, and the file allows none.");
+        }
         format!("{what}, which is {excess} more than the bound of {bound}.")
     }
 

@@ -72,7 +72,7 @@ fn content(run: &RunReport, violation: &Violation, answers: &[Answer]) -> Markup
             }
         }
         h2 { "The moment" }
-        (legend())
+        (legend(!run.primaries.is_empty()))
         (zoomed.with_calls(&run.history.operations, &calls).draw())
         @if !calls.is_empty() { (calls_table(&calls, names)) }
         h2 { "Faults until then" }

@@ -13,6 +13,7 @@ use super::html::{grid_line, px};
 use crate::{
     cluster::{SPARE_WITNESS, WITNESS},
     history::Operation,
+    scenarios::STEPS_EPISODE,
     timeline::{
         EventKind, FaultKind, FaultWindow, Role, SecondsDisplay, Timeline, TimelineNodeState,
         TimelineSpan,
@@ -40,7 +41,7 @@ const CALLS_MAX: usize = 500;
 const LETTER: f64 = 6.2;
 
 /// The legend of the colours.
-pub(super) fn legend() -> Markup {
+pub(super) fn legend(has_sites: bool) -> Markup {
     const KEYS: [(&str, &str); 11] = [
         ("primary", "primary site"),
         ("role-leader", "leader"),
@@ -54,7 +55,8 @@ pub(super) fn legend() -> Markup {
         ("over", "all faults over"),
         ("wrong", "violation"),
     ];
-    html! { p.legend { @for (class, meaning) in KEYS { span.key.(class) {} (meaning) " " } } }
+    let keys = &KEYS[usize::from(!has_sites)..];
+    html! { p.legend { @for (class, meaning) in keys { span.key.(class) {} (meaning) " " } } }
 }
 
 /// A period of a run as a picture.
@@ -335,6 +337,7 @@ impl<'a> TimelinePicture<'a> {
         let mut taken: Vec<Vec<(f64, f64)>> = Vec::new();
         let mut labels = Vec::new();
         let faults = self.timeline.faults().into_iter();
+        let faults = faults.filter(|window| window.fault.detail != STEPS_EPISODE);
         for window in faults.filter(|window| window.touches(self.from_us, self.end_us)) {
             let text = match window.fault.kind {
                 FaultKind::Episode => window.fault.detail.clone(),

@@ -166,7 +166,8 @@ fn play(
     let mut steps: Vec<_> =
         SEQUENCES.iter().filter(|it| kinds.contains(&it.0)).map(|it| it.1).collect();
     driver.rng().shuffle(&mut steps);
-    let text = format!("step = [{}]", [&steps[..], &["{ for = '0s' }"]].concat().join(","));
+    let steps = [&steps[..], &["{ for = '0s' }"]].concat().join(",");
+    let text = format!("topology.nodes = {}\nstep = [{steps}]", driver.spec().nodes);
     let mut file = ScenarioFile::parse(&text, Path::new("swarm")).expect("the sequences are valid");
     let round_ms = 50..=1_500 + 2 * driver.spec().slowest.write_ms();
     let for_ms = 50..=round_ms.end() * driver.rng().between(1..=3);

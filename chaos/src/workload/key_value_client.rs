@@ -24,7 +24,7 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
         let stale = caller.rng.percent(workload.stale_percent) && !caller.avoids_stale_data();
         let call = match caller.rng.below(100) {
             _ if stale => Call::Get { key, consistency: Consistency::Stale },
-            0..80 if workload.is_plain() => {
+            0..60 if workload.is_plain() => {
                 Call::Put { key, value, lease: 0, origin: WriteIdentity::Unnumbered }
             }
             _ if workload.is_plain() => Call::Get { key, consistency: Consistency::Linearizable },

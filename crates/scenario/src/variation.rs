@@ -8,6 +8,7 @@ use mainstay_world::Rng;
 
 use crate::{
     file::ScenarioFile,
+    measure::Measure,
     step::Target,
     topology::{Place, WITNESS},
     workload::{Api, ClientMix, Workload},
@@ -146,7 +147,8 @@ fn workload(file: &ScenarioFile, mix: ClientMix, seed: u64) -> Workload {
             set(given, "leases", &mut mixed.leases, 0);
             set(given, "watchers", &mut mixed.watchers, 0);
             set(given, "stale_reads", &mut mixed.stale_percent, 0);
-            if file.topology.has_sites {
+            // A bound on the number of lost writes assumes the usual rate of writes.
+            if file.topology.has_sites && file.bounds.get(&Measure::LostWrites) <= Some(&0) {
                 set(given, "pause", &mut mixed.pause_ms, PLAIN_PAUSE_AT_SITES_MS);
             }
         }
