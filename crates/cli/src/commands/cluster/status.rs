@@ -71,8 +71,16 @@ pub(crate) async fn run(
         screen.finish()?;
         return Ok(Exit::Done);
     }
+    let mut notes = certificates(&cluster.members, &states);
+    // Without a quorum, autopilot neither acts nor counts for how long a member is silent.
+    if cluster.failures_tolerated >= 0
+        && let Ok(Ok(autopilot)) = timeout(left(), client.autopilot(0)).await
+    {
+        notes.push_str(&advice(&autopilot.value));
+    }
+    let notes = legible(notes.as_bytes());
     if output.is_brief(arguments.verbose) {
-        screen.write_all(brief(&examination).as_bytes())?;
+        screen.write_all(brief(&examination, &notes).as_bytes())?;
         screen.finish()?;
         return Ok(Exit::Done);
     }
@@ -92,22 +100,16 @@ pub(crate) async fn run(
     if let Some(site) = site.filter(|site| output == Output::Table && !site.integrity.is_empty()) {
         text = format!("{text}\n{}", verified_table(site, examination.deployment.now_ms).render());
     }
-    let mut notes = certificates(members, &states);
-    // Without a quorum, autopilot neither acts nor counts for how long a member is silent.
-    if cluster.failures_tolerated >= 0
-        && let Ok(Ok(autopilot)) = timeout(left(), client.autopilot(0)).await
-    {
-        notes.push_str(&advice(&autopilot.value));
-    }
-    text.push_str(&legible(notes.as_bytes()));
+    text.push_str(&notes);
     screen.write_all(text.as_bytes())?;
     screen.finish()?;
     Ok(Exit::Done)
 }
 
-/// The verdict, and one table with the members of all sites.
-fn brief(examination: &Examination) -> String {
-    let (verdict, sites) = (diagnosis::text(&examination.diagnosis), &examination.deployment.sites);
+/// The verdict, the notes on certificates and autopilot, and one table with the members of all sites.
+fn brief(examination: &Examination, notes: &str) -> String {
+    let (verdict, sites) =
+        (diagnosis::text(&examination.diagnosis) + notes, &examination.deployment.sites);
     if sites.iter().all(|site| site.members.is_empty()) {
         return verdict;
     }
