@@ -593,7 +593,13 @@ impl RaftChecker {
         let right = self.stores.get(&position).and_then(|known| known.state_hash);
         let is_right = right.is_some() && right == store.state_hash;
         if self.wrong_stores.excuses(store.node, index, is_right) {
-            store.state_hash = None;
+            if let Some(hash) = store.state_hash.take().filter(|_hash| right.is_none()) {
+                self.wrong_stores.await_confirmation(store.node, index, position, hash);
+            }
+        } else if let Some(hash) =
+            store.state_hash.filter(|_hash| !self.wrong_stores.contains(store.node))
+        {
+            self.wrong_stores.confirm(position, hash);
         }
         let known = self.stores.entry(position).or_insert(store);
         let same_revision = agree(&mut known.revision, store.revision);
