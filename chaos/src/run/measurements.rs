@@ -72,7 +72,9 @@ pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteL
     let from_us = record.steps_began_us.or(first_write_us).unwrap_or(0);
     let last_before =
         calls.iter().rposition(|it| is_acknowledged(it) && it.completed_us <= from_us);
-    let calls = &calls[last_before.unwrap_or(0)..];
+    // A failover may also lose writes from before the steps.
+    let first_lost = calls.iter().position(|call| call.outcome == CallOutcome::Lost);
+    let calls = &calls[last_before.unwrap_or(0).min(first_lost.unwrap_or(usize::MAX))..];
 
     let faults =
         record.timeline.faults().into_iter().filter(|it| it.fault.kind != FaultKind::Episode);
