@@ -45,12 +45,7 @@ impl Cluster {
             by: by.clone(),
             ..ActiveFault::new(FaultKind::Step(fault), nodes)
         };
-        // A bridge divides the hosts in this order, which must not be that of a file's zones.
-        let mut hosts: Vec<u32> = self.all_hosts().collect();
-        hosts.sort_by_key(|host| {
-            self.spec.places.get(at(*host)).map(|place| (place.cluster, &place.zone))
-        });
-        let links = fault.links(nodes, &hosts);
+        let links = fault.links(nodes, &self.all_hosts().collect::<Vec<_>>());
         if !links.is_empty() {
             let _first = self.begin(ActiveFault { links, ..on(nodes) }, &detail);
         } else if !fault.is_between_nodes() {

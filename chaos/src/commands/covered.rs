@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_scenario::{ClientMix, Place, SYSTEMATIC_SEEDS, ScenarioFile};
+use mainstay_scenario::{ClientMix, Place, SYSTEMATIC_SEEDS, ScenarioFile, Target};
 
 use crate::{
     report::counted,
@@ -92,7 +92,32 @@ fn tally(places: &[Place], runs: &[BTreeSet<&String>]) -> String {
     groups.iter().map(describe).collect::<Vec<_>>().join("; ")
 }
 
-/// Names the distinct first leaders and the client mixes that no run had.
+/// The zones that a step could have struck with another leader or another choice, and never has.
+fn untried_zones(file: &ScenarioFile, places: &[Place], runs: &[&Choices]) -> Vec<String> {
+    let (topology, mut cases) = (&file.topology, Vec::new());
+    let leaders = file.leader_groups().concat().concat();
+    if topology.has_sites || leaders.len() < places.len() {
+        return cases;
+    }
+    let varies = |target: &Target| {
+        matches!(target, Target::Leader | Target::ZoneOfLeader | Target::Follower | Target::Random)
+    };
+    for (index, step) in file.steps.iter().enumerate().take(STEPS_MAX) {
+        let nodes: BTreeSet<_> =
+            struck(runs, |strike| strike.step == Some(index)).into_iter().flatten().collect();
+        let is_spared = |zone: &&String| {
+            !places.iter().any(|place| place.zone == **zone && nodes.contains(&place.name))
+        };
+        let spared: Vec<_> =
+            topology.zones.iter().map(|(zone, _nodes)| zone).filter(is_spared).cloned().collect();
+        if step.on.iter().any(varies) && !spared.is_empty() {
+            cases.push(format!("line {} in {}", step.line, spared.join(" or ")));
+        }
+    }
+    cases
+}
+
+/// Names the distinct first leaders, the client mixes and the zones that no run had.
 fn untried(file: &ScenarioFile, places: &[Place], runs: &[&Choices]) -> Option<String> {
     let mut cases = Vec::new();
     for group in file.leader_groups().into_iter().flatten() {
@@ -106,12 +131,13 @@ fn untried(file: &ScenarioFile, places: &[Place], runs: &[&Choices]) -> Option<S
             cases.push(format!("the {name} client mix"));
         }
     }
-    (!cases.is_empty()).then(|| {
-        format!(
-            "  not tried: {}. Run --seeds 1..{SYSTEMATIC_SEEDS} to cover these",
-            cases.join("; ")
-        )
-    })
+    cases.extend(untried_zones(file, places, runs));
+    let advice = if (runs.len() as u64) < SYSTEMATIC_SEEDS {
+        format!("Run --seeds 1..{SYSTEMATIC_SEEDS} to cover these")
+    } else {
+        "Run more seeds, or name the zone in the step".to_owned()
+    };
+    (!cases.is_empty()).then(|| format!("  not tried: {}. {advice}", cases.join("; ")))
 }
 
 #[cfg(test)]
@@ -138,7 +164,7 @@ mod tests {
                 "    client mix                  default in 1 run; plain in 1 run",
                 "    line 2, kill                dc in 2 runs (n2, n3)",
                 "    line 2, delay               IN NO RUN",
-                "  not tried: n1 as the first leader; the varied client mix. Run --seeds 1..10 to cover these",
+                "  not tried: n1 as the first leader; the varied client mix; line 2 in office. Run --seeds 1..10 to cover these",
             ]
         );
     }

@@ -192,7 +192,7 @@ impl UnmetBound<'_> {
         if had_quorum || 2 * lost < nodes {
             return None;
         }
-        let (needed, places) = (nodes / 2 + 1, topology.places());
+        let (needed, places) = (nodes / 2 + 1, self.run.timeline.names.places());
         let zone = &places[out[0] as usize].zone;
         let is_one_zone =
             !zone.is_empty() && out.iter().all(|node| places[*node as usize].zone == *zone);
@@ -230,6 +230,16 @@ impl UnmetBound<'_> {
         }
         let permit_ms = self.spec.sites?.permit_ms;
         let has_failed_over = self.run.measurements.contains_key(&Measure::Rto);
+        let is_short = |step: &&PlayedStep| {
+            step.ended_us.is_some_and(|us| us - step.began_us <= 1_000 * permit_ms)
+        };
+        if !has_failed_over && !self.steps.is_empty() && self.steps.iter().all(is_short) {
+            return Some(format!(
+                "The fault ended before the primary's permit of {} expired, so the standby did not take \
+                 over. Make the fault last longer, or lower permit_ttl_ms in [options].",
+                Measure::Rto.show(permit_ms)
+            ));
+        }
         (has_failed_over && permit_ms > PERMIT_MS_MIN).then(|| {
             format!(
                 "The standby takes over only after the primary's permit has expired, which takes up to \
@@ -261,11 +271,17 @@ impl UnmetBound<'_> {
         }
         let round_trips = self.file.topology.round_trips_ms.iter();
         let (one, other, ms) = round_trips.max_by_key(|(_one, _other, ms)| *ms)?;
+        let has_preferred_zone =
+            self.spec.options.as_ref().is_some_and(|options| !options.preferred_zone.is_empty());
+        let alternative = if has_preferred_zone {
+            ""
+        } else {
+            ", or keep the leader in the most central one with preferred_zone in [options]"
+        };
         (self.spec.sites.is_none() && 2 * ms > self.bound).then(|| {
             format!(
                 "A call travels to the leader, and from there to a majority. The round trip between \
-                 {one} and {other} takes {ms} ms. Move the zones closer together, or keep the leader \
-                 in the most central one with preferred_zone in [options]."
+                 {one} and {other} takes {ms} ms. Move the zones closer together{alternative}."
             )
         })
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use mainstay_scenario::{Measurements, Variation};
+use mainstay_scenario::Measurements;
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, answer::answers, failure_page, timeline_picture::TimelinePicture};
@@ -97,8 +97,7 @@ impl RunSummary {
     #[must_use]
     pub fn of(run: RunReport, wanted: &Wanted) -> Self {
         let (answers, names) = (answers(&run), run.timeline.names.clone());
-        let variation =
-            run.plan.scenario.file().map(|scenario| Variation::new(&scenario.file, run.plan.seed));
+        let variation = run.plan.scenario.file().map(|scenario| scenario.variation(run.plan.seed));
         let pages = wanted.pages.as_ref().filter(|_directory| !run.violations.is_empty());
         let page = pages.and_then(|directory| {
             let written = failure_page::write(&run, &answers, directory).inspect_err(|error| {

@@ -132,7 +132,7 @@ impl<'a> TimelinePicture<'a> {
     }
 
     fn lane_top(&self, node: usize) -> f64 {
-        self.lanes_top + LANE * node as f64
+        self.lanes_top + LANE * self.timeline.names.lane(node) as f64
     }
 
     fn clients(&self) -> BTreeSet<u32> {
@@ -140,7 +140,7 @@ impl<'a> TimelinePicture<'a> {
     }
 
     fn client_top(&self, lane: usize) -> f64 {
-        self.lane_top(self.timeline.node_count() as usize) + CLIENT_LANE * lane as f64
+        self.lanes_top + LANE * f64::from(self.timeline.node_count()) + CLIENT_LANE * lane as f64
     }
 
     fn lanes_bottom(&self) -> f64 {

@@ -43,15 +43,14 @@ pub struct Strike {
 
 impl Choices {
     pub(crate) fn new(variation: &Variation, played: &[PlayedStep], names: &NodeNames) -> Self {
-        let names_of = |nodes: &[u32]| nodes.iter().map(|node| names.name(*node)).collect();
         let strike = |PlayedStep { injection, .. }: &PlayedStep| Strike {
             step: injection.step,
             line: injection.line,
             fault: injection.fault.to_string(),
-            nodes: names_of(&injection.nodes),
+            nodes: names.sorted_names(&injection.nodes),
         };
         Self {
-            first_leaders: names_of(&variation.first_leaders),
+            first_leaders: names.sorted_names(&variation.first_leaders),
             mix: variation.workload.mix.unwrap_or(ClientMix::Default),
             strikes: played.iter().filter(|step| step.had_effect).map(strike).collect(),
         }

@@ -92,7 +92,8 @@ pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteL
             && topology.serves_clients(it.node)
             && it.reason != Some(ElectionReason::Bootstrap)
     });
-    values.extend(first_write_us.map(|_us| (Measure::Elections, elections.count() as u64)));
+    let elections_us: Vec<u64> = elections.map(|election| election.at_us).collect();
+    values.extend(first_write_us.map(|_us| (Measure::Elections, elections_us.len() as u64)));
 
     let (pause_began_us, pause_ended_us, changes_site) =
         longest_pause_us(calls).unwrap_or((from_us, from_us, false));
@@ -103,6 +104,8 @@ pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteL
         [Measure::WritePause, Measure::Rto]
             .map(|measure| (measure, pause_began_us..=pause_ended_us)),
     );
+    periods_us
+        .extend(elections_us.iter().max().map(|last_us| (Measure::Elections, from_us..=*last_us)));
     Measured { values, from_us, periods_us, pause_ended_us, standby_reason }
 }
 

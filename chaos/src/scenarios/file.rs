@@ -13,9 +13,11 @@ use serde::{Deserialize, Serialize};
 use super::{steps::Steps, warnings};
 use crate::{
     cluster::{ClusterSpec, SitesSpec, SlowestTimes, WITNESS},
-    driver::{ScenarioDriver, WaitTimeout},
+    driver::{ScenarioDriver, WAIT_MS_MAX, WaitTimeout},
+    history::Call,
     simulated::bucket::BucketFaults,
     sites::pair_driver::TwoSiteDriver,
+    timeline::Role,
 };
 
 /// What every summary of a scenario file says.
@@ -61,16 +63,29 @@ impl FileScenario {
         Self { name, path: Some(path.to_owned()), file }
     }
 
+    /// The file as it is simulated. Its hosts are in an order that does not depend on that of its zones, so
+    /// reordering the zones gives exactly the same runs, with other names for the nodes.
+    fn simulated(&self) -> ScenarioFile {
+        let mut file = self.file.clone();
+        file.topology.is_numbered_by_zone = true;
+        file
+    }
+
+    /// What a seed chooses, with the numbers of the simulated hosts.
+    pub(crate) fn variation(&self, seed: u64) -> Variation {
+        Variation::new(&self.simulated(), seed)
+    }
+
     /// The cluster and the clients of a seed.
     pub(super) fn draw(&self, seed: u64) -> (ClusterSpec, Workload) {
-        let Variation { first_leaders, workload, .. } = Variation::new(&self.file, seed);
+        let Variation { first_leaders, workload, .. } = self.variation(seed);
         // The other clients leave a node that is slow, so its reads would not be measured.
         let workload = Workload { has_local_readers: workload.local_writers > 0, ..workload };
         (ClusterSpec { first_leaders, ..self.spec() }, workload)
     }
 
     fn spec(&self) -> ClusterSpec {
-        let ScenarioFile { topology, options, simulation, .. } = &self.file;
+        let ScenarioFile { topology, options, simulation, .. } = &self.simulated();
         let config = options.resolve(topology.has_sites).expect("was checked with the file");
         let sites = topology.has_sites.then(|| SitesSpec {
             nodes_each: topology.nodes,
@@ -111,7 +126,8 @@ impl FileScenario {
     }
 
     pub(super) fn play(&self, driver: &mut ScenarioDriver, seed: u64) -> Result<(), WaitTimeout> {
-        let (topology, variation) = (&self.file.topology, Variation::new(&self.file, seed));
+        let (file, variation) = (self.simulated(), self.variation(seed));
+        let topology = &file.topology;
         let places = topology.places();
         for (one, place) in (0..).zip(&places) {
             for (other, other_place) in (0..one).zip(&places) {
@@ -129,7 +145,8 @@ impl FileScenario {
         driver.bucket().set_usual(store);
         if !topology.has_sites {
             driver.begin()?;
-            let mut steps = Steps::begin_varied(&self.file, &variation, driver);
+            wait_until_all_serve(driver);
+            let mut steps = Steps::begin_varied(&file, &variation, driver);
             let is_calm = self.path.is_none() && self.file.faults().next().is_none();
             while steps.play_due(driver) {
                 if is_calm {
@@ -143,10 +160,33 @@ impl FileScenario {
         let mut pair = TwoSiteDriver::of(driver);
         pair.settle()?;
         pair.begin(STEPS_EPISODE);
-        let mut steps = Steps::begin_varied(&self.file, &variation, &mut pair);
+        let mut steps = Steps::begin_varied(&file, &variation, &mut pair);
         while steps.play_due(&mut pair) {
             pair.run_for(1);
         }
         pair.finish()
     }
+}
+
+/// Waits until distant nodes have joined, too, and the calls that waited for them have ended. Otherwise
+/// the founding of the cluster would count as latency. If that takes too long, the rules report it.
+fn wait_until_all_serve(driver: &mut ScenarioDriver) {
+    let _timeout = driver.wait("start of all nodes", WAIT_MS_MAX, |driver| {
+        let has_joined = |node| {
+            driver
+                .state(node)
+                .is_some_and(|state| matches!(state.role, Role::Leader | Role::Follower))
+        };
+        driver.nodes().all(|node| has_joined(node) && driver.reports_leader(node))
+    });
+    let earlier_calls = driver.record().lock().history.operations.len();
+    let _timeout = driver.wait("end of the first calls", WAIT_MS_MAX, |driver| {
+        let record = driver.record().lock();
+        let mut open = record.history.operations[..earlier_calls]
+            .iter()
+            .filter(|call| call.returned_us.is_none());
+        open.all(|open| open.call.write().is_none() && !matches!(open.call, Call::Get { .. }))
+    });
+    // The measurement begins with the last write before the steps.
+    let _timeout = driver.wait_for_writes(1);
 }

@@ -3,13 +3,15 @@
 use std::ops::RangeInclusive;
 
 use mainstay_node::Profile;
-use mainstay_scenario::{ClientMix, Fault, Place, ScenarioFile, Simulation, Start, Step, Target};
+use mainstay_scenario::{
+    ClientMix, Fault, Place, ScenarioFile, Simulation, Start, Step, Target, Topology,
+};
 
 use crate::{
     cluster::{ClusterSpec, DrawnSpeeds},
     run::RunReport,
     simulated::addresses::host_name,
-    timeline::{FaultKind, Role, TimelineNodeState, TimelineSpan},
+    timeline::{FaultKind, NodeNames, Role, TimelineNodeState, TimelineSpan},
     workload::Workload,
 };
 
@@ -125,12 +127,14 @@ impl Candidate {
     }
 
     pub(crate) fn file(&self) -> ScenarioFile {
+        let topology = Topology { is_numbered_by_zone: true, ..self.base.topology.clone() };
+        let names = NodeNames::new(topology.places());
         let (mut steps, mut previous) = (Vec::new(), &[][..]);
         for fault in &self.faults {
             let on = if fault.roles == [Target::All] {
                 vec![Target::All]
             } else if self.is_by_number && !self.base.topology.has_sites {
-                fault.nodes.iter().map(|node| Target::Node(host_name(*node))).collect()
+                fault.nodes.iter().map(|node| Target::Node(names.name(*node))).collect()
             } else if fault.nodes == previous {
                 vec![Target::Same]
             } else {

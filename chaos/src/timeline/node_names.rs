@@ -1,7 +1,7 @@
 //! The names by which people know the nodes of a run.
 //!
-//! The checkers number the nodes from 0, and the simulated hosts are called `n1`, `n2` and so on, even
-//! at two sites. Every text is translated before a person sees it, so that a node has one name: the one
+//! The checkers number the nodes from 0, and the simulated hosts are called `n1`, `n2` and so on, in an
+//! order of their own. Every text is translated exactly once before a person sees it, so that a node has one name: the one
 //! that it has in scenario files and in `mainstay dev`.
 
 use mainstay_scenario::Place;
@@ -31,9 +31,22 @@ impl NodeNames {
         self.places.get(node as usize).map_or_else(|| host_name(node), |place| place.name.clone())
     }
 
+    /// The node's position when the nodes are listed by their names, cluster by cluster.
+    pub(crate) fn lane(&self, node: usize) -> usize {
+        let key = |place: &Place| (place.cluster, place.name.len(), place.name.clone());
+        let Some(own) = self.places.get(node).map(key) else { return node };
+        self.places.iter().filter(|other| key(other) < own).count()
+    }
+
     /// The names of several nodes, separated by commas.
     pub(crate) fn list(&self, nodes: &[u32]) -> String {
-        nodes.iter().map(|node| self.name(*node)).collect::<Vec<_>>().join(", ")
+        self.sorted_names(nodes).join(", ")
+    }
+
+    pub(crate) fn sorted_names(&self, nodes: &[u32]) -> Vec<String> {
+        let mut nodes = nodes.to_vec();
+        nodes.sort_by_key(|node| self.lane(*node as usize));
+        nodes.into_iter().map(|node| self.name(node)).collect()
     }
 
     /// The text with the nodes' names in place of "node 0" and of the names of hosts, and with the zones

@@ -75,7 +75,9 @@ impl TextWriter<'_, '_> {
     /// Writes a line, wrapped to the maximum width.
     fn line(&mut self, at_us: u64, mark: char, what: &str) -> fmt::Result {
         let mut head = format!("{:>11}  ", SecondsDisplay(at_us).to_string());
-        for state in &self.lanes.0 {
+        let mut states: Vec<_> = self.lanes.0.iter().enumerate().collect();
+        states.sort_by_key(|(node, _state)| self.names.lane(*node));
+        for (_node, state) in states {
             head.push(state.letter());
             head.push(' ');
         }

@@ -1,8 +1,10 @@
-//! Tests that ten seeds fail exactly those generated layouts whose steps can cost them their quorum.
+//! Tests that ten seeds fail exactly those generated layouts whose steps can cost them their quorum,
+//! and that the order of a file's entries changes no run.
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use mainstay_chaos::{
+    report::RunJson,
     run::RunPlan,
     scenarios::{AnyScenario, FileScenario},
 };
@@ -75,12 +77,19 @@ impl Layout {
         })
     }
 
+    fn run(&self, seed: u64) -> RunJson {
+        let file = FileScenario { name: "layout".to_owned(), path: None, file: self.file() };
+        execute(&RunPlan {
+            scenario: AnyScenario::File(Arc::new(file)),
+            seed,
+            planted: None,
+            log: false,
+        })
+    }
+
     /// The violations of the first of ten seeds that has any.
     fn first_failure(&self) -> Option<(u64, Vec<String>)> {
-        let file = FileScenario { name: "layout".to_owned(), path: None, file: self.file() };
-        let scenario = AnyScenario::File(Arc::new(file));
-        let plan = |seed| RunPlan { scenario: scenario.clone(), seed, planted: None, log: false };
-        let mut runs = (1..=10).map(|seed| (seed, execute(&plan(seed)).violations));
+        let mut runs = (1..=10).map(|seed| (seed, self.run(seed).violations));
         runs.find(|(_seed, violations)| !violations.is_empty())
     }
 }
@@ -112,6 +121,29 @@ fn assert_right_verdicts(count: usize) {
 #[ignore = "second tier"]
 fn of_six_layouts_exactly_those_fail_that_can_lose_their_quorum() {
     assert_right_verdicts(6);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn reordering_the_zones_and_the_targets_of_a_file_gives_the_same_run() {
+    on_all_cores((1..=6).collect(), |seed| {
+        let mut rng = Rng::new(seed);
+        let mut layout = Layout::any(&mut rng);
+        // The name of a node depends on the order, and a later leader on everything that came before.
+        layout.steps = vec![
+            ("kill", vec!["leader".to_owned(), "random".to_owned()]),
+            ("pause", vec!["zone of leader".to_owned()]),
+        ];
+        let mut reordered = layout.clone();
+        reordered.zones.rotate_left(1 + rng.index(layout.zones.len() - 1));
+        reordered.steps[0].1.reverse();
+        let [one, other] = [&layout, &reordered].map(|layout| layout.run(seed));
+        assert_eq!(
+            (one.trace_hash, one.measurements),
+            (other.trace_hash, other.measurements),
+            "{layout:?}"
+        );
+    });
 }
 
 mod long_run {

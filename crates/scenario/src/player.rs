@@ -6,7 +6,7 @@
 mod choices;
 
 use std::{
-    collections::{BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     fmt,
     ops::RangeInclusive,
 };
@@ -144,6 +144,9 @@ pub struct Player<'a> {
     chooser: Chooser,
     /// How a step chooses when it is played for the first time. Its repetitions choose at random.
     case: Option<Case>,
+    /// By the index of a step, the time at which it overlaps most with later steps, unless that is its
+    /// earliest one.
+    late_starts_ms: BTreeMap<usize, u64>,
     /// The indexes of the steps that have begun at least once.
     begun: BTreeSet<usize>,
     /// The indexes of the steps of this round that have not begun.
@@ -175,6 +178,7 @@ impl<'a> Player<'a> {
             file,
             chooser: Chooser::new(&file.topology, rng),
             case,
+            late_starts_ms: choices::late_starts_ms(&file.steps),
             begun: BTreeSet::new(),
             waiting: VecDeque::new(),
             due_ms: None,
@@ -272,8 +276,11 @@ impl<'a> Player<'a> {
         }
         let index = *self.waiting.front()?;
         let (step, case) = (&self.file.steps[index], self.case_of(index));
-        let mut start_ms =
-            |ms: &RangeInclusive<u64>| self.chooser.value(ms.clone(), WorstEnd::Lowest, case);
+        let overlapping_ms =
+            self.late_starts_ms.get(&index).filter(|_ms| self.is_first_pass(index)).copied();
+        let mut start_ms = |ms: &RangeInclusive<u64>| {
+            overlapping_ms.unwrap_or_else(|| self.chooser.value(ms.clone(), WorstEnd::Lowest, case))
+        };
         let due_ms = match (self.due_ms, &step.start) {
             (Some(due_ms), _) => due_ms,
             (None, Start::At(ms)) => now_ms.max(self.round_began_ms + start_ms(ms)),
@@ -325,7 +332,14 @@ impl<'a> Player<'a> {
     }
 
     fn case_of(&self, step: usize) -> Option<Case> {
-        self.case.filter(|_case| !self.begun.contains(&step))
+        let case = self.case.filter(|_case| !self.begun.contains(&step))?;
+        // Late starts are a worst case of their own, which comes before that of the earliest starts.
+        let extra_passes = u64::from(!self.late_starts_ms.is_empty());
+        Some(Case { pass: case.pass.saturating_sub(extra_passes), ..case })
+    }
+
+    fn is_first_pass(&self, step: usize) -> bool {
+        self.case.is_some_and(|case| case.pass == 0) && !self.begun.contains(&step)
     }
 
     fn other_steps(&self, step: &Step) -> OtherSteps {

@@ -3,7 +3,7 @@
 //!
 //! The model knows only which nodes run and which one leads. Elections and writes take no time in it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     fault::Fault,
@@ -74,6 +74,9 @@ pub(crate) fn rehearse(file: &ScenarioFile, seed: u64) -> (Vec<(u64, Action)>, V
                 missed
                     .extend(cluster.why_no_effect(injection).and_then(|why| injection.missed(why)));
                 cluster.active.push(injection.clone());
+                if injection.fault == Fault::LostDisk {
+                    cluster.lost_disks.extend(&injection.nodes);
+                }
             }
             Action::End(injection) => cluster.active.retain(|active| active.id != injection.id),
             Action::NoEffect(step) => missed.push(step.clone()),
@@ -92,13 +95,21 @@ struct ModelCluster {
     voters: Vec<u32>,
     leader: Option<u32>,
     active: Vec<Injection>,
+    lost_disks: BTreeSet<u32>,
 }
 
 impl ModelCluster {
     fn new(file: &ScenarioFile, leader: u32) -> Self {
         let (places, mut voters) = (file.topology.places(), file.topology.nodes_by_zone());
         voters.retain(|node| places[*node as usize].cluster == 0);
-        Self { now_ms: 0, places, voters, leader: Some(leader), active: Vec::new() }
+        Self {
+            now_ms: 0,
+            places,
+            voters,
+            leader: Some(leader),
+            active: Vec::new(),
+            lost_disks: BTreeSet::new(),
+        }
     }
 
     fn has_fault(&self, node: u32, is_meant: fn(Fault) -> bool) -> bool {
@@ -118,6 +129,15 @@ impl ModelCluster {
         }
     }
 
+    fn may_lose_disk(&self, node: u32) -> bool {
+        let cluster_of = |node: u32| self.places[node as usize].cluster;
+        let others = self
+            .lost_disks
+            .iter()
+            .filter(|other| **other != node && cluster_of(**other) == cluster_of(node));
+        2 * (others.count() + 1) < self.voters.len()
+    }
+
     /// Why the layout leaves no room for this fault, if that is so.
     fn why_no_effect(&self, Injection { fault, nodes, .. }: &Injection) -> Option<&'static str> {
         let all: Vec<u32> = (0..).take(self.places.len()).collect();
@@ -126,7 +146,9 @@ impl ModelCluster {
             Fault::Bridge if fault.links(nodes, &all).is_empty() => {
                 Some("it needs exactly one node, in a cluster of three or more")
             }
-            Fault::LostDisk | Fault::BitFlip if self.voters.len() < 3 => {
+            Fault::LostDisk | Fault::BitFlip
+                if !nodes.iter().any(|node| self.may_lose_disk(*node)) =>
+            {
                 Some("no majority of intact disks would be left")
             }
             _ if fault.is_between_nodes() && all.len() == 1 => Some("there is no other node"),
@@ -178,6 +200,12 @@ mod tests {
             ("topology.nodes = 1", "", "fault = 'partition', on = 'all'", "there is no other node"),
             ("topology.nodes = 1", "", "fault = 'kill', on = 'follower'", "no such node runs"),
             ("topology.nodes = 2", "", "fault = 'lost-disk', on = 'n1'", "no majority of intact"),
+            (
+                "",
+                "{ fault = 'lost-disk', on = 'n1', for = '1s' },",
+                "fault = 'lost-disk', on = 'n2'",
+                "no majority",
+            ),
             ("", "", "fault = 'bridge', on = ['n1', 'n2']", "it needs exactly one node"),
             ("", "", "fault = 'pause', on = ['follower', 'follower', 'follower']", "no such node"),
             ("", "", "fault = 'delay', on = 'n1', for = '0s'", "none of its nodes runs"),

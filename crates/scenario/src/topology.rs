@@ -47,6 +47,9 @@ pub struct Topology {
     pub store_latency_ms: RangeInclusive<u64>,
     /// The names of the nodes or zones that may lead first; all may if there are none.
     pub first_leaders: Vec<String>,
+    /// Whether the nodes are numbered as [`Self::nodes_by_zone`] sorts them. They keep their names. No
+    /// file sets this.
+    pub is_numbered_by_zone: bool,
 }
 
 /// Where a node is.
@@ -70,6 +73,7 @@ impl Default for Topology {
             latency_ms: 0..=2,
             store_latency_ms: 0..=0,
             first_leaders: Vec::new(),
+            is_numbered_by_zone: false,
         }
     }
 }
@@ -195,7 +199,14 @@ impl Topology {
         if !self.has_sites {
             zones.resize(self.nodes as usize, String::new());
             let place = |(number, zone)| Place { name: format!("n{number}"), zone, cluster: 0 };
-            return (1..).zip(zones).map(place).collect();
+            let places: Vec<_> = (1..).zip(zones).map(place).collect();
+            if !self.is_numbered_by_zone {
+                return places;
+            }
+            return sorted_by_zone(&places)
+                .iter()
+                .map(|node| places[*node as usize].clone())
+                .collect();
         }
         let (mut of_sites, mut of_witness) = (Vec::new(), Vec::new());
         for ((cluster, letter), (zone, nodes)) in (0..).zip(['a', 'b', 'c']).zip(&self.zones) {
@@ -214,14 +225,7 @@ impl Topology {
     /// the numbers themselves, this order does not depend on the order of the zones in the file.
     #[must_use]
     pub fn nodes_by_zone(&self) -> Vec<u32> {
-        let places = self.places();
-        let mut nodes: Vec<u32> = (0..).take(places.len()).collect();
-        nodes.sort_by_key(|node| {
-            let Place { zone, cluster, .. } = &places[*node as usize];
-            let size = places.iter().filter(|place| place.zone == *zone).count();
-            (*cluster, Reverse(size), zone)
-        });
-        nodes
+        sorted_by_zone(&self.places())
     }
 
     /// The nodes and their zones, as a line for people.
@@ -255,6 +259,16 @@ impl Topology {
         });
         pairs.next().map_or(0, |(_one, _other, ms)| ms.div_ceil(2))
     }
+}
+
+fn sorted_by_zone(places: &[Place]) -> Vec<u32> {
+    let mut nodes: Vec<u32> = (0..).take(places.len()).collect();
+    nodes.sort_by_key(|node| {
+        let Place { zone, cluster, .. } = &places[*node as usize];
+        let size = places.iter().filter(|place| place.zone == *zone).count();
+        (*cluster, Reverse(size), zone)
+    });
+    nodes
 }
 
 impl fmt::Display for Topology {

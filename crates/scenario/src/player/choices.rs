@@ -1,17 +1,17 @@
 //! Chooses the fault, the nodes and the times of a step where its file allows several.
 //!
 //! With a systematic seed, the first pass over the leaders takes the worst case: the most disruptive
-//! fault, the earliest start, the longest duration, and nodes that no other fault strikes. Later passes
-//! take the other faults and zones in turn. All other choices are random.
+//! fault, the longest duration, the start with the most overlap, and nodes that no other fault strikes.
+//! Later passes take the other faults and zones in turn. All other choices are random.
 
-use std::ops::RangeInclusive;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use mainstay_world::Rng;
 
 use super::ClusterView;
 use crate::{
     fault::Fault,
-    step::Target,
+    step::{Start, Step, Target},
     topology::{Place, Topology, WITNESS},
     variation::{Case, in_turn},
 };
@@ -171,6 +171,24 @@ impl Chooser {
         };
         self.nodes_by_zone.iter().copied().filter(is_selected).collect()
     }
+}
+
+/// By the index of a step, the start at which its fault overlaps most with those of later steps. Steps for
+/// which that is the earliest start are left out.
+pub(super) fn late_starts_ms(steps: &[Step]) -> BTreeMap<usize, u64> {
+    fn at_ms(step: &Step) -> Option<&RangeInclusive<u64>> {
+        if let Start::At(ms) = &step.start { Some(ms) } else { None }
+    }
+    let late_start = |(index, step): (usize, &Step)| {
+        let (own_ms, later) = (at_ms(step)?, || steps[index + 1..].iter().map_while(at_ms));
+        // Steps begin in their order, so this one must not hold up a later one.
+        let latest_ms = later().map(|ms| *ms.end()).fold(*own_ms.end(), u64::min);
+        let reach_ms = latest_ms + step.for_ms.as_ref()?.end();
+        let reached_ms = later().map(|ms| *ms.start()).filter(|ms| *ms < reach_ms).max()?;
+        let start_ms = reached_ms.min(latest_ms);
+        (start_ms > *own_ms.start()).then_some((index, start_ms))
+    };
+    steps.iter().enumerate().filter_map(late_start).collect()
 }
 
 fn keep_lowest<Key: Ord>(nodes: &mut Vec<u32>, key: impl Fn(u32) -> Key) {

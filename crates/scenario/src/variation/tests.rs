@@ -128,6 +128,22 @@ fn ten_seeds_strike_every_zone_and_play_every_fault_and_both_ends_of_a_range() {
 }
 
 #[test]
+fn a_step_with_a_range_of_starts_overlaps_first_with_the_next_step_and_then_with_the_previous_one()
+{
+    let file = parse(
+        "step = [
+            { at = '0s', fault = 'kill', on = 'n1', for = '1s..4s' },
+            { at = '1s..9s', fault = 'kill', on = 'n2', for = '1s..3s' },
+            { at = '10s..12s', fault = 'kill', on = 'n3', for = '3s' },
+        ]",
+    );
+    let times_s =
+        |seed| Vec::from_iter(rehearse(&file, seed).0.iter().map(|(ms, _action)| ms / 1_000));
+    assert_eq!(times_s(1), [0, 4, 9, 10, 12, 13]);
+    assert_eq!(times_s(4), [0, 1, 4, 4, 10, 13]);
+}
+
+#[test]
 fn the_order_of_zones_faults_and_targets_changes_nothing_that_a_seed_does() {
     let mut rng = Rng::new(2);
     for _file in 0..200 {

@@ -262,7 +262,7 @@ async fn wait_until_up(
 ) -> anyhow::Result<()> {
     let start = Instant::now();
     members::wait_for_responses(layout, nodes, start).await?;
-    for cluster in clusters(nodes) {
+    for cluster in nodes.chunk_by_mut(|one, other| one.plan().is_peer_of(other.plan())) {
         leaders.push(
             timeout(
                 START_MAX.saturating_sub(start.elapsed()),
@@ -287,6 +287,7 @@ fn welcome(
     StartedCluster { nodes, leaders, invitation }: &StartedCluster,
     start: Instant,
 ) -> anyhow::Result<()> {
+    let nodes: Vec<_> = nodes.iter().filter(|node| node.is_member).map(NodeProcess::plan).collect();
     let whole =
         format!("{} node{} up", nodes.len(), if nodes.len() == 1 { " is" } else { "s are" });
     let took = start.elapsed().as_millis();
@@ -295,7 +296,7 @@ fn welcome(
         |leader| format!("{} leads", leader.name),
     );
     line(&format!("{whole} after {took} ms, {leads}"))?;
-    line(&layout.welcome())?;
+    line(&layout.welcome(&nodes))?;
     invitation.as_deref().map_or(Ok(()), line)
 }
 

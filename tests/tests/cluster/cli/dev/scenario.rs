@@ -109,7 +109,7 @@ async fn over_tls_only_answered_requests_count_and_failed_handshakes_do_not() {
     let url = "\"${MAINSTAY_ENDPOINTS%%,*}/livez\"";
     let untrusting = format!("curl -s {url}; curl -s --http2 {url}; true");
     let played = play_with(&["--tls"], text, &["sh", "-c", &untrusting]).await;
-    assert!(played.expect_exit(1).stderr.contains("has made no call"), "{}", played.stderr);
+    assert!(played.expect_exit(1).stderr.contains("The handshake failed on"), "{}", played.stderr);
 
     let curl = "curl -fsS --cacert \"$MAINSTAY_CACERT\"";
     let trusting = format!("{curl} --http1.1 {url} {url} && {curl} --http2 {url} {url} {url}");

@@ -295,10 +295,10 @@ impl DevClusterLayout {
         format!("{scheme}://{}", plan.client_addr)
     }
 
-    /// The addresses and logs of the nodes, and the first commands to try.
-    pub(super) fn welcome(&self) -> String {
-        let (mut text, nodes) = (String::new(), self.remaining_nodes().collect::<Vec<_>>());
-        for plan in &nodes {
+    /// The addresses and logs of `nodes`, which must not be empty, and the first commands to try.
+    pub(super) fn welcome(&self, nodes: &[&NodeConfig]) -> String {
+        let mut text = String::new();
+        for plan in nodes {
             let log = self.log(plan);
             text.push_str(&format!("  {}  {}  log {}\n", plan.name, self.url(plan), log.display()));
         }

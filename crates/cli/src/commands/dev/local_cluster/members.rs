@@ -69,10 +69,10 @@ pub(super) async fn wait_for_responses(
 
 /// Waits until all nodes that are members name the same leader and the same members. Only then is the
 /// membership stored on other disks than the founder's, so that the cluster survives the loss of any node.
-pub(super) async fn first_leader(nodes: &[NodeProcess], is_new: bool) -> Leader {
+pub(super) async fn first_leader(nodes: &mut [NodeProcess], is_new: bool) -> Leader {
     loop {
         let mut views = Vec::new();
-        for node in nodes {
+        for node in nodes.iter() {
             views.extend(node.client().cluster().await.map(|response| response.value));
         }
         if let Some((leader, newest)) = views
@@ -89,8 +89,9 @@ pub(super) async fn first_leader(nodes: &[NodeProcess], is_new: bool) -> Leader 
                         && own.members.len() == newest.members.len()
                 })
             };
-            if members.iter().all(agrees) && (others.is_empty() || !is_new) {
-                for node in others {
+            if !members.is_empty() && members.iter().all(agrees) && (others.is_empty() || !is_new) {
+                for node in nodes.iter_mut().filter(|node| !has_member(newest, node.id)) {
+                    node.is_member = false;
                     note(&format!(
                         "{} is not a member of the cluster; see {}",
                         node.name(),

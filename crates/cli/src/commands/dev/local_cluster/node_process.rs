@@ -56,6 +56,8 @@ pub(super) struct NodeProcess {
     pub(super) id: u64,
     /// The id of its last process.
     pub(super) pid: u32,
+    /// Whether the cluster counted it as a member when `dev` started.
+    pub(super) is_member: bool,
     plan: NodeConfig,
     log: PathBuf,
     child: Child,
@@ -129,7 +131,16 @@ impl NodeProcess {
         let client = client(&layout.url(plan), cacert, layout.hidden_addresses.clone())?;
         let client = client.with_credentials(credentials);
         let (pid, log) = (child.id().unwrap_or(0), layout.log(plan));
-        Ok(Self { id: 0, pid, plan: plan.clone(), log, child, client, death_was_told: false })
+        Ok(Self {
+            id: 0,
+            pid,
+            is_member: true,
+            plan: plan.clone(),
+            log,
+            child,
+            client,
+            death_was_told: false,
+        })
     }
 
     /// Starts a new process if the death of the last one was reported, and says whether it did.

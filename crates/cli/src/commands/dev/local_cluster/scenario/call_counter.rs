@@ -6,7 +6,10 @@
 use std::{
     collections::BTreeMap,
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use mainstay_world::{Instant, whole_ms};
@@ -27,6 +30,7 @@ const OPEN_REQUESTS_MAX: usize = 1_000;
 pub(super) struct CallCounter {
     start: Instant,
     counts: Arc<Mutex<BTreeMap<Request, u64>>>,
+    failed_handshakes: Arc<AtomicU64>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,12 +55,21 @@ pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl CallCounter {
     pub(super) fn new() -> Self {
-        Self { start: Instant::now(), counts: Arc::default() }
+        Self { start: Instant::now(), counts: Arc::default(), failed_handshakes: Arc::default() }
     }
 
     /// Starts to count on a new connection to `node`.
     pub(super) fn connection(&self, node: u32, http: HttpConnection) -> ConnectionCalls {
         ConnectionCalls { counter: self.clone(), node, http, open: BTreeMap::new() }
+    }
+
+    /// Notes a connection whose TLS handshake failed, or that did not speak HTTP.
+    pub(super) fn note_failed_handshake(&self) {
+        self.failed_handshakes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn failed_handshakes(&self) -> u64 {
+        self.failed_handshakes.load(Ordering::Relaxed)
     }
 
     /// The number of all calls so far.

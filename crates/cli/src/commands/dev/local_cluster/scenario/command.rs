@@ -93,18 +93,31 @@ impl UserCommand {
         let start = Instant::now();
         while self.calls.total() == 0 {
             if let Some(code) = self.poll().await?.filter(|_code| self.calls.total() == 0) {
-                let silent = "the command ended and has made no call that a node answered; the nodes are in MAINSTAY_ENDPOINTS";
-                return Ok(failure(code).or(Some(silent.to_owned())));
+                let silent = self.no_call("before it ended", "The nodes are in MAINSTAY_ENDPOINTS");
+                let failure = failure(code).filter(|_failure| self.calls.failed_handshakes() == 0);
+                return Ok(failure.or(Some(silent)));
             }
             if start.elapsed() > patience {
-                return Ok(Some(format!(
-                    "the command has made no call within {}, so no step has begun; only a request \
-                     that a node answers counts. If the command is slow to start, raise --start-timeout",
-                    show_ms(whole_ms(patience))
-                )));
+                let within = format!("within {}", show_ms(whole_ms(patience)));
+                return Ok(Some(
+                    self.no_call(&within, "If it is slow to start, raise --start-timeout"),
+                ));
             }
         }
         Ok(None)
+    }
+
+    /// The failure of a command without a call. `advice` is for one that has not even tried.
+    fn no_call(&self, when: &str, advice: &str) -> String {
+        let advice = match self.calls.failed_handshakes() {
+            0 => advice.to_owned(),
+            failed => format!(
+                "The handshake failed on {}; use the URLs in MAINSTAY_ENDPOINTS as they are, and with --tls \
+                 trust the certificate in MAINSTAY_CACERT",
+                count(failed, "connection", "connections")
+            ),
+        };
+        format!("the command has made no call {when}, so no step has begun. {advice}")
     }
 
     /// Prints how many calls have met each fault. Returns the failure of the run if none has.

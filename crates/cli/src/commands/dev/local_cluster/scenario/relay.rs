@@ -110,9 +110,15 @@ impl Relay {
 
     async fn relay(self, mut client: Stream) -> anyhow::Result<()> {
         let mut first_bytes = vec![0; BUFFER_BYTES];
-        let len = client.read(&mut first_bytes).await?;
-        first_bytes.truncate(len);
-        let http = HttpConnection::recognise(&first_bytes).context("this is not HTTP")?;
+        let read = client.read(&mut first_bytes).await;
+        first_bytes.truncate(*read.as_ref().unwrap_or(&0));
+        let Some(http) = HttpConnection::recognise(&first_bytes) else {
+            // A connection that is closed without a byte has only checked the port.
+            if !matches!(read, Ok(0)) {
+                self.calls.note_failed_handshake();
+            }
+            return Ok(());
+        };
         let is_http2 = matches!(http, HttpConnection::Http2 { .. });
         let calls = Mutex::new(self.calls.connection(self.node, http));
         lock(&calls).note_sent(&first_bytes);
