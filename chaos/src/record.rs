@@ -77,6 +77,8 @@ pub struct RunRecord {
     pub avoids_stale_data: bool,
     /// The credentials of the clients; `None` if authentication stays disabled.
     pub credentials: Option<Credentials>,
+    /// When the clients were told to stop.
+    pub(crate) clients_stopped_us: Option<u64>,
     /// When the steps of a scenario file began.
     pub(crate) steps_began_us: Option<u64>,
     /// How long after the cluster was ready that was, in milliseconds.

@@ -272,6 +272,7 @@ fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         });
     }
     driver.control().stop();
+    driver.record().lock().clients_stopped_us = Some(driver.now_us());
     driver.wait("end of all calls", DRAIN_MS, |driver| driver.control().busy() == 0)?;
     driver.wait("last write at all sites", DRAIN_MS, has_every_site_all_writes)?;
     driver.wait_for_agreement()?;

@@ -61,6 +61,9 @@ pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteL
         })
     };
     let mut calls: Vec<_> = record.history.operations.iter().filter_map(observed).collect();
+    // A client may finish its last round long after the others have stopped, which is no pause of writes.
+    let stopped_us = record.clients_stopped_us.unwrap_or(u64::MAX);
+    calls.retain(|call| !call.is_write || call.sent_us <= stopped_us);
     calls.sort_by_key(|call| call.completed_us);
     let is_acknowledged =
         |call: &ObservedCall| call.is_write && call.outcome != CallOutcome::Failed;

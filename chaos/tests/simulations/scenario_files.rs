@@ -46,6 +46,16 @@ fn distance_is_no_fault_and_shows_in_the_latency() {
 }
 
 #[test]
+fn neither_the_founding_of_a_distant_cluster_nor_the_end_of_the_run_is_measured() {
+    let (code, text) = run("topology.zones = { a = 1, b = 1, c = 1 }
+        topology.round_trips = { a-b = '10ms', a-c = '150ms', b-c = '150ms' }
+        workload.leases = 8
+        step = [{ for = '3s' }]
+        expect = { write_pause = '400ms', write_latency = '500ms', read_latency = '500ms' }");
+    assert_eq!(code, 0, "{text}");
+}
+
+#[test]
 fn a_cluster_forms_and_fails_over_at_900_ms_by_default_and_at_180_ms_with_the_profile_wan() {
     for (round_trip, profile) in [("900ms", "lan"), ("180ms", "wan")] {
         let (code, text) = run(&format!(
