@@ -319,11 +319,15 @@ impl Cluster {
         self.hosts[at(node)].consensus()?.elections(1).pop()
     }
 
-    /// Whether the node says that it knows a leader with a quorum.
-    #[must_use]
-    pub fn reports_leader(&self, node: u32) -> bool {
-        let status = self.hosts[at(node)].consensus().map(|consensus| consensus.status());
-        status.is_some_and(|status| status.leader.is_some() && status.has_quorum)
+    /// Advances the simulation by one step, and returns whether each of the nodes says in it that it knows
+    /// a leader with a quorum.
+    pub fn all_report_a_leader(&mut self, nodes: &[u32]) -> bool {
+        let requests: Vec<_> =
+            nodes.iter().map(|node| self.hosts[at(*node)].request_status()).collect();
+        self.run_ms(1);
+        requests.into_iter().all(|mut request| {
+            matches!(request.try_recv(), Ok(Some(status)) if status.leader.is_some() && status.has_quorum)
+        })
     }
 
     /// The number of voters according to the leader; `None` without a leader.

@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicU32, AtomicU64, Ordering},
 };
 
-use mainstay_consensus::{BootstrapMode, Consensus, Versions};
+use mainstay_consensus::{BootstrapMode, Consensus, Status, Versions};
 use mainstay_node::{Config, Listeners, RunError, StartedNode, StorageOptions, run_observed};
 use mainstay_repair::Repairs;
 use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
@@ -59,7 +59,7 @@ struct SimulatedHostState {
 struct ProcessState {
     node: Option<StartedNode>,
     clock: Option<Arc<NodeClock>>,
-    commands: Option<mpsc::UnboundedSender<ClockCommand>>,
+    commands: Option<mpsc::UnboundedSender<HostCommand>>,
     stop: Option<oneshot::Sender<()>>,
     ended: Option<String>,
     /// Whether that is not in the timeline yet.
@@ -69,9 +69,10 @@ struct ProcessState {
 }
 
 /// Commands that must run within the runtime of the process, because they depend on its time.
-#[derive(Debug, Clone, Copy)]
-enum ClockCommand {
+#[derive(Debug)]
+enum HostCommand {
     SetRate { per_mille: u64 },
+    ReadStatus(oneshot::Sender<Option<Status>>),
 }
 
 impl Host {
@@ -142,7 +143,12 @@ impl Host {
             tokio::select! {
                 biased;
                 Some(order) = waiting.recv() => match order {
-                    ClockCommand::SetRate { per_mille } => clock.set_rate(per_mille_to_rate(per_mille)),
+                    HostCommand::SetRate { per_mille } => clock.set_rate(per_mille_to_rate(per_mille)),
+                    HostCommand::ReadStatus(response) => {
+                        let status = async { self.consensus().map(|consensus| consensus.status()) };
+                        let status = Scope::simulated(seed, Arc::clone(&clock)).run(status).await;
+                        let _is_awaited = response.send(status);
+                    }
                 },
                 ended = &mut node => break ended,
             }
@@ -233,6 +239,17 @@ impl Host {
         self.process().node.as_ref().map(|node| node.consensus.clone())
     }
 
+    /// Asks the process for its status in the next step. Outside its runtime, the parts of a status that
+    /// depend on time would be judged by the real clock.
+    pub(crate) fn request_status(&self) -> oneshot::Receiver<Option<Status>> {
+        let (response, status) = oneshot::channel();
+        if let Some(commands) = &self.process().commands {
+            // The receiver is gone if the process has already ended.
+            let _ = commands.send(HostCommand::ReadStatus(response));
+        }
+        status
+    }
+
     /// Its repair.
     pub(crate) fn repairs(&self) -> Option<Repairs> {
         self.process().node.as_ref().map(|node| node.repairs.clone())
@@ -314,7 +331,7 @@ impl Host {
         process.rate_per_mille = per_mille;
         if let Some(commands) = &process.commands {
             // The receiver is gone if the process has already ended.
-            let _ = commands.send(ClockCommand::SetRate { per_mille });
+            let _ = commands.send(HostCommand::SetRate { per_mille });
         }
     }
 

@@ -177,7 +177,7 @@ fn wait_until_all_serve(driver: &mut ScenarioDriver) {
                 .state(node)
                 .is_some_and(|state| matches!(state.role, Role::Leader | Role::Follower))
         };
-        driver.nodes().all(|node| has_joined(node) && driver.reports_leader(node))
+        driver.nodes().all(has_joined)
     });
     let earlier_calls = driver.record().lock().history.operations.len();
     let _timeout = driver.wait("end of the first calls", WAIT_MS_MAX, |driver| {

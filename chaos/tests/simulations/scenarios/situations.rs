@@ -95,8 +95,7 @@ fn no_node_reports_a_missing_leader_after_it_has_heard_the_new_one() {
             driver.wait("new leader", 2_000, |driver| driver.leader() == Some(new))?;
             for ms in 0..150 {
                 let nodes = if ms < HEARD_WITHIN_MS { &[new][..] } else { &[new, old, other] };
-                assert!(nodes.iter().all(|node| driver.reports_leader(*node)), "after {ms} ms");
-                driver.run_ms(1);
+                assert!(driver.all_report_a_leader(nodes), "after {ms} ms");
             }
         }
         Ok(())
