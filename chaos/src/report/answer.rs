@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::counted;
 use crate::{
     checkers::{Rule, Violation},
-    cluster::ClusterSpec,
+    cluster::{ClusterSpec, SitesSpec},
     run::{PlayedStep, RunReport},
     timeline::SecondsDisplay,
 };
@@ -23,6 +23,9 @@ const CAUSES_MAX: usize = 4;
 
 /// The shortest permit that a node accepts, in milliseconds.
 const PERMIT_MS_MIN: u64 = 3_000;
+
+/// If an RTO exceeds the permit's time to live by more than this, something else has caused it.
+const TAKEOVER_MS_MAX: u64 = 3_000;
 
 /// One thing that broke in a run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -63,10 +66,12 @@ pub(super) fn answers(run: &RunReport) -> Vec<Answer> {
 
 fn of_rule(run: &RunReport, violation: &Violation) -> Answer {
     if violation.rule == Rule::StepEffect {
+        let headline = "A step had no effect, so this run did not test what the file describes.";
+        let remedy = "Change or remove the step. This is a problem of the scenario file, not of the cluster.";
         return Answer {
-            headline: "A step had no effect, so this run did not test what the file describes.".to_owned(),
+            headline: headline.to_owned(),
             cause: None,
-            remedy: Some("Change or remove the step. This is a problem of the scenario file, not of the cluster.".to_owned()),
+            remedy: Some(remedy.to_owned()),
         };
     }
     // The rule may have been broken some time before that was noticed, so the last step counts, too.
@@ -76,7 +81,8 @@ fn of_rule(run: &RunReport, violation: &Violation) -> Answer {
     steps.retain(|_step| run.plan.scenario.file().is_some());
     Answer {
         headline: format!("This rule was broken: {}", violation.rule.sentence()),
-        cause: describe(run, &steps).map(|steps| format!("Probably: {steps}")),
+        cause: describe(run, &steps)
+            .map(|steps| format!("The cause is not certain; these faults came last. {steps}")),
         remedy: run
             .plan
             .planted
@@ -130,6 +136,8 @@ impl UnmetBound<'_> {
         };
         let [value, excess, bound] =
             [measured, measured - bound, bound].map(|value| measure.show(value));
+        let latency =
+            |when, call| format!("{when}, the 99th percentile of the {call} latency was {value}");
         let what = match measure {
             Measure::WritePause => format!("Writes paused for {value}"),
             Measure::LostWrites => {
@@ -138,10 +146,10 @@ impl UnmetBound<'_> {
             Measure::Rto => format!("The recovery time (RTO) was {value}"),
             Measure::Rpo => format!("The failover lost the writes of {value} (RPO)"),
             Measure::Elections => format!("The run had {}", counted(measured, "election")),
-            Measure::WriteLatency => format!("Without faults, writes took up to {value}"),
-            Measure::ReadLatency => format!("Without faults, reads took up to {value}"),
-            Measure::WriteLatencyWithFaults => format!("During a fault, writes took up to {value}"),
-            Measure::ReadLatencyWithFaults => format!("During a fault, reads took up to {value}"),
+            Measure::WriteLatency => latency("Without faults", "write"),
+            Measure::ReadLatency => latency("Without faults", "read"),
+            Measure::WriteLatencyWithFaults => latency("During a fault", "write"),
+            Measure::ReadLatencyWithFaults => latency("During a fault", "read"),
         };
         if self.bound == 0 {
             return format!("{what}, and the file allows none.");
@@ -170,8 +178,10 @@ impl UnmetBound<'_> {
     fn for_a_lost_quorum(&self) -> Option<String> {
         let topology = Some(&self.file.topology).filter(|topology| !topology.has_sites)?;
         let out_at = |at_us: u64| {
-            let steps = steps_during(self.run, &(at_us + 1..=at_us)).into_iter();
-            let steps = steps.filter(|step| step.injection.fault.takes_nodes_out());
+            let steps = steps_during(self.run, &(at_us..=at_us)).into_iter();
+            let steps = steps.filter(|step| {
+                step.ended_us != Some(at_us) && step.injection.fault.takes_nodes_out()
+            });
             let mut nodes: Vec<u32> = steps.flat_map(|step| step.injection.nodes.clone()).collect();
             nodes.sort_unstable();
             nodes.dedup();
@@ -221,26 +231,35 @@ impl UnmetBound<'_> {
         })
     }
 
+    /// If a step took out the majority of a site.
     fn for_a_site_outage(&self) -> Option<String> {
+        let SitesSpec { nodes_each, permit_ms, .. } = self.spec.sites?;
+        let ends_a_site = |PlayedStep { injection, .. }: &&PlayedStep| {
+            let struck_at =
+                |site| injection.nodes.iter().filter(|node| **node / nodes_each == site).count();
+            injection.fault.takes_nodes_out()
+                && 2 * struck_at(0).max(struck_at(1)) > nodes_each as usize
+        };
+        self.steps.iter().copied().find(ends_a_site)?;
         if !self.file.options.is("failover", "on") {
             return Some(
                 "The standby takes over by itself only with failover = \"on\" in [options]."
                     .to_owned(),
             );
         }
-        let permit_ms = self.spec.sites?.permit_ms;
-        let has_failed_over = self.run.measurements.contains_key(&Measure::Rto);
+        let rto_ms = self.run.measurements.get(&Measure::Rto);
         let is_short = |step: &&PlayedStep| {
             step.ended_us.is_some_and(|us| us - step.began_us <= 1_000 * permit_ms)
         };
-        if !has_failed_over && !self.steps.is_empty() && self.steps.iter().all(is_short) {
+        if rto_ms.is_none() && self.steps.iter().all(is_short) {
             return Some(format!(
                 "The fault ended before the primary's permit of {} expired, so the standby did not take \
                  over. Make the fault last longer, or lower permit_ttl_ms in [options].",
                 Measure::Rto.show(permit_ms)
             ));
         }
-        (has_failed_over && permit_ms > PERMIT_MS_MIN).then(|| {
+        let is_due_to_permit = rto_ms.is_some_and(|ms| *ms <= permit_ms + TAKEOVER_MS_MAX);
+        (is_due_to_permit && permit_ms > PERMIT_MS_MIN).then(|| {
             format!(
                 "The standby takes over only after the primary's permit has expired, which takes up to \
                  {}. Lower permit_ttl_ms in [options]; the minimum is {PERMIT_MS_MIN}.",
@@ -267,7 +286,9 @@ impl UnmetBound<'_> {
     fn for_usual_latency(&self) -> Option<String> {
         let waits_for_archive = self.spec.sites.is_some_and(|sites| sites.ack == ArchiveAck::After);
         if waits_for_archive && self.measure == Measure::WriteLatency {
-            return Some("With archive_ack = \"after\", every write waits for the object store. A closer store would help, or archive_ack = \"bounded\", with which a failover may lose writes.".to_owned());
+            let remedy = "With archive_ack = \"after\", every write waits for the object store. Use a closer \
+                store, or archive_ack = \"bounded\", with which a failover may lose writes.";
+            return Some(remedy.to_owned());
         }
         let round_trips = self.file.topology.round_trips_ms.iter();
         let (one, other, ms) = round_trips.max_by_key(|(_one, _other, ms)| *ms)?;

@@ -58,7 +58,8 @@ impl Candidate {
         };
         (base.summary, base.further_rounds, base.random) = (String::new(), 0, None);
         // The file states all that the seed has chosen, so that other seeds repeat it.
-        base.workload.mix.get_or_insert(ClientMix::Default);
+        base.workload.mix =
+            Some(if base.workload.is_plain() { ClientMix::Plain } else { ClientMix::Default });
         let first_leaders =
             if spec.first_leaders.is_empty() { &[0][..] } else { &spec.first_leaders };
         base.topology.first_leaders =
@@ -242,4 +243,26 @@ fn describe(spec: &ClusterSpec, given: Workload) -> ScenarioFile {
     file.simulation = Simulation { snapshot_after_bytes, ..Simulation::default() };
     file.workload = Workload { writers: given.writers.max(1), ..given };
     file
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+
+    #[test]
+    fn drawn_distances_and_sync_times_are_written_so_that_they_can_be_read_back() {
+        let round_trips_ms = vec![(0, 1, 280), (0, 2, 0), (1, 2, 78)];
+        let speeds =
+            DrawnSpeeds { at_us: 0, round_trips_ms, sync_times_ms: vec![1..=2, 350..=500, 1..=2] };
+        let mut file = ScenarioFile::default();
+        write_down(&speeds, &mut file);
+        let read =
+            ScenarioFile::parse(&file.to_string(), Path::new("shrunk.toml")).expect("is valid");
+        let places = read.topology.places();
+        assert_eq!(read.topology.one_way_ms(&places[2], &places[1]), 39);
+        assert_eq!(read.simulation.sync_times_ms["n2"], 350..=500);
+        assert_eq!(read.slowest_ms(), (280, 500));
+    }
 }

@@ -75,34 +75,36 @@ pub(super) async fn first_leader(nodes: &mut [NodeProcess], is_new: bool) -> Lea
         for node in nodes.iter() {
             views.extend(node.client().cluster().await.map(|response| response.value));
         }
-        if let Some((leader, newest)) = views
-            .iter()
-            .filter_map(|view| Some((leader_of(view)?, view)))
-            .max_by_key(|(leader, _view)| leader.term)
-        {
-            let (members, others): (Vec<_>, Vec<_>) =
-                nodes.iter().partition(|node| has_member(newest, node.id));
-            let agrees = |node: &&NodeProcess| {
-                let own = views.iter().find(|view| view.node.id == node.id);
-                own.is_some_and(|own| {
-                    leader_of(own).as_ref() == Some(&leader)
-                        && own.members.len() == newest.members.len()
-                })
-            };
-            if !members.is_empty() && members.iter().all(agrees) && (others.is_empty() || !is_new) {
-                for node in nodes.iter_mut().filter(|node| !has_member(newest, node.id)) {
-                    node.is_member = false;
-                    note(&format!(
-                        "{} is not a member of the cluster; see {}",
-                        node.name(),
-                        node.log().display()
-                    ));
-                }
-                return leader;
+        if let Some((leader, cluster)) = agreed_leader(nodes, &views, is_new) {
+            for node in nodes.iter_mut().filter(|node| !has_member(cluster, node.id)) {
+                node.is_member = false;
+                let log = node.log().display();
+                note(&format!("{} is not a member of the cluster; see {log}", node.name()));
             }
+            return leader;
         }
         sleep(POLL).await;
     }
+}
+
+/// The newest leader and the view that names it, if all members among the nodes agree with that view.
+/// In a new cluster, all nodes must be members.
+fn agreed_leader<'a>(
+    nodes: &[NodeProcess],
+    views: &'a [Cluster],
+    is_new: bool,
+) -> Option<(Leader, &'a Cluster)> {
+    let leaders = views.iter().filter_map(|view| Some((leader_of(view)?, view)));
+    let (leader, newest) = leaders.max_by_key(|(leader, _view)| leader.term)?;
+    let members: Vec<_> = nodes.iter().filter(|node| has_member(newest, node.id)).collect();
+    let agrees = |node: &&NodeProcess| {
+        let mut own_views = views.iter().filter(|view| view.node.id == node.id);
+        own_views.any(|own| {
+            leader_of(own).as_ref() == Some(&leader) && own.members.len() == newest.members.len()
+        })
+    };
+    let members_min = if is_new { nodes.len() } else { 1 };
+    (members.len() >= members_min && members.iter().all(agrees)).then_some((leader, newest))
 }
 
 fn has_member(cluster: &Cluster, id: u64) -> bool {
