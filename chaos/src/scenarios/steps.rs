@@ -4,20 +4,22 @@ use std::collections::BTreeMap;
 
 use mainstay_scenario::{
     Action, Case, ClusterView, Fault, Injection, MissedStep, Player, ScenarioFile, Variation,
+    WorstMoment,
 };
+use mainstay_world::Instant;
 
 use crate::{checkers::Rule, cluster::FaultId, driver::ScenarioDriver, run::PlayedStep};
 
-/// The longest wait for the upload of a segment: more than the longest archive interval at two sites.
-const UPLOAD_WAIT_MS_MAX: u64 = 5_000;
+/// The longest wait for a worst moment: more than the time between two segments or two renewals.
+const MOMENT_WAIT_MS_MAX: u64 = 5_000;
 
 /// The steps of one run.
 pub(super) struct Steps<'a> {
     file: &'a ScenarioFile,
     player: Player<'a>,
     began_us: u64,
-    /// Whether the next fault waits until a segment is about to be stored.
-    aims_at_upload: bool,
+    /// The moment that the next fault waits for.
+    worst_moment: Option<WorstMoment>,
     /// Whether a step without an effect fails the run.
     pub(super) needs_effects: bool,
     /// By the id of their injection, each with the number of calls to its disks that had failed.
@@ -66,7 +68,7 @@ impl<'a> Steps<'a> {
         driver.run_ms(variation.start_delay_ms);
         driver.record().lock().start_delay_ms = variation.start_delay_ms;
         Self {
-            aims_at_upload: variation.aims_at_upload,
+            worst_moment: variation.worst_moment,
             ..Self::begin_case(file, variation.case, driver)
         }
     }
@@ -79,7 +81,7 @@ impl<'a> Steps<'a> {
             file,
             player,
             began_us,
-            aims_at_upload: false,
+            worst_moment: None,
             needs_effects: true,
             active: BTreeMap::new(),
         }
@@ -90,8 +92,8 @@ impl<'a> Steps<'a> {
         while let Some(action) = self.player.poll(&View { driver, began_us: self.began_us }) {
             let missed = match action {
                 Action::Begin(step) => {
-                    if std::mem::take(&mut self.aims_at_upload) {
-                        self.wait_for_upload(driver);
+                    if let Some(moment) = self.worst_moment.take() {
+                        self.wait_for(moment, driver);
                     }
                     self.inject(driver, &step).and_then(|why| step.missed(why))
                 }
@@ -107,13 +109,16 @@ impl<'a> Steps<'a> {
         !driver.is_over() && !self.player.is_over(View { driver, began_us: self.began_us }.now_ms())
     }
 
-    /// Waits until the last moment before a segment is stored. All steps move by that time.
-    fn wait_for_upload(&mut self, driver: &mut ScenarioDriver) {
-        let from_us = driver.now_us();
-        // If nothing is uploaded, any moment is as good as another.
-        let _timeout = driver.wait("upload", UPLOAD_WAIT_MS_MAX, |driver| {
-            let now_ms = driver.now_us() / 1_000;
-            (now_ms..=now_ms + 1).contains(&driver.bucket().segment_due_ms())
+    /// Waits for the moment. All steps move by that time.
+    fn wait_for(&mut self, moment: WorstMoment, driver: &mut ScenarioDriver) {
+        let (from_us, first_permit) = (driver.now_us(), permit_end(driver));
+        // If it never comes, any moment is as good as another.
+        let _timeout = driver.wait("worst moment", MOMENT_WAIT_MS_MAX, |driver| match moment {
+            WorstMoment::BeforeUpload => {
+                let now_ms = driver.now_us() / 1_000;
+                (now_ms..=now_ms + 1).contains(&driver.bucket().segment_due_ms())
+            }
+            WorstMoment::AfterRenewal => permit_end(driver) != first_permit,
         });
         let waited_us = driver.now_us() - from_us;
         self.began_us += waited_us;
@@ -167,6 +172,12 @@ impl<'a> Steps<'a> {
         (failed_calls(driver, &step.nodes) == failed_before)
             .then_some("the disk got no such call; make it last longer")
     }
+}
+
+/// Until when the primary's leader counts on the permit.
+fn permit_end(driver: &ScenarioDriver) -> Option<Instant> {
+    let leader = driver.consensus(driver.leader()?)?;
+    leader.gate().facts(leader.site().chain.epoch).permit_until
 }
 
 fn change_played(driver: &ScenarioDriver, id: u64, change: impl FnOnce(&mut PlayedStep)) {

@@ -36,5 +36,5 @@ pub use player::{Action, ClusterView, Injection, MissedStep, Player};
 pub use simulation::Simulation;
 pub use step::{RandomFaults, Start, Step, Target};
 pub use topology::{Place, Topology, WITNESS};
-pub use variation::{Case, SEED_CYCLE, SYSTEMATIC_SEEDS, Variation};
+pub use variation::{Case, SEED_CYCLE, SYSTEMATIC_SEEDS, Variation, WorstMoment};
 pub use workload::{Api, ClientMix, Workload};

@@ -38,13 +38,21 @@ pub struct Variation {
     pub first_leaders: Vec<u32>,
     /// The simulated clients. Their `mix` is never `None`.
     pub workload: Workload,
-    /// How long a simulation waits before the steps begin, in milliseconds.
+    /// How long the cluster runs before the steps begin, in milliseconds.
     pub start_delay_ms: u64,
-    /// Whether a simulation also delays the first fault until an archive segment is about to be stored,
-    /// which is when a failover loses most.
-    pub aims_at_upload: bool,
+    /// The moment for which a simulation of two sites then holds back the first fault, if any.
+    pub worst_moment: Option<WorstMoment>,
     /// `None` if the steps draw their choices at random.
     pub case: Option<Case>,
+}
+
+/// A moment at which the loss of the primary site costs most.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WorstMoment {
+    /// An archive segment is about to be stored. This gives the worst RPO.
+    BeforeUpload,
+    /// The permit has just been renewed. This gives the worst RTO.
+    AfterRenewal,
 }
 
 /// The position of a systematic seed among the others.
@@ -74,15 +82,17 @@ impl Variation {
         } else {
             [ClientMix::Default, ClientMix::Plain, ClientMix::Varied]
         };
-        let mix = file.workload.mix.unwrap_or(*in_turn(&mixes, case.leader + case.pass));
+        // These take turns together with the mixes, so plain writes meet the worst moment for the RPO.
+        let moments = [Some(WorstMoment::BeforeUpload), Some(WorstMoment::AfterRenewal), None];
+        let turn = case.leader + case.pass;
+        let mix = file.workload.mix.unwrap_or(*in_turn(&mixes, turn));
         let given_delay_ms = file.simulation.start_delay_ms;
         Self {
             first_leaders: (0..).zip(&groups).map(first_leader).collect(),
             workload: workload(file, mix, seed),
             start_delay_ms: given_delay_ms.unwrap_or(position * DELAY_STEP_MS % LONGEST_PERIOD_MS),
-            aims_at_upload: file.topology.has_sites
-                && mix == ClientMix::Plain
-                && given_delay_ms.is_none(),
+            worst_moment: in_turn(&moments, turn)
+                .filter(|_moment| file.topology.has_sites && given_delay_ms.is_none()),
             case: (position < SYSTEMATIC_SEEDS).then_some(case),
         }
     }

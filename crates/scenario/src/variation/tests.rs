@@ -75,12 +75,15 @@ fn a_given_first_leader_and_a_preferred_zone_limit_the_choice() {
 }
 
 #[test]
-fn with_two_sites_every_node_of_the_witness_leads_with_plain_writes_at_the_worst_moment() {
+fn with_two_sites_every_node_of_the_witness_leads_at_each_worst_moment() {
     let file = parse("topology.sites = { primary = 'x', standby = 'y', witness = 'z' }");
-    let aimed = first_seeds(&file).filter(|variation| variation.aims_at_upload);
-    let leaders: BTreeSet<_> = aimed.map(|variation| variation.first_leaders[2]).collect();
-    assert_eq!(Vec::from_iter(leaders), [6, 7, 8]);
-    assert!(Variation::new(&file, 1).aims_at_upload);
+    for moment in [WorstMoment::BeforeUpload, WorstMoment::AfterRenewal] {
+        let aimed = first_seeds(&file).filter(|variation| variation.worst_moment == Some(moment));
+        let leaders: BTreeSet<_> = aimed.map(|variation| variation.first_leaders[2]).collect();
+        assert_eq!(Vec::from_iter(leaders), [6, 7, 8], "{moment:?}");
+    }
+    let first = Variation::new(&file, 1);
+    assert!(first.worst_moment == Some(WorstMoment::BeforeUpload) && first.workload.is_plain());
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod steps;
 use std::{
     fs,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context as _, bail};
@@ -77,7 +78,10 @@ pub(super) async fn run(
     let mut command = None;
     let played = async {
         observer.wait_for_write().await?;
-        if !arguments.program.is_empty() {
+        if arguments.program.is_empty() {
+            // A command sets the moment itself, by its first call.
+            sleep(Duration::from_millis(variation.start_delay_ms)).await;
+        } else {
             let started = UserCommand::start(&arguments.program, &layout, calls, output)?;
             if let Some(failure) =
                 command.insert(started).first_call(arguments.start_timeout).await?
