@@ -71,7 +71,6 @@ pub(crate) use self::operator_actions::PendingCall;
 pub use self::repairs::RepairCounts;
 pub use self::spec::{ClusterSpec, SitesSpec};
 pub(crate) use self::spec::{SPARE_WITNESS, WITNESS, archive_keys, storage_options};
-pub(crate) use self::speeds::DrawnSpeeds;
 pub use crate::slowest_times::SlowestTimes;
 
 /// The host name of all clients.

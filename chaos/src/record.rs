@@ -5,20 +5,20 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
 use mainstay_client::Credentials;
+use mainstay_scenario::Injection;
 
 use crate::{
     checkers::{
         DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftChecker, RaftNodeEvent,
         Topology, Violation, sites::RoleRecord, verdicts::Verdict,
     },
-    cluster::DrawnSpeeds,
     history::{Call, History, Operation, OperationId, Outcome, Response},
-    run::PlayedStep,
     slowest_times::SlowestTimes,
     timeline::{EventKind, Timeline, Voter},
 };
@@ -93,6 +93,26 @@ pub struct RunRecord {
     newest_deletion: u64,
     compacted: u64,
     streams: u32,
+}
+
+/// A fault of a step that has begun.
+#[derive(Debug, Clone)]
+pub(crate) struct PlayedStep {
+    pub(crate) injection: Injection,
+    pub(crate) began_us: u64,
+    /// `None` if the run ended first.
+    pub(crate) ended_us: Option<u64>,
+    pub(crate) had_effect: bool,
+}
+
+/// The speeds of links and disks from one moment on.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct DrawnSpeeds {
+    pub(crate) at_us: u64,
+    /// The longest round trip between the first nodes of two places, in milliseconds.
+    pub(crate) round_trips_ms: Vec<(u32, u32, u64)>,
+    /// For each node, how long a sync takes, in milliseconds.
+    pub(crate) sync_times_ms: Vec<RangeInclusive<u64>>,
 }
 
 impl RunRecord {

@@ -18,18 +18,17 @@ use mainstay_node::Profile;
 use mainstay_scenario::{Measure, Measurements};
 use mainstay_world::Rng;
 
-pub(crate) use self::choices::PlayedStep;
 pub use self::choices::{Choices, Strike};
 use crate::{
     checkers::{
         self, CheckerTolerances, Coverage, FinalState, Rule, Violation, durability::WriteLoss,
         recovery_time::FaultRecovery, verdicts,
     },
-    cluster::{Cluster, ClusterSpec, DrawnSpeeds, SlowestTimes},
+    cluster::{Cluster, ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
     history::History,
     output,
-    record::SharedRunRecord,
+    record::{DrawnSpeeds, PlayedStep, SharedRunRecord},
     scenarios::{AnyScenario, STEPS_EPISODE},
     simulated::trace::Trace,
     timeline::{EventKind, FaultKind, Timeline},

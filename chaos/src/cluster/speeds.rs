@@ -7,6 +7,7 @@ use mainstay_scenario::LinkEnd;
 
 use crate::{
     cluster::{Cluster, at},
+    record::DrawnSpeeds,
     simulated::addresses::host_names,
     slowest_times::SlowestTimes,
     timeline::FaultKind,
@@ -14,16 +15,6 @@ use crate::{
 
 /// The most jitter, in percent of a distance or of a sync.
 const JITTER_PERCENT_MAX: u64 = 30;
-
-/// The speeds of links and disks from one moment on.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct DrawnSpeeds {
-    pub(crate) at_us: u64,
-    /// The longest round trip between the first nodes of two places, in milliseconds.
-    pub(crate) round_trips_ms: Vec<(u32, u32, u64)>,
-    /// For each node, how long a sync takes, in milliseconds.
-    pub(crate) sync_times_ms: Vec<RangeInclusive<u64>>,
-}
 
 impl Cluster {
     /// Draws the distance between each two places and the speed of each disk, up to the slowest

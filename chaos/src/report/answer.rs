@@ -14,7 +14,8 @@ use super::counted;
 use crate::{
     checkers::{Rule, Violation},
     cluster::{ClusterSpec, SitesSpec},
-    run::{PlayedStep, RunReport},
+    record::PlayedStep,
+    run::RunReport,
     timeline::SecondsDisplay,
 };
 

@@ -2,20 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_scenario::{ClientMix, Injection, Variation};
+use mainstay_scenario::{ClientMix, Variation};
 use serde::{Deserialize, Serialize};
 
-use crate::timeline::NodeNames;
-
-/// A fault of a step that has begun.
-#[derive(Debug, Clone)]
-pub(crate) struct PlayedStep {
-    pub(crate) injection: Injection,
-    pub(crate) began_us: u64,
-    /// `None` if the run ended first.
-    pub(crate) ended_us: Option<u64>,
-    pub(crate) had_effect: bool,
-}
+use crate::{record::PlayedStep, timeline::NodeNames};
 
 /// The choices of one run, with the names of the nodes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

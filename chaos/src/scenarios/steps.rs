@@ -8,7 +8,7 @@ use mainstay_scenario::{
 };
 use mainstay_world::Instant;
 
-use crate::{checkers::Rule, cluster::FaultId, driver::ScenarioDriver, run::PlayedStep};
+use crate::{checkers::Rule, cluster::FaultId, driver::ScenarioDriver, record::PlayedStep};
 
 /// The longest wait for a worst moment: more than the time between two segments or two renewals.
 const MOMENT_WAIT_MS_MAX: u64 = 5_000;

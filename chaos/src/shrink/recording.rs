@@ -8,7 +8,8 @@ use mainstay_scenario::{
 };
 
 use crate::{
-    cluster::{ClusterSpec, DrawnSpeeds},
+    cluster::ClusterSpec,
+    record::DrawnSpeeds,
     run::RunReport,
     simulated::addresses::host_name,
     timeline::{FaultKind, NodeNames, Role, TimelineNodeState, TimelineSpan},

@@ -12,6 +12,7 @@ mod bounds;
 mod error;
 mod fault;
 mod file;
+mod load;
 mod measure;
 mod options;
 mod player;
@@ -27,13 +28,13 @@ mod workload;
 pub use bounds::{comparison, unmet_bounds, why_not_measured};
 pub use error::{LineError, ScenarioError};
 pub use fault::{Fault, LinkEnd};
-pub use file::{SUPPORTED_MS_MAX, ScenarioFile};
+pub use file::ScenarioFile;
 pub use measure::{
     CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, longest_pause_us, measure,
 };
 pub use options::NodeOptions;
 pub use player::{Action, ClusterView, Injection, MissedStep, Player};
-pub use simulation::Simulation;
+pub use simulation::{SUPPORTED_MS_MAX, Simulation};
 pub use step::{RandomFaults, Start, Step, Target};
 pub use topology::{Place, Topology, WITNESS};
 pub use variation::{Case, SEED_CYCLE, SYSTEMATIC_SEEDS, Variation, WorstMoment};

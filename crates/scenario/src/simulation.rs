@@ -5,11 +5,13 @@ use std::{collections::BTreeMap, fmt, ops::RangeInclusive};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    file::SUPPORTED_MS_MAX,
     reader::{Field, MS_MAX, Parsed, Table},
     topology::Topology,
     units::{quoted_time, quoted_times},
 };
+
+/// The longest round trip within a cluster, and the longest sync, that the product supports.
+pub const SUPPORTED_MS_MAX: u64 = 1_000;
 
 /// The section `[simulation]`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -32,7 +32,7 @@ pub(crate) struct DetectorArguments {
     #[arg(value_parser = clap::value_parser!(u32).range(0..=1_000))]
     limit: u32,
     /// On a terminal, also show the phases of each election, and how the node judges its peers
-    #[arg(short, long)]
+    #[arg(short, long, env = "MAINSTAY_VERBOSE")]
     verbose: bool,
 }
 

@@ -37,7 +37,7 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Args)]
 pub(crate) struct StatusArguments {
     /// On a terminal, also show ids, revisions, round trips, and what each member has verified
-    #[arg(short, long)]
+    #[arg(short, long, env = "MAINSTAY_VERBOSE")]
     verbose: bool,
 }
 
