@@ -101,7 +101,9 @@ pub(crate) struct RunArguments {
 impl RunArguments {
     /// Whether the scenario is named by itself, and not only through `all` or `long`.
     pub(crate) fn names(&self, scenario: &AnyScenario) -> bool {
-        let is_it = |selection: &ScenarioSelection| matches!(&selection.0[..], [one] if one.name() == scenario.name());
+        let is_it = |ScenarioSelection(selected): &ScenarioSelection| {
+            selected.iter().map(AnyScenario::name).eq([scenario.name()])
+        };
         scenario.file().is_some_and(|file| file.path.is_some()) || self.scenario.iter().any(is_it)
     }
 

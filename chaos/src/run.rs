@@ -192,9 +192,10 @@ pub fn run(plan: RunPlan) -> RunReport {
         &record.timeline,
         &bounds,
     ));
-    let measured = measurements::of(&record, &results.elections, ended.then_some(results.loss));
+    let (loss, expected) = (ended.then_some(results.loss), plan.scenario.bounds());
+    let measured = measurements::of(&record, &results.elections, loss, &expected);
     if ended {
-        results.violations.extend(measured.check(&plan.scenario.bounds()));
+        results.violations.extend(measured.check(&expected));
         results.violations.sort();
     }
     for violation in results.violations.iter().take(LATE_VIOLATIONS_MAX) {

@@ -36,7 +36,7 @@ struct RunsJson<'a> {
 pub(super) struct ReportFiles<'a> {
     arguments: &'a RunArguments,
     /// The names of the scenarios that have no run yet.
-    not_run: Vec<&'a str>,
+    pub(super) not_run: Vec<&'a str>,
     /// By the number of the run.
     cases: BTreeMap<usize, junit::JunitTestCase>,
     page: Report,

@@ -63,6 +63,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     let runs = summary::Runs {
         scenarios: &scenarios,
         runs: files.runs(),
+        not_run: &files.not_run,
         was_interrupted: signal_code.is_some(),
     };
     output::print_line(runs.summary(started.elapsed(), arguments.counters));

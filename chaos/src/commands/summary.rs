@@ -1,9 +1,6 @@
 //! What `chaos run` prints for people: each failure, and a few lines at the end.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use mainstay_scenario::{Measure, comparison};
 
@@ -38,6 +35,8 @@ pub(super) fn failure(run: &RunSummary) -> Option<String> {
 pub(super) struct Runs<'a> {
     pub(super) scenarios: &'a [AnyScenario],
     pub(super) runs: Vec<&'a RunJson>,
+    /// The names of the scenarios without a run.
+    pub(super) not_run: &'a [&'a str],
     pub(super) was_interrupted: bool,
 }
 
@@ -70,11 +69,9 @@ impl Runs<'_> {
         if self.was_interrupted {
             lines.push("interrupted: this summary covers only the runs that had ended".to_owned());
         }
-        let ran: BTreeSet<_> = self.runs.iter().map(|run| run.scenario.as_str()).collect();
-        let names = self.scenarios.iter().map(AnyScenario::name);
-        let left_out: Vec<_> = names.filter(|name| !ran.contains(name)).collect();
-        if !left_out.is_empty() {
-            let (count, all, names) = (left_out.len(), self.scenarios.len(), left_out.join(", "));
+        if !self.not_run.is_empty() {
+            let (count, all, names) =
+                (self.not_run.len(), self.scenarios.len(), self.not_run.join(", "));
             let why =
                 if self.was_interrupted { "did not run" } else { "were left out for lack of time" };
             lines.push(format!("{count} of {all} scenarios {why}: {names}"));

@@ -5,8 +5,9 @@
 use std::ops::RangeInclusive;
 
 use mainstay_consensus::ArchiveAck;
+use mainstay_kv::PairRules;
 use mainstay_node::Profile;
-use mainstay_scenario::{Measure, ScenarioFile, why_not_measured};
+use mainstay_scenario::{Measure, ScenarioFile, unmet_bounds};
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 
@@ -23,7 +24,7 @@ use crate::{
 const CAUSES_MAX: usize = 4;
 
 /// The shortest permit that a node accepts, in milliseconds.
-const PERMIT_MS_MIN: u64 = 3_000;
+const PERMIT_MS_MIN: u64 = *PairRules::PERMIT_TTL_MS.start();
 
 /// If an RTO exceeds the permit's time to live by more than this, something else has caused it.
 const TAKEOVER_MS_MAX: u64 = 3_000;
@@ -49,20 +50,18 @@ pub(super) fn answers(run: &RunReport) -> Vec<Answer> {
         return vec![of_rule(run, first)];
     };
     let spec = run.plan.draw().0;
-    let is_unmet = |(measure, bound): &(Measure, u64)| {
-        run.measurements.get(measure).is_none_or(|value| value > bound)
-    };
-    let answer = |(measure, bound)| {
+    let answer = |(measure, sentence)| {
+        let bound = bounds[&measure];
         let steps = run.periods_us.get(&measure).map(|period| steps_during(run, period));
         let steps = steps.unwrap_or_default();
         let unmet = UnmetBound { run, file: &scenario.file, spec: &spec, measure, bound, steps };
         Answer {
-            headline: unmet.headline(),
+            headline: unmet.by_how_much().unwrap_or_else(|| format!("{sentence}.")),
             cause: describe(run, &unmet.steps),
             remedy: unmet.remedy(),
         }
     };
-    bounds.into_iter().filter(is_unmet).map(answer).collect()
+    unmet_bounds(&bounds, &run.measurements).into_iter().map(answer).collect()
 }
 
 fn of_rule(run: &RunReport, violation: &Violation) -> Answer {
@@ -78,11 +77,12 @@ fn of_rule(run: &RunReport, violation: &Violation) -> Answer {
     // The rule may have been broken some time before that was noticed, so the last step counts, too.
     let last = run.played.iter().rfind(|step| step.began_us <= violation.at_us);
     let last_end_us = last.and_then(|step| step.ended_us).unwrap_or(u64::MAX);
-    let mut steps = steps_during(run, &(last_end_us.min(violation.at_us)..=violation.at_us));
-    steps.retain(|_step| run.plan.scenario.file().is_some());
+    let steps = steps_during(run, &(last_end_us.min(violation.at_us)..=violation.at_us));
+    // Only the steps of a file have lines that can be named.
+    let described = run.plan.scenario.file().and_then(|_file| describe(run, &steps));
     Answer {
         headline: format!("This rule was broken: {}", violation.rule.sentence()),
-        cause: describe(run, &steps)
+        cause: described
             .map(|steps| format!("The cause is not certain; these faults came last. {steps}")),
         remedy: run
             .plan
@@ -130,11 +130,10 @@ struct UnmetBound<'a> {
 }
 
 impl UnmetBound<'_> {
-    fn headline(&self) -> String {
+    /// The value beside its bound; `None` if the value was not measured.
+    fn by_how_much(&self) -> Option<String> {
         let Self { measure, bound, .. } = *self;
-        let Some(measured) = self.run.measurements.get(&measure).copied() else {
-            return format!("{} was not measured: {}.", measure.key(), why_not_measured(measure));
-        };
+        let measured = *self.run.measurements.get(&measure)?;
         let [value, excess, bound] =
             [measured, measured - bound, bound].map(|value| measure.show(value));
         let latency =
@@ -152,10 +151,11 @@ impl UnmetBound<'_> {
             Measure::WriteLatencyWithFaults => latency("During a fault", "write"),
             Measure::ReadLatencyWithFaults => latency("During a fault", "read"),
         };
-        if self.bound == 0 {
-            return format!("{what}, and the file allows none.");
-        }
-        format!("{what}, which is {excess} more than the bound of {bound}.")
+        Some(if self.bound == 0 {
+            format!("{what}, and the file allows none.")
+        } else {
+            format!("{what}, which is {excess} more than the bound of {bound}.")
+        })
     }
 
     fn remedy(&self) -> Option<String> {
@@ -236,8 +236,8 @@ impl UnmetBound<'_> {
     fn for_a_site_outage(&self) -> Option<String> {
         let SitesSpec { nodes_each, permit_ms, .. } = self.spec.sites?;
         let ends_a_site = |PlayedStep { injection, .. }: &&PlayedStep| {
-            let struck_at =
-                |site| injection.nodes.iter().filter(|node| **node / nodes_each == site).count();
+            let sites = injection.nodes.iter().map(|node| self.spec.topology().cluster_of(*node));
+            let struck_at = |site| sites.clone().filter(|struck| *struck == site).count();
             injection.fault.takes_nodes_out()
                 && 2 * struck_at(0).max(struck_at(1)) > nodes_each as usize
         };

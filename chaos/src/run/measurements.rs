@@ -34,7 +34,12 @@ pub(super) struct Measured {
 }
 
 /// `loss` is `None` if the run ended before the stores were read.
-pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteLoss>) -> Measured {
+pub(super) fn of(
+    record: &RunRecord,
+    elections: &[Election],
+    loss: Option<WriteLoss>,
+    bounds: &Measurements,
+) -> Measured {
     let (failovers, topology) = (record.roles.failovers(), record.roles.topology);
     let observed = |operation: &Operation| {
         let is_write = operation.wrote_at().is_some()
@@ -102,7 +107,7 @@ pub(super) fn of(record: &RunRecord, elections: &[Election], loss: Option<WriteL
         longest_pause_us(calls).unwrap_or((from_us, from_us, false));
     let standby_reason = (topology != Topology::OneCluster && !changes_site)
         .then(|| record.roles.why_no_takeover(pause_began_us..pause_ended_us));
-    let mut periods_us = periods_us(calls, &faults, &values);
+    let mut periods_us = periods_us(calls, &faults, &values, bounds);
     periods_us.extend(
         [Measure::WritePause, Measure::Rto]
             .map(|measure| (measure, pause_began_us..=pause_ended_us)),
@@ -117,6 +122,7 @@ fn periods_us(
     calls: &[ObservedCall],
     faults: &[FaultPeriod],
     values: &Measurements,
+    bounds: &Measurements,
 ) -> BTreeMap<Measure, RangeInclusive<u64>> {
     let mut periods_us = BTreeMap::new();
     if let Some(first_lost) = calls.iter().position(|call| call.outcome == CallOutcome::Lost) {
@@ -132,9 +138,14 @@ fn periods_us(
             [Measure::Rpo, Measure::LostWrites].map(|measure| (measure, period_us.clone())),
         );
     }
+    // The search measures all calls again for each fault, and only a bound needs its result.
+    let latencies = [Measure::WriteLatencyWithFaults, Measure::ReadLatencyWithFaults];
+    if !latencies.iter().any(|latency| bounds.contains_key(latency)) {
+        return periods_us;
+    }
     for fault in faults.iter().take(COMPARED_FAULTS_MAX) {
         let alone = measure(calls, &[*fault]);
-        for latency in [Measure::WriteLatencyWithFaults, Measure::ReadLatencyWithFaults] {
+        for latency in latencies {
             if alone.contains_key(&latency) && alone.get(&latency) == values.get(&latency) {
                 periods_us.entry(latency).or_insert(fault.from_us..=fault.until_us);
             }

@@ -126,7 +126,8 @@ impl FileScenario {
     }
 
     pub(super) fn play(&self, driver: &mut ScenarioDriver, seed: u64) -> Result<(), WaitTimeout> {
-        let (file, variation) = (self.simulated(), self.variation(seed));
+        let file = self.simulated();
+        let variation = Variation::new(&file, seed);
         let topology = &file.topology;
         let places = topology.places();
         for (one, place) in (0..).zip(&places) {

@@ -177,7 +177,8 @@ impl Candidate {
 
 /// A shorter fault could fit between two calls, and so have no effect with some seeds.
 pub(super) fn shortest_fault_ms(file: &ScenarioFile) -> u64 {
-    2 * file.workload.pause_ms.end() + 4 * (file.slowest_ms().0 + file.slowest_ms().1)
+    let (round_trip_ms, sync_ms) = file.slowest_ms();
+    2 * file.workload.pause_ms.end() + 4 * (round_trip_ms + sync_ms)
 }
 
 /// Adds the speeds to a file. Distances lie between zones, so each node gets a zone of its own.

@@ -11,8 +11,7 @@ use crate::{
     checkers::Rule,
     cluster::{SPARE_WITNESS, WITNESS},
     driver::archive_check::restored_revision,
-    simulated::addresses::client_url,
-    simulated::addresses::host_names,
+    simulated::addresses::{client_url, host_names},
     sites::{
         failure_episodes::order_switchover, pair_driver::TwoSiteDriver, site_loss::lose_the_primary,
     },

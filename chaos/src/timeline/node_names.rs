@@ -1,8 +1,8 @@
 //! The names by which people know the nodes of a run.
 //!
 //! The checkers number the nodes from 0, and the simulated hosts are called `n1`, `n2` and so on, in an
-//! order of their own. Every text is translated exactly once before a person sees it, so that a node has one name: the one
-//! that it has in scenario files and in `mainstay dev`.
+//! order of their own. Every text is translated exactly once before a person sees it, so that a node has
+//! one name: the one that it has in scenario files and in `mainstay dev`.
 
 use mainstay_scenario::Place;
 use serde::{Deserialize, Serialize};

@@ -62,8 +62,7 @@ pub(crate) fn read(
 }
 
 /// Why a run may have no value for this measure.
-#[must_use]
-pub const fn why_not_measured(measure: Measure) -> &'static str {
+const fn why_not_measured(measure: Measure) -> &'static str {
     match measure {
         Measure::WritePause | Measure::Elections => "no write was acknowledged",
         Measure::LostWrites => "the writes could not be read back",

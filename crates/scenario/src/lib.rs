@@ -25,7 +25,7 @@ mod units;
 mod variation;
 mod workload;
 
-pub use bounds::{comparison, unmet_bounds, why_not_measured};
+pub use bounds::{comparison, unmet_bounds};
 pub use error::{LineError, ScenarioError};
 pub use fault::{Fault, LinkEnd};
 pub use file::ScenarioFile;

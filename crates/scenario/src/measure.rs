@@ -59,9 +59,7 @@ impl Measure {
         ("read_latency_with_faults", Self::ReadLatencyWithFaults),
     ];
 
-    /// Its key in `[expect]`.
-    #[must_use]
-    pub const fn key(self) -> &'static str {
+    pub(crate) const fn key(self) -> &'static str {
         Self::KEYS[self as usize].0
     }
 

@@ -125,7 +125,7 @@ fn brief(examination: &Examination, notes: &str) -> String {
                 member.role.as_str().to_owned(),
                 member.state.as_str().to_owned(),
                 member.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
-                member.client_urls.iter().map(|url| bare(url)).collect::<Vec<_>>().join(","),
+                addresses(&member.client_urls),
             ];
             table.row(cells.into_iter().skip(first_column));
         }
@@ -240,8 +240,13 @@ fn row(member: &Member, states: &BTreeMap<u64, NodeState>) -> [String; 8] {
         column(|state| state.revision),
         column(|state| state.applied_index),
         state.map_or_else(|| "-".to_owned(), |state| lag(state, states).to_string()),
-        member.client_urls.iter().map(|url| bare(url)).collect::<Vec<_>>().join(","),
+        addresses(&member.client_urls),
     ]
+}
+
+/// The URLs without `http://`, for one cell of a table.
+fn addresses(urls: &[String]) -> String {
+    urls.iter().map(|url| bare(url)).collect::<Vec<_>>().join(",")
 }
 
 fn members_table(members: &[Member], states: &BTreeMap<u64, NodeState>) -> Table {

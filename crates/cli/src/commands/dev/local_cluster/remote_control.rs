@@ -193,7 +193,7 @@ impl RunningCluster {
         wait_until("`dev` has not started the nodes; see its output", || {
             let now = Self::read(&self.directory)?;
             let is_restarted = |old: &&RunningNode| {
-                // A node that the cluster has removed is no longer listed.
+                // A node that the cluster has removed is not listed.
                 now.nodes.iter().all(|node| node.name != old.name || node.pid != old.pid)
             };
             if dead.iter().all(is_restarted) {
