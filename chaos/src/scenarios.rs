@@ -34,6 +34,7 @@ mod preferred_zone;
 mod repair;
 mod revoked_permissions;
 mod sites;
+mod slow_takeover;
 mod steps;
 mod swarm;
 mod upgrade;

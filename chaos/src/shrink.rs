@@ -108,9 +108,14 @@ impl<T: Trial> Search<T> {
             |it| it.base.simulation.sync_times_ms.clear(),
             Candidate::drop_drawn_distances,
             |it| {
-                let Simulation { start_delay_ms, sync_times_ms, .. } = it.base.simulation.clone();
-                it.base.simulation =
-                    Simulation { start_delay_ms, sync_times_ms, ..Simulation::default() };
+                let Simulation { start_delay_ms, has_slow_takeover, sync_times_ms, .. } =
+                    it.base.simulation.clone();
+                it.base.simulation = Simulation {
+                    start_delay_ms,
+                    has_slow_takeover,
+                    sync_times_ms,
+                    ..Simulation::default()
+                };
             },
             |it| it.base.simulation.start_delay_ms = Some(0),
             |it| it.base.topology.latency_ms = Topology::default().latency_ms,

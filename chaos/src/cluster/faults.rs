@@ -3,7 +3,10 @@
 //! Nothing is undone when a fault ends: `fault_effects` derives the state of each link, disk, clock
 //! and process from all faults that are active then.
 
-use std::{collections::BTreeSet, ops::RangeInclusive};
+use std::{
+    collections::BTreeSet,
+    ops::{Range, RangeInclusive},
+};
 
 use mainstay_scenario::{Fault, LinkEnd};
 use mainstay_world::CrashPoint;
@@ -171,6 +174,11 @@ impl Cluster {
         for host in &self.hosts {
             host.hook.delay(per_mille);
         }
+    }
+
+    /// Lets the node's tasks that reach `site` within the period wait for its end.
+    pub(crate) fn hold_tasks(&self, node: u32, site: CrashPoint, period_ms: Range<u64>) {
+        self.hosts[at(node)].hook.hold(site, period_ms);
     }
 
     /// Sets a crash point: the node's next task that reaches `site` blocks there; see

@@ -10,7 +10,7 @@ use mainstay_scenario::{Fault, ScenarioError, ScenarioFile, Topology, Variation,
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 
-use super::{steps::Steps, warnings};
+use super::{slow_takeover::SlowTakeover, steps::Steps, warnings};
 use crate::{
     cluster::{ClusterSpec, SitesSpec, SlowestTimes, WITNESS},
     driver::{ScenarioDriver, WAIT_MS_MAX, WaitTimeout},
@@ -141,7 +141,8 @@ impl FileScenario {
         if self.file.simulation.has_task_delays {
             driver.delay_tasks(TASK_DELAYS);
         }
-        let (latency_ms_min, latency_ms_max) = topology.store_latency_ms.clone().into_inner();
+        let (shortest_ms, latency_ms_max) = topology.store_latency_ms.clone().into_inner();
+        let latency_ms_min = if variation.has_slow_takeover { latency_ms_max } else { shortest_ms };
         let store = BucketFaults { latency_ms_min, latency_ms_max, ..BucketFaults::default() };
         driver.bucket().set_usual(store);
         if !topology.has_sites {
@@ -162,7 +163,11 @@ impl FileScenario {
         pair.settle()?;
         pair.begin(STEPS_EPISODE);
         let mut steps = Steps::begin_varied(&file, &variation, &mut pair);
+        let mut slow_takeover = variation.has_slow_takeover.then(|| SlowTakeover::new(&file));
         while steps.play_due(&mut pair) {
+            if let Some(slow_takeover) = &mut slow_takeover {
+                slow_takeover.aim(&pair);
+            }
             pair.run_for(1);
         }
         pair.finish()

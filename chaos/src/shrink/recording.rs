@@ -66,6 +66,10 @@ impl Candidate {
         base.topology.first_leaders =
             first_leaders.iter().map(|node| run.timeline.names.name(*node)).collect();
         base.simulation.start_delay_ms = Some(run.start_delay_ms);
+        if let Some(scenario) = run.plan.scenario.file().filter(|_file| spec.sites.is_some()) {
+            let variation = scenario.variation(run.plan.seed);
+            base.simulation.has_slow_takeover = Some(variation.has_slow_takeover);
+        }
         let speeds = run.speeds.iter().rfind(|speeds| speeds.at_us <= until_us);
         speeds.iter().for_each(|speeds| write_down(speeds, &mut base));
         base.simulation.has_cold_values = spec.has_cold_values;

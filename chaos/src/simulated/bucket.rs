@@ -42,6 +42,14 @@ pub struct BucketFaults {
     pub conflicts: u64,
 }
 
+impl BucketFaults {
+    /// The duration of one call. Even the fastest store takes 1 or 2 ms.
+    fn draw_latency_ms(self, rng: &mut Rng) -> u64 {
+        let shortest_ms = self.latency_ms_min.max(1);
+        rng.between(shortest_ms..=self.latency_ms_max.max(shortest_ms).max(2))
+    }
+}
+
 /// How a kind of store differs from the ideal one, for a whole run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct BucketQuirks {
@@ -201,9 +209,9 @@ impl SimulatedBucket {
         let (ms, hangs) = {
             let mut state = self.state();
             count(&mut state.requests);
-            let latency_ms_max = state.faults.latency_ms_max.max(2);
+            let faults = state.faults;
             let hangs = state.hanging.extract_if(.., |hanging| *hanging == host).count() > 0;
-            (state.rng.between(1..=latency_ms_max).max(state.faults.latency_ms_min), hangs)
+            (faults.draw_latency_ms(&mut state.rng), hangs)
         };
         if hangs {
             std::future::pending::<()>().await;
@@ -318,5 +326,19 @@ impl ObjectStore for SimulatedBucket {
             }
             self.objects_of(store).delete(name).await
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_mean_latency_is_in_the_middle_of_its_range() {
+        let faults =
+            BucketFaults { latency_ms_min: 20, latency_ms_max: 60, ..BucketFaults::default() };
+        let rng = &mut Rng::new(1);
+        let total_ms: u64 = (0..1_000).map(|_call| faults.draw_latency_ms(rng)).sum();
+        assert!((39_000..=41_000).contains(&total_ms), "{total_ms}");
     }
 }

@@ -3,6 +3,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -10,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{Bug, BugInjector, Buggify, CrashPoint, NodeEvent, Rng, StoreFault};
+use mainstay_world::{Bug, BugInjector, Buggify, CrashPoint, NodeEvent, Rng, StoreFault, whole_ms};
 
 use crate::simulated::cpu::SimulatedCpu;
 
@@ -44,7 +45,8 @@ struct BuggifyState {
     /// The probability of a delay at an active site, in thousandths.
     delays_per_mille: u64,
     delays: u64,
-    hits: BTreeMap<CrashPoint, u64>,
+    /// Tasks that reach this point in this period of simulated milliseconds wait for its end.
+    hold: Option<(CrashPoint, Range<u64>)>,
     crash_point: Option<CrashPoint>,
     reached_crash_point: Option<CrashPoint>,
     notes: Vec<NodeReportedEvent>,
@@ -70,7 +72,7 @@ impl BuggifyHook {
             faults: BTreeMap::new(),
             delays_per_mille: 0,
             delays: 0,
-            hits: BTreeMap::new(),
+            hold: None,
             crash_point: None,
             reached_crash_point: None,
             notes: Vec::new(),
@@ -90,6 +92,11 @@ impl BuggifyHook {
     /// active.
     pub fn delay(&self, per_mille: u64) {
         self.state().delays_per_mille = per_mille;
+    }
+
+    /// Lets the tasks that reach `site` within the period wait for its end. This replaces the last hold.
+    pub(crate) fn hold(&self, site: CrashPoint, period_ms: Range<u64>) {
+        self.state().hold = Some((site, period_ms));
     }
 
     /// Lets a fault strike once, at its next chance.
@@ -135,12 +142,6 @@ impl BuggifyHook {
         self.state().delays
     }
 
-    /// How often each site was reached.
-    #[must_use]
-    pub fn hits(&self) -> BTreeMap<CrashPoint, u64> {
-        self.state().hits.clone()
-    }
-
     fn state(&self) -> MutexGuard<'_, BuggifyState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -153,11 +154,16 @@ impl BugInjector for BuggifyHook {
 
     fn delay(&self, site: CrashPoint) -> Option<Duration> {
         let mut state = self.state();
-        *state.hits.entry(site).or_default() += 1;
         if state.crash_point == Some(site) {
             state.crash_point = None;
             state.reached_crash_point = Some(site);
             return Some(BLOCKED);
+        }
+        if let Some((_site, period_ms)) = state.hold.as_ref().filter(|(held, _ms)| *held == site) {
+            let now_ms = turmoil::sim_elapsed().map_or(0, whole_ms);
+            if period_ms.contains(&now_ms) {
+                return Some(Duration::from_millis(period_ms.end - now_ms));
+            }
         }
         if state.delays_per_mille == 0 || !is_active(state.seed, site.name()) {
             return None;
@@ -225,7 +231,6 @@ mod tests {
             (hook.reached_crash_point(), hook.reached_crash_point()),
             (Some(CrashPoint::BeforeSync), None)
         );
-        assert_eq!(hook.hits()[&CrashPoint::BeforeSync], 2);
     }
 
     #[test]

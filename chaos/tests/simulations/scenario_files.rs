@@ -186,6 +186,27 @@ fn plain_writes_lose_a_whole_archive_interval_and_the_page_names_the_remedy_and_
 }
 
 #[test]
+#[ignore = "second tier"]
+fn a_seed_that_aims_at_the_rto_has_the_slowest_store_and_a_standby_that_notices_late() {
+    let rto_ms = |seed: u64, store_latency: &str| {
+        let directory = directory_with(&format!(
+            "topology.sites = {{ primary = 'a', standby = 'b', witness = 'c' }}
+            topology.nodes = 1
+            topology.store_latency = '{store_latency}'
+            step = [{{ fault = 'kill', on = 'primary', for = '12s' }}]"
+        ));
+        let (code, text) = chaos_in(directory.path(), &format!("run my.toml --seed {seed}"));
+        assert_eq!(code, 0, "{text}");
+        milliseconds(&text, "rto")
+    };
+    // The permit lasts 10 s, and the standby reads the witness every 500 ms.
+    for seed in [2, 5, 8] {
+        assert!(rto_ms(seed, "1ms..2ms") > 10_500.0, "seed {seed}");
+    }
+    assert!(rto_ms(2, "1ms..50ms") >= rto_ms(2, "50ms"));
+}
+
+#[test]
 fn shrink_writes_what_it_has_when_the_time_is_up_with_all_that_the_seed_chose() {
     let directory = directory_with(
         "step = [{ at = '20s', fault = 'kill', on = 'all', for = '3s' }]

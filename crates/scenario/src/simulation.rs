@@ -26,6 +26,8 @@ pub struct Simulation {
     pub has_task_delays: bool,
     /// How long the cluster runs before the steps begin, in milliseconds; `None` if the seed chooses.
     pub start_delay_ms: Option<u64>,
+    /// Whether the standby takes over as slowly as it can without a fault; `None` if the seed chooses.
+    pub has_slow_takeover: Option<bool>,
     /// By the name of a node, how long a sync of its disk takes, in milliseconds.
     pub sync_times_ms: BTreeMap<String, RangeInclusive<u64>>,
 }
@@ -40,6 +42,7 @@ impl Simulation {
                 "compression",
                 "task_delays",
                 "start_delay",
+                "slow_takeover",
                 "sync_times",
             ],
         )?;
@@ -54,6 +57,7 @@ impl Simulation {
             has_compression: table.read("compression", Field::switch)?.unwrap_or_default(),
             has_task_delays: table.read("task_delays", Field::switch)?.unwrap_or_default(),
             start_delay_ms: table.read("start_delay", |field| field.time(0..=MS_MAX))?,
+            has_slow_takeover: table.read("slow_takeover", Field::switch)?,
             sync_times_ms: sync_times_ms.collect::<Parsed<_>>()?,
         })
     }
@@ -78,6 +82,9 @@ impl fmt::Display for Simulation {
         }
         if let Some(ms) = self.start_delay_ms {
             writeln!(out, "start_delay = {}", quoted_time(ms))?;
+        }
+        if let Some(is_slow) = self.has_slow_takeover {
+            writeln!(out, "slow_takeover = {is_slow}")?;
         }
         let mut sync_times = self.sync_times_ms.iter();
         sync_times

@@ -42,6 +42,9 @@ pub struct Variation {
     pub start_delay_ms: u64,
     /// The moment for which a simulation of two sites then holds back the first fault, if any.
     pub worst_moment: Option<WorstMoment>,
+    /// Whether the standby notices an expired permit as late as it can, and every call to the object
+    /// store takes its longest time.
+    pub has_slow_takeover: bool,
     /// `None` if the steps draw their choices at random.
     pub case: Option<Case>,
 }
@@ -86,13 +89,15 @@ impl Variation {
         let moments = [Some(WorstMoment::BeforeUpload), Some(WorstMoment::AfterRenewal), None];
         let turn = case.leader + case.pass;
         let mix = file.workload.mix.unwrap_or(*in_turn(&mixes, turn));
+        let moment = in_turn(&moments, turn).filter(|_moment| file.topology.has_sites);
+        let aims_at_rto = moment == Some(WorstMoment::AfterRenewal);
         let given_delay_ms = file.simulation.start_delay_ms;
         Self {
             first_leaders: (0..).zip(&groups).map(first_leader).collect(),
             workload: workload(file, mix, seed),
             start_delay_ms: given_delay_ms.unwrap_or(position * DELAY_STEP_MS % LONGEST_PERIOD_MS),
-            worst_moment: in_turn(&moments, turn)
-                .filter(|_moment| file.topology.has_sites && given_delay_ms.is_none()),
+            worst_moment: moment.filter(|_moment| given_delay_ms.is_none()),
+            has_slow_takeover: file.simulation.has_slow_takeover.unwrap_or(aims_at_rto),
             case: (position < SYSTEMATIC_SEEDS).then_some(case),
         }
     }

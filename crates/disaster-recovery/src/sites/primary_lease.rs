@@ -15,7 +15,7 @@ use mainstay_roles::{
     LeaseStep, PERMIT_TTL_DEFAULT, PrimaryLeaseChange, SharedBucketProof, SiteReport, WitnessState,
     lease_step,
 };
-use mainstay_world::{self as world, Instant, planted};
+use mainstay_world::{self as world, CrashPoint, Instant, planted};
 use tracing::{error, info, warn};
 
 use self::{former_witness::FormerWitness, report::PrimaryReporter};
@@ -112,6 +112,7 @@ impl LeaseRenewalLoop {
         view: &SiteView,
         witness: &WitnessClient,
     ) -> Result<Duration, WitnessError> {
+        self.sites.options.buggify.pause(CrashPoint::BeforeWitnessRead).await;
         let brief =
             |state: &WitnessState| (state.permit.is_some(), state.newest_in(view.chain.epoch));
         let (began, before) = (Instant::now(), brief(&self.sites.observations.borrow().witness));

@@ -28,6 +28,7 @@ value_size = "1KiB"
 snapshot_after = "8KiB"
 task_delays = true
 start_delay = "250ms"
+slow_takeover = false
 sync_times = { n2 = "5ms..9ms" }
 [[step]]
 at = "5s"

@@ -87,6 +87,19 @@ fn with_two_sites_every_node_of_the_witness_leads_at_each_worst_moment() {
 }
 
 #[test]
+fn the_seeds_that_aim_at_the_rto_have_a_slow_takeover_unless_the_file_decides() {
+    let slow_seeds = |more: &str| {
+        let sites = "topology.sites = { primary = 'x', standby = 'y', witness = 'z' }";
+        let file = parse(&format!("{sites}\n{more}"));
+        (1..=10).filter(|seed| Variation::new(&file, *seed).has_slow_takeover).collect::<Vec<_>>()
+    };
+    assert_eq!(slow_seeds(""), [2, 4, 9]);
+    assert_eq!(slow_seeds("simulation.start_delay = '1s'"), [2, 4, 9]);
+    assert_eq!(slow_seeds("simulation.slow_takeover = true").len(), 10);
+    assert!(slow_seeds("simulation.slow_takeover = false").is_empty());
+}
+
+#[test]
 fn the_mixes_take_turns_and_keep_what_the_file_sets() {
     let leases = |text: &str| -> Vec<u32> {
         first_seeds(&parse(text)).map(|variation| variation.workload.leases).collect()

@@ -7,6 +7,7 @@ named! {
         BeforeBatch "consensus.before-batch",
         BeforeTakeover "consensus.before-takeover",
         SnapshotChunkEncoded "consensus.snapshot-chunk",
+        BeforeWitnessRead "disaster-recovery.before-witness-read",
         BeforeSetAside "repair.before-set-aside",
         AfterRepairRename "storage.after-repair-rename",
         AfterSealRename "storage.after-seal-rename",
