@@ -43,6 +43,16 @@ fn twenty_seeds_of_random_faults_have_no_violation() {
 }
 
 #[test]
+#[ignore = "second tier"]
+fn two_rare_sequences_around_a_stalled_disk_have_no_violation() {
+    // A follower's disk stalls, and then its connection for the log gets stuck.
+    let stuck_follower = 7_100_125;
+    // A deposed leader accepts a new leader's entries while its vote is still being synced.
+    let queued_truncation = 7_100_575;
+    assert_no_violation(vec![("swarm", stuck_follower), ("swarm", queued_truncation)]);
+}
+
+#[test]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

@@ -91,7 +91,9 @@ impl OwnTimes {
 
     /// The times of steps that need no peer.
     pub fn timeouts(&self) -> Timeouts {
-        self.floors.measured(Duration::ZERO, lock(&self.disk).estimate.upper_bound())
+        let syncs = lock(&self.disk).estimate;
+        let times = self.floors.measured(Duration::ZERO, syncs.upper_bound());
+        times.with_usual_sync(syncs.mean().unwrap_or_default())
     }
 
     /// The measurements of a peer that has not been heard yet.
@@ -128,10 +130,15 @@ impl LinkTimes {
 
     /// The times of steps between this node and the peer, on the slower of their disks.
     pub fn timeouts(&self) -> Timeouts {
-        let own_sync = lock(&self.own.disk).estimate.upper_bound();
+        let own_syncs = lock(&self.own.disk).estimate;
         let measured = lock(&self.measured);
-        let sync = measured.disk.estimate.upper_bound().max(own_sync);
-        self.own.floors.measured(measured.round_trip.upper_bound(), sync)
+        let peer_syncs = measured.disk.estimate;
+        let sync = peer_syncs.upper_bound().max(own_syncs.upper_bound());
+        let usual_sync = peer_syncs.mean().max(own_syncs.mean()).unwrap_or_default();
+        self.own
+            .floors
+            .measured(measured.round_trip.upper_bound(), sync)
+            .with_usual_sync(usual_sync)
     }
 
     /// How long the log connection may be silent while a response is due.
@@ -158,6 +165,24 @@ mod tests {
     fn a_sync_counts_when_it_has_ended_with_the_age_that_was_last_seen() {
         assert_eq!(mean_ms(&[(0, 7), (40, 8), (90, 9), (140, 9)]), None, "it may hang");
         assert_eq!(mean_ms(&[(0, 7), (40, 8), (90, 9), (140, 9), (20, 9)]), Some(140));
+    }
+
+    /// The time after which a follower with these syncs lags, for the purpose of its health.
+    fn log_lag_after(syncs_ms: &[u64]) -> Duration {
+        let link = OwnTimes::new(Timeouts::floors(50, 150, 300)).new_link();
+        for (index, sync_ms) in (0..).zip(syncs_ms) {
+            link.observe_disk(Duration::from_millis(*sync_ms), index);
+            link.observe_disk(Duration::ZERO, index);
+        }
+        link.timeouts().for_health().log_lag()
+    }
+
+    #[test]
+    fn a_slow_disk_delays_the_verdict_on_a_follower_but_one_stall_of_an_unsteady_disk_hardly_does()
+    {
+        assert!(log_lag_after(&[1_000; 30]) >= Duration::from_secs(9));
+        let stalled = [[10, 250].repeat(15), vec![7_000]].concat();
+        assert!(log_lag_after(&stalled) < Duration::from_secs(7), "{:?}", log_lag_after(&stalled));
     }
 
     #[test]

@@ -56,6 +56,8 @@ pub struct Timeouts {
     /// Upper bounds of what was measured.
     round_trip: Duration,
     sync: Duration,
+    /// The mean time of a sync.
+    usual_sync: Duration,
 }
 
 /// The times in force; clones share them.
@@ -92,6 +94,7 @@ impl Timeouts {
             lease_min: ms(election_ms_max),
             round_trip: Duration::ZERO,
             sync: Duration::ZERO,
+            usual_sync: Duration::ZERO,
         }
     }
 
@@ -102,6 +105,20 @@ impl Timeouts {
             sync: sync.min(2 * SYNC_MAX),
             ..self
         }
+    }
+
+    /// The same times, with the mean time of a sync.
+    pub(crate) const fn with_usual_sync(self, usual_sync: Duration) -> Self {
+        Self { usual_sync, ..self }
+    }
+
+    /// The times by which health is judged. They allow a sync at most twice its mean time.
+    ///
+    /// A stall raises the upper bound of an unsteady disk several times over, and only further syncs
+    /// lower it again. A follower that gets no more entries would keep that allowance, and so count as
+    /// healthy for far too long.
+    pub fn for_health(self) -> Self {
+        Self { sync: self.sync.min(2 * self.usual_sync), ..self }
     }
 
     /// The same times, if the round trip is known to be at least `round_trip`.
@@ -119,6 +136,7 @@ impl Timeouts {
             times.pop().unwrap_or_default().max(time(&self)).max(time(&leader.unwrap_or(self)))
         };
         self.measured(needed(|times| times.round_trip), needed(|times| times.sync))
+            .with_usual_sync(needed(|times| times.usual_sync))
     }
 
     fn after(&self, floor: Duration, round_trips: u32, syncs: u32) -> Duration {

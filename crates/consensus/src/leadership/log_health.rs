@@ -245,7 +245,7 @@ impl Shared {
     }
 
     fn lag_max(&self) -> Duration {
-        self.node.peers.timeouts().log_lag()
+        self.node.peers.timeouts().for_health().log_lag()
     }
 
     fn leader_link(&self, leadership: KnownLeader) -> Option<PeerLink> {
@@ -264,7 +264,7 @@ impl Shared {
     fn has_contact(&self, leadership: KnownLeader) -> bool {
         let acked = self.node.raft.data_metrics().borrow_watched().last_quorum_acked;
         let last = acked.map(|acked| acked.0).max(self.detector.last_append());
-        let limit = self.node.peers.timeouts().leader_progress();
+        let limit = self.node.peers.timeouts().for_health().leader_progress();
         leadership.leads && leadership.alone || last.is_some_and(|at| at.elapsed() < limit)
     }
 
