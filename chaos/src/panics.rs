@@ -3,7 +3,7 @@
 //! A panic of a node also drops its simulated host, which may cause a second panic during unwinding
 //! and abort the process. In that case both messages are printed.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 use crate::output;
 
@@ -13,7 +13,7 @@ static FIRST: Mutex<Option<String>> = Mutex::new(None);
 pub fn keep() {
     std::panic::set_hook(Box::new(|panic| {
         let text = panic.to_string().replace('\n', " ");
-        let mut first = FIRST.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut first = FIRST.lock();
         // The standard library's messages for a panic during unwinding; there is no stable API to
         // detect one.
         if text.contains("panic in a destructor") || text.contains("cannot unwind") {
@@ -27,5 +27,5 @@ pub fn keep() {
 /// The message and location of the first panic since the last call.
 #[must_use]
 pub fn take() -> Option<String> {
-    FIRST.lock().unwrap_or_else(PoisonError::into_inner).take()
+    FIRST.lock().take()
 }

@@ -6,12 +6,13 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::RangeInclusive,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use mainstay_client::Credentials;
 use mainstay_scenario::Injection;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     checkers::{
@@ -30,7 +31,7 @@ pub struct SharedRunRecord(Arc<Mutex<RunRecord>>);
 impl SharedRunRecord {
     /// Locks the record.
     pub fn lock(&self) -> MutexGuard<'_, RunRecord> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The timeout of a client that would use `on_fast_network` there.
@@ -40,7 +41,7 @@ impl SharedRunRecord {
 
     /// Locks the record unless it is locked already.
     pub(crate) fn try_lock(&self) -> Option<MutexGuard<'_, RunRecord>> {
-        self.0.try_lock().ok()
+        self.0.try_lock()
     }
 }
 

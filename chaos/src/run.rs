@@ -7,16 +7,13 @@
 mod choices;
 mod measurements;
 
-use std::{
-    collections::BTreeMap,
-    ops::RangeInclusive,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use mainstay_kv::Store;
 use mainstay_node::Profile;
 use mainstay_scenario::{Measure, Measurements};
 use mainstay_world::Rng;
+use parking_lot::Mutex;
 
 pub use self::choices::{Choices, Strike};
 use crate::{
@@ -147,7 +144,7 @@ static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 #[must_use]
 pub fn run(plan: RunPlan) -> RunReport {
     // The mutex protects no data, so a panic of an earlier run does not matter.
-    let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(PoisonError::into_inner);
+    let _turn = ONE_AT_A_TIME.lock();
     let seed = plan.seed;
     let trace = if plan.log { Trace::with_log() } else { Trace::default() };
     let record = SharedRunRecord::default();

@@ -5,13 +5,12 @@
 //! is the only part of a run that uses real time, and it has no influence on the run.
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     thread,
     time::Duration,
 };
+
+use parking_lot::Mutex;
 
 use crate::{output, record::SharedRunRecord};
 
@@ -37,13 +36,13 @@ pub(crate) fn step_ended() {
 
 /// Reports the start of the run that the command `replay` repeats.
 pub(crate) fn run_begins(replay: String, record: &SharedRunRecord) {
-    let mut current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut current = CURRENT.lock();
     *current = Some((replay, record.clone()));
 }
 
 /// Reports the end of a run.
 pub(crate) fn run_ended() {
-    *CURRENT.lock().unwrap_or_else(PoisonError::into_inner) = None;
+    *CURRENT.lock() = None;
 }
 
 fn watch() {
@@ -51,7 +50,7 @@ fn watch() {
     loop {
         thread::sleep(STEP_TIME_MAX);
         let steps = STEPS.load(Ordering::Relaxed);
-        let current = CURRENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = CURRENT.lock();
         if let Some((replay, record)) = &*current
             && seen == Some(steps)
         {

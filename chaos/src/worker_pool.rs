@@ -10,10 +10,11 @@ use std::{
     os::unix::process::{CommandExt as _, ExitStatusExt as _},
     path::PathBuf,
     process::{Child, ChildStdin, ChildStdout, Command, Stdio},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use mainstay_process::{Signal, send_signal};
+use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -78,7 +79,7 @@ impl WorkerPool {
             Ok(mut process) => {
                 match self.run_unless_stopped(&mut process, &Request::of(plan, wanted)) {
                     Ok(run) => (Some(process), Ok(run)),
-                    Err(_stopped) if self.activity().is_stopped => {
+                    Err(_stopped) if self.activity.lock().is_stopped => {
                         (None, Err(io::ErrorKind::Interrupted.into()))
                     }
                     Err(error) => (None, Ok(died(plan, &error))),
@@ -86,7 +87,7 @@ impl WorkerPool {
             }
             Err(error) => (None, Err(error)),
         };
-        self.idle().push(process);
+        self.idle.lock().push(process);
         self.returned.notify_one();
         response
     }
@@ -98,14 +99,14 @@ impl WorkerPool {
     ) -> io::Result<RunSummary> {
         let pid = process.child.id();
         {
-            let mut activity = self.activity();
+            let mut activity = self.activity.lock();
             if activity.is_stopped {
                 return Err(io::ErrorKind::Interrupted.into());
             }
             activity.busy.insert(pid);
         }
         let response = process.run_on(request);
-        self.activity().busy.remove(&pid);
+        self.activity.lock().busy.remove(&pid);
         // Ctrl-C reaches all processes of the terminal, and a worker may notice it before its parent.
         if response.is_err() && process.was_told_to_stop() {
             self.stop();
@@ -116,29 +117,21 @@ impl WorkerPool {
     /// Kills the processes that execute a run, and starts no more runs. Returns whether the pool was
     /// stopped already.
     pub(crate) fn stop(&self) -> bool {
-        let mut activity = self.activity();
+        let mut activity = self.activity.lock();
         for pid in &activity.busy {
             let _has_ended_already = send_signal(*pid, Signal::Kill);
         }
         std::mem::replace(&mut activity.is_stopped, true)
     }
 
-    fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn take(&self) -> Option<WorkerProcess> {
-        let mut idle = self.idle();
+        let mut idle = self.idle.lock();
         loop {
             if let Some(process) = idle.pop() {
                 return process;
             }
-            idle = self.returned.wait(idle).unwrap_or_else(PoisonError::into_inner);
+            self.returned.wait(&mut idle);
         }
-    }
-
-    fn idle(&self) -> MutexGuard<'_, Vec<Option<WorkerProcess>>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,7 +4,7 @@
 //! left, and the clock the same error.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc,
     atomic::{AtomicU32, AtomicU64, Ordering},
 };
 
@@ -12,6 +12,7 @@ use mainstay_consensus::{BootstrapMode, Consensus, Status, Versions};
 use mainstay_node::{Config, Listeners, RunError, StartedNode, StorageOptions, run_observed};
 use mainstay_repair::Repairs;
 use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::{
@@ -125,7 +126,7 @@ impl Host {
         .next_u64();
         let (commands, mut waiting) = mpsc::unbounded_channel();
         let clock = {
-            let mut process = self.process();
+            let mut process = self.state.process.lock();
             let now_ms = turmoil::sim_elapsed().map_or(0, whole_ms);
             let wall_ms = (EPOCH_MS + now_ms).saturating_add_signed(process.wall_offset_ms);
             let rate = per_mille_to_rate(process.rate_per_mille);
@@ -155,7 +156,7 @@ impl Host {
         };
         self.state.trace.record("ended", self.number, &[], ended.as_bytes());
         let node = {
-            let mut process = self.process();
+            let mut process = self.state.process.lock();
             (process.ended, process.is_end_new) = (Some(ended), true);
             process.node.take()
         };
@@ -197,10 +198,10 @@ impl Host {
         let listeners = Listeners::bind(world.net.as_ref(), &config).await?;
         let started = |node: Option<&StartedNode>| {
             // Dropped outside the lock.
-            let _former = std::mem::replace(&mut self.process().node, node.cloned());
+            let _former = std::mem::replace(&mut self.state.process.lock().node, node.cloned());
         };
         let (stop, stop_requested) = oneshot::channel();
-        self.process().stop = Some(stop);
+        self.state.process.lock().stop = Some(stop);
         let shutdown = async {
             if stop_requested.await.is_err() {
                 std::future::pending::<()>().await;
@@ -231,19 +232,19 @@ impl Host {
     }
 
     pub(super) fn config(&self) -> MutexGuard<'_, Config> {
-        self.state.config.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.config.lock()
     }
 
     /// The consensus of the running process.
     pub(crate) fn consensus(&self) -> Option<Consensus> {
-        self.process().node.as_ref().map(|node| node.consensus.clone())
+        self.state.process.lock().node.as_ref().map(|node| node.consensus.clone())
     }
 
     /// Asks the process for its status in the next step. Outside its runtime, the parts of a status that
     /// depend on time would be judged by the real clock.
     pub(crate) fn request_status(&self) -> oneshot::Receiver<Option<Status>> {
         let (response, status) = oneshot::channel();
-        if let Some(commands) = &self.process().commands {
+        if let Some(commands) = &self.state.process.lock().commands {
             // The receiver is gone if the process has already ended.
             let _ = commands.send(HostCommand::ReadStatus(response));
         }
@@ -252,17 +253,17 @@ impl Host {
 
     /// Its repair.
     pub(crate) fn repairs(&self) -> Option<Repairs> {
-        self.process().node.as_ref().map(|node| node.repairs.clone())
+        self.state.process.lock().node.as_ref().map(|node| node.repairs.clone())
     }
 
     /// Why the process ended by itself; `None` if it did not.
     pub(crate) fn ended(&self) -> Option<String> {
-        self.process().ended.clone()
+        self.state.process.lock().ended.clone()
     }
 
     /// Why the process ended by itself, once.
     pub(crate) fn take_end(&self) -> Option<String> {
-        let mut process = self.process();
+        let mut process = self.state.process.lock();
         std::mem::take(&mut process.is_end_new).then(|| process.ended.clone()).flatten()
     }
 
@@ -273,7 +274,7 @@ impl Host {
     /// Drops the handles of the process before it is killed.
     pub(crate) fn forget_process(&self) {
         let (node, clock, commands, stop) = {
-            let mut process = self.process();
+            let mut process = self.state.process.lock();
             let commands = (process.commands.take(), process.stop.take());
             (process.node.take(), process.clock.take(), commands.0, commands.1)
         };
@@ -283,7 +284,7 @@ impl Host {
 
     /// Tells the process to shut down.
     pub(crate) fn request_stop(&self) {
-        let stop = self.process().stop.take();
+        let stop = self.state.process.lock().stop.take();
         if let Some(stop) = stop {
             // The receiver is gone if the process has already ended.
             let _ = stop.send(());
@@ -292,7 +293,7 @@ impl Host {
 
     /// Called at the beginning of each simulation step.
     pub(crate) fn step_begins(&self) {
-        if let Some(clock) = &self.process().clock {
+        if let Some(clock) = &self.state.process.lock().clock {
             clock.allow_polls(POLLS_OF_A_STEP_MAX);
         }
         self.cpu.step_begins();
@@ -300,7 +301,7 @@ impl Host {
 
     /// The panic message of the process, if it panicked.
     pub(crate) fn panicked(&self) -> Option<String> {
-        self.process().clock.as_ref()?.panicked()
+        self.state.process.lock().clock.as_ref()?.panicked()
     }
 
     /// Pauses or resumes the process, and any later one.
@@ -310,7 +311,7 @@ impl Host {
 
     /// Changes the wall clock of the running process and of all later ones.
     pub(crate) fn jump_wall_ms(&self, by_ms: i64) {
-        let mut process = self.process();
+        let mut process = self.state.process.lock();
         process.wall_offset_ms += by_ms;
         if let Some(clock) = &process.clock {
             clock.jump_wall_ms(by_ms);
@@ -319,7 +320,7 @@ impl Host {
 
     /// Changes the wall clock of the running process only.
     pub(crate) fn correct_wall_ms(&self, by_ms: i64) {
-        if let Some(clock) = &self.process().clock {
+        if let Some(clock) = &self.state.process.lock().clock {
             clock.jump_wall_ms(by_ms);
         }
     }
@@ -327,16 +328,12 @@ impl Host {
     /// Sets the clock rate to `per_mille` thousandths of real time, for the running process and all
     /// later ones.
     pub(crate) fn set_rate_per_mille(&self, per_mille: u64) {
-        let mut process = self.process();
+        let mut process = self.state.process.lock();
         process.rate_per_mille = per_mille;
         if let Some(commands) = &process.commands {
             // The receiver is gone if the process has already ended.
             let _ = commands.send(HostCommand::SetRate { per_mille });
         }
-    }
-
-    fn process(&self) -> MutexGuard<'_, ProcessState> {
-        self.state.process.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

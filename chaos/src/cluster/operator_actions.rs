@@ -1,12 +1,13 @@
 //! What operators and their tools do to machines: they ask nodes, put disks back, clone them, and
 //! build nodes anew.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use mainstay_client::{Client, ClientOptions};
 use mainstay_consensus::BootstrapMode;
 use mainstay_node::Config;
 use mainstay_world::{self as world, BoxFuture, Net, NodeClock, Scope};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::{
@@ -38,11 +39,11 @@ pub(crate) struct PendingCall<T>(Arc<Mutex<Option<T>>>);
 
 impl<T> PendingCall<T> {
     pub(crate) fn is_ready(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.0.lock().is_some()
     }
 
     pub(crate) fn take(self) -> Option<T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 
@@ -58,7 +59,7 @@ impl Cluster {
         let call = move |client| -> BoxFuture<'static, ()> {
             Box::pin(async move {
                 let returned = call(client).await;
-                *result.lock().unwrap_or_else(PoisonError::into_inner) = Some(returned);
+                *result.lock() = Some(returned);
             })
         };
         let calls = self.operator_calls.take().unwrap_or_else(|| self.start_operator_host());

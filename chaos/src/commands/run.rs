@@ -1,14 +1,9 @@
 //! `chaos run`: executes many runs, shows the progress, and prints each failed one.
 
-use std::{
-    io,
-    process::ExitCode,
-    sync::{Mutex, MutexGuard, PoisonError},
-    thread,
-    time::Instant,
-};
+use std::{io, process::ExitCode, thread, time::Instant};
 
 use anyhow::{Context, bail};
+use parking_lot::Mutex;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::mpsc,
@@ -59,7 +54,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
     };
     let signal_code = runner.run_all()?;
     drop(runner.progress);
-    let mut files = lock(&runner.files);
+    let mut files = runner.files.lock();
     let runs = summary::Runs {
         scenarios: &scenarios,
         runs: files.runs(),
@@ -102,8 +97,8 @@ impl Runner<'_> {
     #[expect(clippy::disallowed_methods, reason = "the time limit is shared by real time")]
     fn work(&self) -> anyhow::Result<()> {
         loop {
-            let Some((number, plan)) = lock(&self.list).start_next() else { return Ok(()) };
-            let failed = lock(&self.files).failed;
+            let Some((number, plan)) = self.list.lock().start_next() else { return Ok(()) };
+            let failed = self.files.lock().failed;
             let pages = self.arguments.report.clone().unwrap_or_else(|| PAGES_DEFAULT.into());
             let wanted = Wanted {
                 picture: self.arguments.report.is_some(),
@@ -116,10 +111,10 @@ impl Runner<'_> {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => return Ok(()),
                 run => run.context("start a process")?,
             };
-            lock(&self.list).ended(&plan, started.elapsed());
+            self.list.lock().ended(&plan, started.elapsed());
             let failure = summary::failure(&run);
             // What is printed is in the files, too.
-            lock(&self.files).add(number, run, started.elapsed())?;
+            self.files.lock().add(number, run, started.elapsed())?;
             self.progress.add_runs(1);
             failure.iter().for_each(|text| self.progress.print_line(text));
         }
@@ -136,8 +131,4 @@ async fn wait_for_signal(mut all_ended: mpsc::Receiver<()>) -> io::Result<Option
         _ = terminate.recv() => Some(TERMINATED),
         _ = all_ended.recv() => None,
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

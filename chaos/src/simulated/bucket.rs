@@ -7,16 +7,14 @@
 
 mod stores;
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_world::{
     BoxFuture, MemoryObjectStore, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore, sleep,
     whole_ms,
 };
+use parking_lot::Mutex;
 
 use self::stores::ObjectStoresByHost;
 pub(crate) use self::stores::{InitialStoreContent, StoreId};
@@ -133,69 +131,65 @@ impl SimulatedBucket {
 
     /// A clone for the calls of a new process of `host`.
     pub(crate) fn for_host(&self, host: u32) -> Self {
-        let place = format!("simulated://bucket-{}", self.state().stores.url_of(host));
+        let place = format!("simulated://bucket-{}", self.state.lock().stores.url_of(host));
         Self { state: Arc::clone(&self.state), host: Some(host), place }
     }
 
     /// Makes it unreachable for these hosts, and reachable for all others.
     pub(crate) fn cut_off(&self, hosts: &[u32]) {
-        self.state().cut_off = hosts.to_vec();
+        self.state.lock().cut_off = hosts.to_vec();
     }
 
     /// Makes the next call of each of these hosts hang for ever.
     pub(crate) fn hang_once(&self, hosts: &[u32]) {
-        self.state().hanging = hosts.to_vec();
+        self.state.lock().hanging = hosts.to_vec();
     }
 
     /// Lets this many of a thousand calls fail without an effect.
     pub(crate) fn fail_calls(&self, per_mille: u64) {
-        self.state().failing_per_mille = per_mille;
+        self.state.lock().failing_per_mille = per_mille;
     }
 
     /// Changes how the store behaves.
     pub fn set(&self, faults: BucketFaults) {
-        self.state().faults = faults;
+        self.state.lock().faults = faults;
     }
 
     /// Sets how it behaves now, and after [`Self::end_faults`].
     pub(crate) fn set_usual(&self, usual: BucketFaults) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         (state.faults, state.usual) = (usual, usual);
     }
 
     pub(crate) fn end_faults(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.faults = state.usual;
     }
 
     pub(crate) fn set_quirks(&self, quirks: BucketQuirks) {
-        self.state().quirks = quirks;
+        self.state.lock().quirks = quirks;
     }
 
     /// The requests since the last call.
     pub(crate) fn take_requests(&self) -> BilledRequestCounts {
-        std::mem::take(&mut self.state().requests)
+        std::mem::take(&mut self.state.lock().requests)
     }
 
     /// When the put of the newest segment takes or took effect, in simulated milliseconds.
     pub(crate) fn segment_due_ms(&self) -> u64 {
-        self.state().segment_due_ms
+        self.state.lock().segment_due_ms
     }
 
     /// Direct access to the objects of the usual store, without injected faults.
     #[must_use]
     pub fn objects(&self) -> Arc<MemoryObjectStore> {
-        let state = self.state();
+        let state = self.state.lock();
         state.stores.objects(state.stores.of(None))
     }
 
     /// The usual store with its quirks, for a reader outside the simulated time.
     pub(crate) fn for_a_command(&self) -> Arc<dyn ObjectStore> {
         Arc::new(Self { host: None, ..self.clone() })
-    }
-
-    fn state(&self) -> MutexGuard<'_, BucketState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Simulates the latency of a call, then applies the late puts that are due. Returns the store
@@ -205,9 +199,9 @@ impl SimulatedBucket {
         count: fn(&mut BilledRequestCounts),
         created_name: Option<&str>,
     ) -> Result<StoreId, ObjectError> {
-        let Some(host) = self.host else { return Ok(self.state().stores.of(None)) };
+        let Some(host) = self.host else { return Ok(self.state.lock().stores.of(None)) };
         let (ms, hangs) = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             count(&mut state.requests);
             let faults = state.faults;
             let hangs = state.hanging.extract_if(.., |hanging| *hanging == host).count() > 0;
@@ -217,10 +211,10 @@ impl SimulatedBucket {
             std::future::pending::<()>().await;
         }
         if created_name.is_some_and(|name| name.contains("/segments/")) {
-            self.state().segment_due_ms = now_ms() + ms;
+            self.state.lock().segment_due_ms = now_ms() + ms;
         }
         sleep(Duration::from_millis(ms)).await;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.stores.apply_late_puts(now_ms());
         if state.faults.is_down || state.cut_off.contains(&host) {
             return Err(ObjectError::new(ObjectErrorKind::Temporary, "it cannot be reached"));
@@ -233,7 +227,7 @@ impl SimulatedBucket {
     }
 
     fn put_outcome(&self) -> ObjectPutOutcome {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let BucketFaults { lost_responses, late_puts, conflicts, .. } = state.faults;
         if state.rng.percent(lost_responses) {
             ObjectPutOutcome::ResponseLost
@@ -247,7 +241,7 @@ impl SimulatedBucket {
     }
 
     fn objects_of(&self, store: StoreId) -> Arc<MemoryObjectStore> {
-        self.state().stores.objects(store)
+        self.state.lock().stores.objects(store)
     }
 }
 
@@ -269,7 +263,7 @@ impl ObjectStore for SimulatedBucket {
         Box::pin(async move {
             let store = self.simulate_call(|requests| requests.puts += 1, Some(name)).await?;
             let put_outcome = self.put_outcome();
-            let stores = &mut self.state().stores;
+            let stores = &mut self.state.lock().stores;
             match put_outcome {
                 ObjectPutOutcome::Succeeded => stores.create(store, name, bytes, now_ms()),
                 ObjectPutOutcome::ResponseLost => {
@@ -306,7 +300,7 @@ impl ObjectStore for SimulatedBucket {
         Box::pin(async move {
             let store = self.simulate_call(|requests| requests.lists += 1, None).await?;
             let mut page = self.objects_of(store).list(prefix, after).await?;
-            let BucketState { rng, quirks, .. } = &mut *self.state();
+            let BucketState { rng, quirks, .. } = &mut *self.state.lock();
             if quirks.has_stale_listings && prefix.ends_with("/segments/") {
                 page.truncate(page.len().saturating_sub(rng.index(4)));
             }
@@ -321,7 +315,7 @@ impl ObjectStore for SimulatedBucket {
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
         Box::pin(async move {
             let store = self.simulate_call(|_free| {}, None).await?;
-            if self.state().quirks.refuses_deletes {
+            if self.state.lock().quirks.refuses_deletes {
                 return Err(ObjectError::new(ObjectErrorKind::Refused, "it denies the access"));
             }
             self.objects_of(store).delete(name).await

@@ -5,13 +5,14 @@ use std::{
     collections::BTreeMap,
     ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use mainstay_world::{Bug, BugInjector, Buggify, CrashPoint, NodeEvent, Rng, StoreFault, whole_ms};
+use parking_lot::Mutex;
 
 use crate::simulated::cpu::SimulatedCpu;
 
@@ -91,28 +92,28 @@ impl BuggifyHook {
     /// Sets the probability of delays. Only a quarter of all sites, selected by the seed, is
     /// active.
     pub fn delay(&self, per_mille: u64) {
-        self.state().delays_per_mille = per_mille;
+        self.state.lock().delays_per_mille = per_mille;
     }
 
     /// Lets the tasks that reach `site` within the period wait for its end. This replaces the last hold.
     pub(crate) fn hold(&self, site: CrashPoint, period_ms: Range<u64>) {
-        self.state().hold = Some((site, period_ms));
+        self.state.lock().hold = Some((site, period_ms));
     }
 
     /// Lets a fault strike once, at its next chance.
     pub fn set_fault(&self, fault: StoreFault, parameter: u64) {
-        self.state().faults.insert(fault, parameter);
+        self.state.lock().faults.insert(fault, parameter);
     }
 
     /// Whether a fault has yet to strike.
     pub(crate) fn has_pending_fault(&self) -> bool {
-        !self.state().faults.is_empty()
+        !self.state.lock().faults.is_empty()
     }
 
     /// Sets a crash point: the next task that reaches `site` blocks there, and
     /// [`Self::reached_crash_point`] returns the site.
     pub fn set_crash_point(&self, site: CrashPoint) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.crash_point = Some(site);
         state.reached_crash_point = None;
     }
@@ -120,12 +121,12 @@ impl BuggifyHook {
     /// The crash point at which a task has blocked. Each is returned once.
     #[must_use]
     pub fn reached_crash_point(&self) -> Option<CrashPoint> {
-        self.state().reached_crash_point.take()
+        self.state.lock().reached_crash_point.take()
     }
 
     /// Removes the crash point.
     pub fn clear_crash_point(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.crash_point = None;
         state.reached_crash_point = None;
     }
@@ -133,27 +134,23 @@ impl BuggifyHook {
     /// The notes since the last call, in order.
     #[must_use]
     pub fn take_notes(&self) -> Vec<NodeReportedEvent> {
-        std::mem::take(&mut self.state().notes)
+        std::mem::take(&mut self.state.lock().notes)
     }
 
     /// How often a task was delayed, without crash points.
     #[must_use]
     pub fn delays(&self) -> u64 {
-        self.state().delays
-    }
-
-    fn state(&self) -> MutexGuard<'_, BuggifyState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().delays
     }
 }
 
 impl BugInjector for BuggifyHook {
     fn is_planted(&self, bug: Bug) -> bool {
-        self.state().planted == Some(bug.name())
+        self.state.lock().planted == Some(bug.name())
     }
 
     fn delay(&self, site: CrashPoint) -> Option<Duration> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.crash_point == Some(site) {
             state.crash_point = None;
             state.reached_crash_point = Some(site);
@@ -177,11 +174,11 @@ impl BugInjector for BuggifyHook {
     }
 
     fn take_fault(&self, fault: StoreFault) -> Option<u64> {
-        self.state().faults.remove(&fault)
+        self.state.lock().faults.remove(&fault)
     }
 
     fn note(&self, event: NodeEvent) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let NodeEvent::Worked { changes } = event {
             state.cpu.worked(changes);
             return;

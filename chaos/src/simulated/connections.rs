@@ -4,7 +4,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     task::Context,
@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 
 /// The size of a packet, and so the least that a link with a limited bandwidth delivers at a time.
 const PACKET_BYTES: u64 = 1_500;
@@ -85,12 +86,12 @@ impl Dialled {
 
 impl Connections {
     pub(crate) fn faults(&self, direction: Direction) -> ConnectionFaults {
-        self.lock().get(&direction).map(|state| state.faults).unwrap_or_default()
+        self.0.lock().get(&direction).map(|state| state.faults).unwrap_or_default()
     }
 
     /// Sets the faults. A receiver that becomes undialable also loses the sender's open connections.
     pub(crate) fn set_faults(&self, direction: Direction, faults: ConnectionFaults) {
-        self.lock().entry(direction).or_default().faults = faults;
+        self.0.lock().entry(direction).or_default().faults = faults;
         if faults.is_undialable {
             self.open(direction).iter().for_each(|connection| connection.stop());
         }
@@ -98,16 +99,16 @@ impl Connections {
 
     /// Sets whether the receiver's machine refuses connections, because no process listens.
     pub(crate) fn set_port_closed(&self, direction: Direction, is_closed: bool) {
-        self.lock().entry(direction).or_default().is_port_closed = is_closed;
+        self.0.lock().entry(direction).or_default().is_port_closed = is_closed;
     }
 
     pub(crate) fn set_round_trip(&self, direction: Direction, round_trip: Option<Duration>) {
-        self.lock().entry(direction).or_default().round_trip = round_trip;
+        self.0.lock().entry(direction).or_default().round_trip = round_trip;
     }
 
     /// The time after which the sender's attempt to connect is refused, if it is.
     pub(crate) fn refusal(&self, direction: Direction) -> Option<Duration> {
-        let all = self.lock();
+        let all = self.0.lock();
         let state = all.get(&direction)?;
         let is_refused =
             state.faults.is_refused || state.is_port_closed && !state.faults.is_undialable;
@@ -116,7 +117,7 @@ impl Connections {
 
     /// Registers a connection that the sender has just opened.
     pub(crate) fn opened(&self, direction: Direction) -> Arc<Dialled> {
-        let (connection, mut all) = (Arc::default(), self.lock());
+        let (connection, mut all) = (Arc::default(), self.0.lock());
         let dialled = &mut all.entry(direction).or_default().dialled;
         dialled.retain(|connection| connection.strong_count() > 0);
         dialled.push(Arc::downgrade(&connection));
@@ -147,7 +148,7 @@ impl Connections {
 
     /// Queues `bytes` behind those of the other connections, and returns the time until they arrive.
     pub(crate) fn take_turn(&self, direction: Direction, bytes: usize, now: Duration) -> Duration {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let state = all.entry(direction).or_default();
         let Some(kilobits_per_second) = state.faults.kilobits_per_second else {
             return Duration::ZERO;
@@ -160,13 +161,9 @@ impl Connections {
     }
 
     fn open(&self, direction: Direction) -> Vec<Arc<Dialled>> {
-        let all = self.lock();
+        let all = self.0.lock();
         let dialled = all.get(&direction).into_iter().flat_map(|state| &state.dialled);
         dialled.filter_map(Weak::upgrade).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Direction, DirectionState>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,9 +5,10 @@
 //! and responses to clients are delayed. A long uninterrupted operation therefore causes a long
 //! delay.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mainstay_world::NodeClock;
+use parking_lot::Mutex;
 
 /// The length of a simulation step.
 const STEP_US: u64 = 1_000;
@@ -36,14 +37,14 @@ impl SimulatedCpu {
 
     /// Resets the processor for a new process with this clock.
     pub(crate) fn start(&self, clock: Arc<NodeClock>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         (state.clock, state.pending_us) = (Some(clock), 0);
         state.hold_or_release();
     }
 
     /// Releases the clock of an ended process, with the tasks that wait for it.
     pub(crate) fn end(&self) {
-        let ended = self.state().clock.take();
+        let ended = self.state.lock().clock.take();
         // Dropping a task may lock the state again.
         drop(ended);
     }
@@ -53,14 +54,14 @@ impl SimulatedCpu {
         if self.us_per_change == 0 {
             return;
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.pending_us += changes * self.us_per_change;
         state.hold_or_release();
     }
 
     /// Called at the beginning of each simulation step.
     pub(crate) fn step_begins(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.pending_us >= STEP_US {
             state.pending_us -= STEP_US;
             state.hold_or_release();
@@ -69,13 +70,9 @@ impl SimulatedCpu {
 
     /// Pauses or resumes the process.
     pub(crate) fn stop(&self, is_stopped: bool) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_stopped = is_stopped;
         state.hold_or_release();
-    }
-
-    fn state(&self) -> MutexGuard<'_, CpuState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

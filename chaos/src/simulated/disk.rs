@@ -17,10 +17,11 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_world::{Disk, Rng};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::simulated::trace::Trace;
@@ -56,7 +57,7 @@ impl SimulatedDisk {
 
     /// Plants a bug: temporary errors are reported as permanent ones.
     pub fn make_errors_permanent(&self) {
-        self.shared.disk_state().make_errors_permanent();
+        self.shared.disk_state.lock().make_errors_permanent();
     }
 
     /// Returns the disk for a new process. Must be called within the runtime and scope of the
@@ -68,35 +69,35 @@ impl SimulatedDisk {
 
     /// Disconnects the process. Its writes stay readable.
     pub fn kill(&self) {
-        self.shared.disk_state().kill();
+        self.shared.disk_state.lock().kill();
     }
 
     /// Simulates a power loss: unsynced writes and directory changes may be lost.
     pub fn lose_power(&self) {
-        let losses = self.shared.disk_state().lose_power();
+        let losses = self.shared.disk_state.lock().lose_power();
         self.shared.trace.record("power-loss", self.shared.node, &losses, &[]);
     }
 
     /// Replaces the disk by an empty one.
     pub fn lose_everything(&self) {
-        self.shared.disk_state().lose_everything();
+        self.shared.disk_state.lock().lose_everything();
         self.shared.trace.record("disk-lost", self.shared.node, &[], &[]);
     }
 
     /// What the disk holds now.
     #[must_use]
     pub fn image(&self) -> DiskImage {
-        self.shared.disk_state().image()
+        self.shared.disk_state.lock().image()
     }
 
     /// Replaces what the disk holds, and disconnects the process.
     pub fn put_back(&self, image: &DiskImage) {
-        self.shared.disk_state().put_back(image.clone());
+        self.shared.disk_state.lock().put_back(image.clone());
     }
 
     /// Flips a bit of synced data; `None` if there is none.
     pub fn flip_bit(&self) -> Option<FilePlace> {
-        let flipped = self.shared.disk_state().flip_bit()?;
+        let flipped = self.shared.disk_state.lock().flip_bit()?;
         self.shared.trace.record(
             "rot",
             self.shared.node,
@@ -109,19 +110,19 @@ impl SimulatedDisk {
     /// A random synced byte that is not zero, in a file whose name begins with `prefix`.
     #[must_use]
     pub fn random_place(&self, prefix: &str) -> Option<FilePlace> {
-        self.shared.disk_state().random_place(prefix)
+        self.shared.disk_state.lock().random_place(prefix)
     }
 
     /// Damages the byte at `place`, or its sector.
     pub fn damage(&self, damage: DiskDamage, place: &FilePlace) {
-        self.shared.disk_state().damage(damage, place);
+        self.shared.disk_state.lock().damage(damage, place);
         let numbers = [damage as u64, place.offset];
         self.shared.trace.record("damage", self.shared.node, &numbers, place.file.as_bytes());
     }
 
     /// Overwrites a file behind the back of the process, or deletes it if there is no `content`.
     pub fn replace(&self, name: &str, content: Option<&[u8]>) {
-        self.shared.disk_state().replace(name, content);
+        self.shared.disk_state.lock().replace(name, content);
         let len = content.map_or(u64::MAX, |content| content.len() as u64);
         self.shared.trace.record("replace", self.shared.node, &[len], name.as_bytes());
     }
@@ -129,12 +130,12 @@ impl SimulatedDisk {
     /// The names and the synced content of the files whose names begin with `prefix`.
     #[must_use]
     pub fn synced_files(&self, prefix: &str) -> Vec<(String, Bytes)> {
-        self.shared.disk_state().synced_files(prefix)
+        self.shared.disk_state.lock().synced_files(prefix)
     }
 
     /// Changes the behaviour of the disk.
     pub fn set(&self, change: impl FnOnce(&mut DiskFaults)) {
-        let mut disk_state = self.shared.disk_state();
+        let mut disk_state = self.shared.disk_state.lock();
         change(disk_state.faults_mut());
         if !disk_state.faults().stalled {
             self.shared.unstalled.notify_waiters();
@@ -144,19 +145,13 @@ impl SimulatedDisk {
     /// The bytes that its files take.
     #[must_use]
     pub fn used_bytes(&self) -> u64 {
-        self.shared.disk_state().used_bytes()
+        self.shared.disk_state.lock().used_bytes()
     }
 
     /// The counters of the disk.
     #[must_use]
     pub fn counters(&self) -> DiskCounters {
-        self.shared.disk_state().counters()
-    }
-}
-
-impl SharedDisk {
-    fn disk_state(&self) -> MutexGuard<'_, DiskState> {
-        self.disk_state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.disk_state.lock().counters()
     }
 }
 

@@ -3,9 +3,10 @@
 //! A connection breaks before a request is sent or before its response is read. A caller may repeat
 //! an attempt without telling anybody, so some failures last longer than its whole call does.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mainstay_world::{Rng, whole_ms};
+use parking_lot::Mutex;
 
 /// Longer than all attempts of one call to a witness take, in milliseconds.
 const WHOLE_CALL_MS: u64 = 2_100;
@@ -32,27 +33,23 @@ impl FailingCalls {
 
     /// Lets about this many of a thousand calls fail.
     pub(crate) fn fail(&self, per_mille: u64) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         (state.per_mille, state.until_ms) = (per_mille, 0);
     }
 
     /// Whether calls to this address may fail.
     pub(super) fn concerns(&self, address: &str) -> bool {
-        self.state().addresses.iter().any(|known| known == address)
+        self.0.lock().addresses.iter().any(|known| known == address)
     }
 
     /// Whether the connection breaks at this request or response.
     pub(super) fn breaks_now(&self) -> bool {
-        let FailingCallsState { rng, per_mille, until_ms, .. } = &mut *self.state();
+        let FailingCallsState { rng, per_mille, until_ms, .. } = &mut *self.0.lock();
         let now_ms = turmoil::sim_elapsed().map_or(0, whole_ms);
         let breaks = rng.per_mille(*per_mille / 2);
         if breaks && now_ms >= *until_ms && rng.percent(20) {
             *until_ms = now_ms + WHOLE_CALL_MS;
         }
         breaks || now_ms < *until_ms
-    }
-
-    fn state(&self) -> MutexGuard<'_, FailingCallsState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -5,12 +5,10 @@
 //! their hashes are equal. With a log, each event also produces a line, which shows the first
 //! difference between two runs.
 
-use std::{
-    fmt::Write as _,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{fmt::Write as _, sync::Arc};
 
 use mainstay_world::NodeEvent;
+use parking_lot::Mutex;
 use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 
 /// The hash and the log of a run. Clones refer to the same state.
@@ -33,24 +31,24 @@ impl Trace {
     #[must_use]
     pub fn with_log() -> Self {
         let trace = Self::default();
-        trace.state().log = Some(String::new());
+        trace.state.lock().log = Some(String::new());
         trace
     }
 
     /// Sets the time of the following events, in simulated microseconds.
     pub fn set_now_us(&self, now_us: u64) {
-        self.state().now_us = now_us;
+        self.state.lock().now_us = now_us;
     }
 
     /// The simulated time in microseconds.
     #[must_use]
     pub fn now_us(&self) -> u64 {
-        self.state().now_us
+        self.state.lock().now_us
     }
 
     /// Adds an event of `kind` on the host `host`, with its numbers and its payload.
     pub fn record(&self, kind: &'static str, host: u32, numbers: &[u64], bytes: &[u8]) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now_us = state.now_us;
         state.events += 1;
         state.hasher.update(&now_us.to_le_bytes());
@@ -71,19 +69,19 @@ impl Trace {
 
     /// Adds a write of `host` to the connection between `ports`.
     pub fn record_message(&self, host: u32, ports: &[u64], bytes: &[u8]) {
-        self.state().messages += 1;
+        self.state.lock().messages += 1;
         self.record("sent", host, ports, bytes);
     }
 
     /// The number of writes to all connections so far.
     #[must_use]
     pub fn messages(&self) -> u64 {
-        self.state().messages
+        self.state.lock().messages
     }
 
     /// Adds an event that the code of a node has reported.
     pub fn record_event(&self, host: u32, event: &NodeEvent) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let now_us = state.now_us;
         state.events += 1;
         std::hash::Hash::hash(&(now_us, host, event), &mut state.hasher);
@@ -96,23 +94,19 @@ impl Trace {
     /// The hash of all events so far.
     #[must_use]
     pub fn hash(&self) -> u128 {
-        self.state().hasher.digest128()
+        self.state.lock().hasher.digest128()
     }
 
     /// The number of events so far.
     #[must_use]
     pub fn events(&self) -> u64 {
-        self.state().events
+        self.state.lock().events
     }
 
     /// The recorded lines; empty without a log.
     #[must_use]
     pub fn log(&self) -> String {
-        self.state().log.clone().unwrap_or_default()
-    }
-
-    fn state(&self) -> MutexGuard<'_, TraceState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().log.clone().unwrap_or_default()
     }
 }
 

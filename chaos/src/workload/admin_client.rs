@@ -5,13 +5,14 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use mainstay_client::{CallError, Client, MemberChange, NewMember, TookEffect};
 use mainstay_world::{Net, timeout};
+use parking_lot::Mutex;
 use serde_json::json;
 use tonic::body::Body;
 
@@ -174,16 +175,10 @@ struct AdminQueueState {
     outcomes: BTreeMap<AdminOpId, AdminOutcome>,
 }
 
-impl AdminQueue {
-    fn lock(&self) -> MutexGuard<'_, AdminQueueState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl ClientControl {
     /// Sends a request to the operator.
     pub(crate) fn send(&self, op: AdminOp) -> AdminOpId {
-        let mut state = self.inner.admin_ops.lock();
+        let mut state = self.inner.admin_ops.0.lock();
         state.handed_out += 1;
         let id = AdminOpId(state.handed_out);
         state.waiting.push_back((id, op));
@@ -193,12 +188,12 @@ impl ClientControl {
     /// The outcome of a request; `None` while it is in progress.
     #[must_use]
     pub(crate) fn outcome(&self, op: AdminOpId) -> Option<AdminOutcome> {
-        self.inner.admin_ops.lock().outcomes.get(&op).cloned()
+        self.inner.admin_ops.0.lock().outcomes.get(&op).cloned()
     }
 
     /// The next request that has not been started.
     pub(super) fn next_admin_op(&self) -> Option<(AdminOpId, AdminOp)> {
-        self.inner.admin_ops.lock().waiting.pop_front()
+        self.inner.admin_ops.0.lock().waiting.pop_front()
     }
 }
 
@@ -271,7 +266,7 @@ impl AdminClient {
                     changed(self.of(through).remove_member(&id.to_string(), force, true).await)
                 }
             };
-        self.control.inner.admin_ops.lock().outcomes.insert(
+        self.control.inner.admin_ops.0.lock().outcomes.insert(
             id,
             outcome.unwrap_or_else(|error| {
                 if error.took_effect == TookEffect::No {

@@ -5,14 +5,11 @@
 //! the workload. Its calls are too many for the history; they are only counted, and use separate
 //! keys.
 
-use std::{
-    ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{ops::Range, sync::Arc, time::Duration};
 
 use mainstay_client::{CallError, Client, ClientOptions, PageRequest, PutRequest};
 use mainstay_world::{self as world, Buggify, Instant, Listener, Net, NetFuture, Stream, whole_ms};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::simulated::addresses::{client_address, client_url};
 
@@ -69,7 +66,7 @@ pub struct OpenLoopCounts {
 impl OpenLoopStats {
     /// Locks the counts.
     pub fn lock(&self) -> MutexGuard<'_, OpenLoopCounts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// The number of calls that succeeded in a period.

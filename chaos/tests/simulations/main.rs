@@ -16,7 +16,7 @@ use std::{
     collections::BTreeMap,
     path::Path,
     process::Command,
-    sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError},
+    sync::{Arc, LazyLock, OnceLock},
     thread,
 };
 
@@ -26,6 +26,7 @@ use mainstay_chaos::{
     scenarios::find,
     worker_pool::WorkerPool,
 };
+use parking_lot::Mutex;
 
 /// The program under test.
 const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
@@ -57,7 +58,7 @@ fn execute(plan: &RunPlan) -> RunJson {
 /// The result of a run without a planted bug, which is executed if necessary.
 fn clean_run(scenario: &str, seed: u64) -> RunJson {
     let plan = plan(scenario, seed, None);
-    let mut known = CLEAN.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut known = CLEAN.lock();
     let run = Arc::clone(known.entry((scenario.to_owned(), seed)).or_default());
     drop(known);
     run.get_or_init(|| execute(&plan)).clone()
@@ -80,7 +81,7 @@ fn assert_no_violation(runs: Vec<(&str, u64)>) {
 /// Applies `work` to all items in parallel, in any order.
 fn on_all_cores<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     let left = Mutex::new(items.into_iter());
-    let next = || left.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let next = || left.lock().next();
     thread::scope(|scope| {
         let worker = || std::iter::from_fn(next).map(&work).collect::<Vec<R>>();
         let workers: Vec<_> = (0..cores()).map(|_| scope.spawn(worker)).collect();

@@ -13,7 +13,7 @@ mod objects;
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -24,6 +24,7 @@ use futures_util::future::join_all;
 use mainstay_etcd_protocol::etcdserverpb::WatchCreateRequest;
 use mainstay_process::on_one_thread;
 use mainstay_world::{Instant, Rng, random_u64, sleep, sleep_until, spawn, timeout};
+use parking_lot::Mutex;
 use tokio::{sync::oneshot, task::spawn_blocking};
 
 pub use self::objects::{Objects, POD_BYTES_MEAN};
@@ -136,7 +137,7 @@ pub async fn measure_kubernetes(
     let Cluster { renewals, pages, compactions, .. } = &*cluster;
     for (name, counters) in [("renewals", renewals), ("pages", pages), ("compactions", compactions)]
     {
-        let mut counters = counters.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counters = counters.lock();
         report.beside.push((name, std::mem::replace(&mut *counters, LoadCounters::new())));
     }
     Ok(Some(report))
@@ -303,7 +304,7 @@ impl Cluster {
             return;
         }
         match outcome {
-            Ok(()) => counters.lock().unwrap_or_else(PoisonError::into_inner).done(now.since(due)),
+            Ok(()) => counters.lock().done(now.since(due)),
             Err(why) => self.load.counters().failed(format!("{operation}: {why}")),
         }
     }

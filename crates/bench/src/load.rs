@@ -3,7 +3,7 @@
 use std::{
     ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -11,6 +11,7 @@ use std::{
 
 use mainstay_process::{cpu_time, on_one_thread};
 use mainstay_world::{Instant, Rng, random_u64, sleep, sleep_until, spawn, whole_ms};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{
     signal::ctrl_c,
     task::{JoinHandle, spawn_blocking},
@@ -57,7 +58,7 @@ impl LoadState {
     }
 
     pub(crate) fn counters(&self) -> MutexGuard<'_, LoadCounters> {
-        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counters.lock()
     }
 
     /// Whether an operation that ends at `now` is within the measured time.

@@ -1,7 +1,6 @@
 //! The canary's metrics for Prometheus. `docs/guides/reliability.md` lists them.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use prometheus_client::{
     encoding::text::encode,
     metrics::{
@@ -89,7 +88,7 @@ impl Metrics {
         }
         round.nodes.iter().for_each(|node| self.add_node(node, seconds));
         let present: Vec<String> = round.nodes.iter().map(|node| node.name.clone()).collect();
-        let mut members = self.members.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut members = self.members.lock();
         members.iter().filter(|name| !present.contains(name)).for_each(|name| self.remove(name));
         *members = present;
     }

@@ -10,11 +10,7 @@ pub(crate) mod endpoint_pool;
 mod shared_estimate;
 pub(crate) mod sse;
 
-use std::{
-    fmt, io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{fmt, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, StatusCode};
@@ -25,6 +21,7 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use mainstay_world::{BoxFuture, Instant, Net, spawn, timeout};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use self::{circuit_breaker::EndpointBreaker, shared_estimate::SharedEstimate};
@@ -276,7 +273,7 @@ impl Transport {
 
     fn take_idle(&self) -> Option<Connection> {
         let now = Instant::now();
-        let mut idle = self.lock_idle();
+        let mut idle = self.idle.lock();
         idle.retain(|kept| !kept.connection.is_closed() && now.since(kept.since) < IDLE_MAX);
         idle.pop().map(|kept| kept.connection)
     }
@@ -284,12 +281,8 @@ impl Transport {
     fn keep(&self, connection: Connection) {
         if !connection.is_closed() {
             // The permits limit the number of idle connections: each was in use with a permit.
-            self.lock_idle().push(IdleConnection { connection, since: Instant::now() });
+            self.idle.lock().push(IdleConnection { connection, since: Instant::now() });
         }
-    }
-
-    fn lock_idle(&self) -> MutexGuard<'_, Vec<IdleConnection>> {
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn timed_out(&self, waited: Duration) -> Failure {

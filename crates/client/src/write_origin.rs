@@ -1,13 +1,11 @@
 //! The origins of writes: the numbers of a session with those still in flight, and idempotency keys.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_kv::Origin;
 use mainstay_world::random_bytes;
+use parking_lot::Mutex;
 
 /// The id of a session and the state of its numbering, shared by clones.
 #[derive(Debug, Clone)]
@@ -23,19 +21,15 @@ impl SessionSequencer {
 
     /// The next number.
     pub(crate) fn take(&self) -> InFlightSequenceGuard {
-        let mut numbers = self.lock();
+        let mut numbers = self.numbers.lock();
         numbers.take(self)
     }
 
     /// The next number, unless it is `window` or more above the lowest awaited one.
     pub(crate) fn take_within(&self, window: u64) -> Option<InFlightSequenceGuard> {
-        let mut numbers = self.lock();
+        let mut numbers = self.numbers.lock();
         let lowest = numbers.awaited.first().copied().unwrap_or(numbers.last + 1);
         (numbers.last + 1 - lowest < window).then(|| numbers.take(self))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, SequenceState> {
-        self.numbers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -63,7 +57,7 @@ pub(crate) struct InFlightSequenceGuard {
 impl InFlightSequenceGuard {
     pub(crate) fn origin(&self) -> Origin {
         let session = self.sequencer.session;
-        let lowest_awaited = self.sequencer.lock().awaited.first().copied();
+        let lowest_awaited = self.sequencer.numbers.lock().awaited.first().copied();
         let lowest_awaited = lowest_awaited.unwrap_or(self.number);
         Origin::Session { session, number: self.number, lowest_awaited }
     }
@@ -71,7 +65,7 @@ impl InFlightSequenceGuard {
 
 impl Drop for InFlightSequenceGuard {
     fn drop(&mut self) {
-        self.sequencer.lock().awaited.remove(&self.number);
+        self.sequencer.numbers.lock().awaited.remove(&self.number);
     }
 }
 

@@ -3,9 +3,10 @@
 //! A leader with a slow disk commits through the others, which then serve entries that it applies
 //! only later. The commit index is sampled with each heartbeat, so writes cost nothing here.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mainstay_world::Instant;
+use parking_lot::{Mutex, MutexGuard};
 
 /// The samples that matter; clones share them.
 #[derive(Debug, Clone, Default)]
@@ -36,7 +37,7 @@ impl ApplyLag {
     }
 
     fn advanced_to(&self, applied: u64) -> MutexGuard<'_, Samples> {
-        let mut samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut samples = self.0.lock();
         if let Some((at, _index)) = samples.awaited.take_if(|(_at, index)| *index <= applied) {
             samples.reached = Some(at);
         }

@@ -11,10 +11,7 @@ pub(crate) mod leader_call;
 mod log_stream;
 pub(crate) mod snapshot_slot;
 
-use std::{
-    future::Future,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{future::Future, sync::Arc};
 
 use futures_util::{Stream, StreamExt};
 use mainstay_peer::{
@@ -37,6 +34,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use parking_lot::Mutex;
 
 use crate::{
     apply::SnapshotData,
@@ -324,7 +322,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
-        let notice = *self.transfer_notice.lock().unwrap_or_else(PoisonError::into_inner);
+        let notice = *self.transfer_notice.lock();
         let cause = message::cause_for_peer(
             notice.cause,
             self.links.peer_versions().protocol(self.link.node_id),

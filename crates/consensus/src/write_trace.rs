@@ -10,7 +10,7 @@
 use std::{
     collections::VecDeque,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -18,6 +18,7 @@ use std::{
 
 use mainstay_peer::message::SpanContext;
 use mainstay_world::{Instant, wall_clock_ns};
+use parking_lot::Mutex;
 
 /// The stages of a write, whose times add up to its latency. `sync` ends when the leader's disk has
 /// the entry or it is committed, and `replication` is the remaining wait for a quorum. On a
@@ -148,13 +149,13 @@ impl WriteRecorder {
     /// Removes and returns the finished spans.
     #[must_use]
     pub fn take_spans(&self) -> Vec<TraceSpan> {
-        std::mem::take(&mut lock(&self.recorded).spans)
+        std::mem::take(&mut self.recorded.lock().spans)
     }
 
     /// The number of spans dropped because the buffer was full.
     #[must_use]
     pub fn spans_dropped(&self) -> u64 {
-        lock(&self.recorded).spans_dropped
+        self.recorded.lock().spans_dropped
     }
 
     /// Notes that the log up to `index` has reached a milestone.
@@ -163,7 +164,7 @@ impl WriteRecorder {
             return;
         }
         let reached = (milestone, index, Instant::now());
-        let mut recorded = lock(&self.recorded);
+        let mut recorded = self.recorded.lock();
         if recorded.milestones.len() == MILESTONES_MAX {
             recorded.milestones.pop_front();
         }
@@ -192,7 +193,7 @@ impl WriteRecorder {
 
     /// Makes spans of the syncs of a write: now for those that are done, later for the others.
     fn trace_syncs(&self, mut write: TracedWrite) {
-        let mut recorded = lock(&self.recorded);
+        let mut recorded = self.recorded.lock();
         let milestones = recorded.milestones.iter();
         let spans: Vec<_> = milestones.filter_map(|reached| write.span_of(*reached)).collect();
         recorded.keep(spans);
@@ -206,7 +207,7 @@ impl WriteRecorder {
 
     /// When the entry that was sent at `sent` reached a milestone.
     fn time_of(&self, wanted: LogTraceEvent, index: u64, sent: Instant) -> Option<Instant> {
-        let recorded = lock(&self.recorded);
+        let recorded = self.recorded.lock();
         let since_sent = recorded.milestones.iter().filter(|(.., at)| *at >= sent);
         let covering = since_sent.filter(|(kind, upto, _at)| *kind == wanted && *upto >= index);
         covering.map(|(.., at)| *at).next()
@@ -274,7 +275,7 @@ impl WriteStopwatch {
     /// The response to the request is ready; returns the times of the stages.
     pub fn finish(&self, operation: &'static str, failed: bool) -> StageTimes {
         self.lap(WriteStage::PeerResponse);
-        let (end, times) = *lock(&self.laps);
+        let (end, times) = *self.laps.lock();
         self.emit(|trace| TraceSpan {
             span_id: trace.request.span_id,
             parent_id: self.parent_id,
@@ -299,7 +300,7 @@ impl WriteStopwatch {
 
     /// The write was applied as the entry at `index`, which ends all stages after the queue.
     pub(crate) fn applied(&self, index: u64) {
-        let sent = lock(&self.laps).0;
+        let sent = self.laps.lock().0;
         let time_of = |milestone| self.recorder.time_of(milestone, index, sent);
         let committed = time_of(LogTraceEvent::Committed).unwrap_or_else(Instant::now);
         self.add(
@@ -315,14 +316,14 @@ impl WriteStopwatch {
 
     /// Counts the time up to `end` for `stage`; returns when that time began.
     fn add(&self, stage: WriteStage, end: Instant) -> Instant {
-        let (last, times) = &mut *lock(&self.laps);
+        let (last, times) = &mut *self.laps.lock();
         times[stage as usize] += end.since(*last);
         std::mem::replace(last, end)
     }
 
     fn emit(&self, span: impl FnOnce(&WriteTrace) -> TraceSpan) {
         if let Some(trace) = &self.trace {
-            lock(&self.recorder.recorded).keep([span(trace)]);
+            self.recorder.recorded.lock().keep([span(trace)]);
         }
     }
 }
@@ -331,10 +332,6 @@ impl Drop for WriteStopwatch {
     fn drop(&mut self) {
         self.recorder.interested.fetch_sub(1, Relaxed);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -3,15 +3,13 @@
 //!
 //! It compares one reading a second with the one before, so it misses what lasts less.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use mainstay_api::Alert;
 use mainstay_consensus::{Consensus, ReadOnlyReason};
 use mainstay_http::AppState;
 use mainstay_world::{History, wall_clock_ms};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::format::label;
@@ -75,7 +73,7 @@ impl Journal {
     /// Takes a reading; called once a second.
     pub(super) fn poll(&self, consensus: &Consensus, node: &AppState) {
         let status = consensus.status();
-        let (last, readings) = &mut *self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let (last, readings) = &mut *self.last.lock();
         // A node that is still joining or replaying its log sees changes of long ago.
         let is_member = status.leader.is_some() && status.members.contains_key(&status.node_id);
         if last.is_none() && !is_member {

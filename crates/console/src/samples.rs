@@ -4,16 +4,12 @@
 //! worst phi of every five seconds. Samples are kept in the node's history. They cause one write a
 //! minute at most, and none while the node is idle.
 
-use std::{
-    collections::BTreeMap,
-    mem,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
 use mainstay_consensus::{Consensus, Level};
 use mainstay_monitoring::{RequestCounters, RequestTotals};
 use mainstay_world::{History, wall_clock_ms, whole_ms};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The kind of records in the node's history: a time in milliseconds since 1970, and a sample.
@@ -82,7 +78,7 @@ impl ChartSamples {
 
     /// Takes a reading of the node; called once a second.
     pub(crate) fn poll(&self, consensus: &Consensus, requests: &RequestCounters) {
-        let mut sampler = self.sampler.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sampler = self.sampler.lock();
         if let Some(detection) = consensus.detection() {
             // A peer that was never heard has no phi, even when it has failed.
             let phi = detection.peers.iter().filter_map(|peer| match peer.level {

@@ -43,10 +43,7 @@ mod shared_store_proof;
 mod succession;
 mod witness_client;
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use mainstay_client::Credentials;
 use mainstay_consensus::{
@@ -59,6 +56,7 @@ use mainstay_kv::{
 use mainstay_roles::{Obstacle, Phase, SiteReport};
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Buggify, Instant, Net};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tracing::info;
 
@@ -269,7 +267,7 @@ impl Sites {
     }
 
     fn witness_in_use(&self, endpoints: &[String]) -> Arc<WitnessClient> {
-        let mut client = self.witness.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut client = self.witness.lock();
         client.take_if(|client| client.endpoints() != endpoints);
         Arc::clone(client.get_or_insert_with(|| Arc::new(self.witness_at(endpoints))))
     }

@@ -3,15 +3,12 @@
 //! A job belongs to the node that started it, and its id names that node. Nothing here survives a
 //! restart. One job runs at a time, because each may need as much memory as the store.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
 use http::StatusCode;
 use mainstay_api::{Job, JobProgress, JobState};
 use mainstay_world::{timeout, wall_clock_ms};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::problem::Problem;
@@ -49,12 +46,12 @@ pub(crate) enum JobError {
 impl JobTable {
     /// Fails if a job is running.
     pub(crate) fn check_is_idle(&self) -> Result<(), Problem> {
-        check_is_idle(&self.entries())
+        check_is_idle(&self.0.lock())
     }
 
     /// Adds `job` as the running one.
     pub(crate) fn add(&self, mut job: Job) -> Result<(JobEntry, RunningJob), Problem> {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         check_is_idle(&entries)?;
         (job.state, job.started_ms) = (JobState::Running, wall_clock_ms());
         let ((publisher, report), (cancel, cancelled)) =
@@ -66,21 +63,17 @@ impl JobTable {
     }
 
     pub(crate) fn find(&self, id: &str) -> Option<JobEntry> {
-        self.entries().iter().find(|entry| entry.report.borrow().id == id).cloned()
+        self.0.lock().iter().find(|entry| entry.report.borrow().id == id).cloned()
     }
 
     /// All jobs, the newest first.
     pub(crate) fn list(&self) -> Vec<Job> {
-        self.entries().iter().map(JobEntry::report).collect()
+        self.0.lock().iter().map(JobEntry::report).collect()
     }
 
     /// Tells the running job to stop, because the node does.
     pub(crate) fn stop(&self) {
-        self.entries().iter().for_each(|entry| entry.cancel("its node is stopping"));
-    }
-
-    fn entries(&self) -> MutexGuard<'_, VecDeque<JobEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().iter().for_each(|entry| entry.cancel("its node is stopping"));
     }
 }
 

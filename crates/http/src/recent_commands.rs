@@ -4,11 +4,7 @@
 //! ran it does: a retry waits for the first copy, and gets its response. A command that failed is
 //! forgotten, so that its retry runs again. Nothing here survives a restart.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -21,6 +17,7 @@ use http_body_util::BodyExt as _;
 use mainstay_kv::Origin;
 use mainstay_service::{Priority, RequestId};
 use mainstay_world::Instant;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
@@ -90,7 +87,7 @@ impl RecentCommands {
         id: RequestId,
     ) -> (watch::Receiver<Finished>, Option<watch::Sender<Finished>>) {
         let ttl = Duration::from_millis(self.state.service.settings().idempotency_ttl_ms);
-        let mut commands = self.commands.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut commands = self.commands.lock();
         commands.retain(|command| command.began.elapsed() < ttl && !command.has_failed());
         if let Some(known) = commands.iter().find(|command| command.id == id) {
             return (known.response.clone(), None);

@@ -4,7 +4,7 @@
 //! needed, and the others until the term or the site changes.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -13,6 +13,7 @@ use mainstay_consensus::{AppliedPosition, Consensus};
 use mainstay_kv::Site;
 use mainstay_service::Freshness;
 use mainstay_world::whole_ms;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 const CLUSTER_ID: HeaderName = HeaderName::from_static("mainstay-cluster-id");
@@ -57,7 +58,7 @@ impl ResponseHeaders {
     pub(crate) fn at(&self, revision: u64) -> HeaderMap {
         // Cloning a cached map would give one without spare capacity, which then grows twice.
         let mut headers = HeaderMap::with_capacity(ROOM);
-        let mut formatted = self.formatted();
+        let mut formatted = self.formatted.lock();
         headers.insert(DATE, formatted.date());
         let CachedHeaders { identity, revision: last, .. } = self.current(&mut formatted);
         headers.extend(identity.iter().cloned());
@@ -94,11 +95,7 @@ impl ResponseHeaders {
 
     /// The date header.
     pub(crate) fn date(&self) -> HeaderValue {
-        self.formatted().date()
-    }
-
-    fn formatted(&self) -> MutexGuard<'_, CachedHeaders> {
-        self.formatted.lock().unwrap_or_else(PoisonError::into_inner)
+        self.formatted.lock().date()
     }
 
     /// Updates the cached headers to the present term and epoch.

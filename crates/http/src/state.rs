@@ -1,7 +1,7 @@
 //! The parts of a running node, as its routes and its background tasks see them.
 
 use std::sync::{
-    Arc, Mutex,
+    Arc,
     atomic::{AtomicBool, Ordering},
 };
 
@@ -13,6 +13,7 @@ use mainstay_repair::Repairs;
 use mainstay_service::{
     Access, Authorized, Denied, Identity, RequestContext, Service, request_limits::BodyBudget,
 };
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::{

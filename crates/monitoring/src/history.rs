@@ -12,18 +12,13 @@ mod records_file;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    collections::BTreeSet,
-    io, mem,
-    path::Path,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, io, mem, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_world::{
     History, HistoryRecord, spawn_critical_thread, spawn_restarted_thread, timeout,
 };
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, oneshot};
 use tracing::{info, warn};
 
@@ -101,7 +96,7 @@ async fn start(path: &Path, shared: &Arc<WriterShared>) -> io::Result<()> {
     spawn_critical_thread("history-load", move || drop(sender.send(HistoryDirectory::load(path))))?;
     let loaded = timeout(LOAD_MAX, loaded).await.or(Err(io::ErrorKind::TimedOut))?;
     let (mut directory, kinds) = loaded.map_err(io::Error::other)??;
-    shared.state().kinds = kinds;
+    shared.state.lock().kinds = kinds;
     let shared = Arc::clone(shared);
     spawn_restarted_thread("history", move || write_until_closed(&mut directory, &shared))
 }
@@ -109,7 +104,7 @@ async fn start(path: &Path, shared: &Arc<WriterShared>) -> io::Result<()> {
 fn write_until_closed(directory: &mut HistoryDirectory, shared: &WriterShared) {
     let mut is_failing = false;
     while let Some(is_last) = shared.next_write(is_failing) {
-        let written = directory.write(|stored| stored.missing(&shared.state().kinds));
+        let written = directory.write(|stored| stored.missing(&shared.state.lock().kinds));
         match &written {
             Ok(()) if is_failing => info!("the history is complete on disk again"),
             Err(error) if !is_failing => {
@@ -126,7 +121,7 @@ fn write_until_closed(directory: &mut HistoryDirectory, shared: &WriterShared) {
             let is_same_flood = state.unwritten_kinds.is_subset(&state.last_written_kinds);
             !state.is_closed && (is_failing || is_same_flood)
         };
-        drop(shared.changed.wait_timeout_while(shared.state(), pause, goes_on));
+        shared.changed.wait_while_for(&mut shared.state.lock(), goes_on, pause);
     }
     directory.close();
     shared.ended.notify_one();
@@ -139,8 +134,8 @@ impl WriterShared {
         let is_idle = |state: &mut WriterState| {
             !is_retry && state.unwritten_kinds.is_empty() && !state.is_closed
         };
-        let state = self.changed.wait_while(self.state(), is_idle);
-        let mut state = state.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
+        self.changed.wait_while(&mut state, is_idle);
         state.last_written_kinds = mem::take(&mut state.unwritten_kinds);
         let has_deferred = mem::take(&mut state.has_deferred) && state.is_used;
         let is_due = is_retry || !state.last_written_kinds.is_empty() || has_deferred;
@@ -148,32 +143,28 @@ impl WriterShared {
     }
 
     fn close(&self) {
-        self.state().is_closed = true;
+        self.state.lock().is_closed = true;
         self.changed.notify_one();
-    }
-
-    fn state(&self) -> MutexGuard<'_, WriterState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl History for SledHistory {
     fn append(&self, kind: &'static str, record: Bytes, keep: usize) {
         self.append_deferred(kind, record, keep);
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         state.unwritten_kinds.insert(kind);
         state.is_used = true;
         self.shared.changed.notify_one();
     }
 
     fn append_deferred(&self, kind: &'static str, record: Bytes, keep: usize) {
-        let mut state = self.shared.state();
+        let mut state = self.shared.state.lock();
         state.kinds.entry(kind.to_owned()).or_default().append(record, keep);
         state.has_deferred = true;
     }
 
     fn newest(&self, kind: &'static str, limit: usize) -> Vec<HistoryRecord> {
-        self.shared.state().kinds.get(kind).map(|kind| kind.newest(limit)).unwrap_or_default()
+        self.shared.state.lock().kinds.get(kind).map(|kind| kind.newest(limit)).unwrap_or_default()
     }
 }
 

@@ -9,7 +9,7 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -20,6 +20,7 @@ use mainstay_etcd::EtcdApi;
 use mainstay_repair::Repairs;
 use mainstay_service::Service;
 use mainstay_world::{Buggify, History, TaskSupervisor, World, task_supervisor, wall_clock_ms};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     alerts::{
@@ -179,7 +180,7 @@ impl Reliability {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, MonitorState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

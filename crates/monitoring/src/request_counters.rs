@@ -6,13 +6,14 @@ use std::{
     array,
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use http::{Method, Response};
+use parking_lot::Mutex;
 
 use self::traffic::ClientTraffic;
 
@@ -115,12 +116,12 @@ impl RequestCounters {
     /// The counters of the route with this label. They are kept for ever, so a label must never
     /// come from a request.
     pub fn route(&self, label: String) -> Arc<RouteCounts> {
-        let mut routes = self.routes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut routes = self.routes.lock();
         Arc::clone(routes.entry(label).or_default())
     }
 
     fn routes(&self) -> BTreeMap<String, Arc<RouteCounts>> {
-        self.routes.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.routes.lock().clone()
     }
 
     /// The number of served requests by route, method and status, without zeros.

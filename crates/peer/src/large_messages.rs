@@ -4,14 +4,12 @@
 //! carries a large message. So a test sends one each way, on a connection of its own, and is repeated
 //! until one passes. No test runs unless a connection has fallen silent.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_replica::versions::LINK_TESTS_SINCE;
 use mainstay_world::{self as world, Instant};
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::{
@@ -54,17 +52,17 @@ impl LargeMessageTest {
 
     /// `None` unless the last test has failed.
     pub fn loss(&self) -> Option<LargeMessageLoss> {
-        lock(&self.state).loss
+        self.state.lock().loss
     }
 
     /// Whether a test is under way, or has to be repeated because it has failed.
     pub(crate) fn is_in_doubt(&self) -> bool {
-        lock(&self.state).is_running
+        self.state.lock().is_running
     }
 
     /// Starts the tests, unless they are running. `control` is the link's channel for small calls.
     pub(crate) fn start(&self, control: RpcChannel) {
-        if std::mem::replace(&mut lock(&self.state).is_running, true) {
+        if std::mem::replace(&mut self.state.lock().is_running, true) {
             return;
         }
         let (dialer, state) = (self.dialer.clone(), Arc::downgrade(&self.state));
@@ -74,7 +72,7 @@ impl LargeMessageTest {
                 let outcome = test(&dialer, &control).await;
                 // The link is gone if its member has moved or was removed.
                 let Some(state) = state.upgrade() else { return };
-                if !lock(&state).record(&dialer, began, outcome) {
+                if !state.lock().record(&dialer, began, outcome) {
                     return;
                 }
                 world::sleep(PAUSE).await;
@@ -154,8 +152,4 @@ async fn test(dialer: &Dialer, control: &RpcChannel) -> Outcome {
         Ok(_small_call_failed) => Outcome::Inconclusive,
         Err(outcome) => outcome,
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -10,7 +10,7 @@ mod quality;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -21,6 +21,7 @@ use mainstay_replica::{
     versions::{LINK_TESTS_SINCE, PeerVersionTable},
 };
 use mainstay_world::{self as world, Instant, Net};
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, watch};
 
 use self::{crash_evidence::IncomingConnections, quality::LinkQuality};
@@ -158,23 +159,24 @@ impl Link {
         let round_trip = sent_at.elapsed();
         self.round_trips.record(round_trip);
         self.round_trip_samples.record(round_trip);
-        self.quality().record_response(sent_at + round_trip, round_trip);
-        *self.lock() = LastHeartbeat { sent_at: Some(sent_at), round_trip, pong: Some(pong) };
+        self.quality.lock().record_response(sent_at + round_trip, round_trip);
+        *self.last_heartbeat.lock() =
+            LastHeartbeat { sent_at: Some(sent_at), round_trip, pong: Some(pong) };
     }
 
     /// Records a heartbeat that got no response.
     pub fn record_failure(&self) {
-        self.quality().record_failure();
+        self.quality.lock().record_failure();
     }
 
     /// Whether the peer responds, but heartbeats were lost or held up in the last seconds.
     pub fn is_lossy(&self) -> bool {
-        self.quality().is_lossy(Instant::now()) && self.is_healthy()
+        self.quality.lock().is_lossy(Instant::now()) && self.is_healthy()
     }
 
     /// Whether the peer does not respond, and the link was lossy when it last did.
     pub fn was_lossy_before_silence(&self) -> bool {
-        !self.is_healthy() && self.quality().was_lossy_at_last_response()
+        !self.is_healthy() && self.quality.lock().was_lossy_at_last_response()
     }
 
     /// Whether the peer's port has refused the last attempt to connect.
@@ -189,7 +191,7 @@ impl Link {
 
     /// The newest response to a heartbeat.
     pub fn last_heartbeat(&self) -> LastHeartbeat {
-        *self.lock()
+        *self.last_heartbeat.lock()
     }
 
     /// The newest response to a heartbeat, if it is recent.
@@ -228,14 +230,6 @@ impl Link {
     /// Whether a failed proof was recorded since the last call.
     pub fn take_failed_proof(&self) -> bool {
         self.has_failed_proof.swap(false, Ordering::Relaxed)
-    }
-
-    fn quality(&self) -> MutexGuard<'_, LinkQuality> {
-        self.quality.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LastHeartbeat> {
-        self.last_heartbeat.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -303,13 +297,13 @@ impl PeerLinks {
     /// returned value is dropped.
     pub fn snapshot_begins(&self, peer: u64, last: u64) -> SnapshotTransferGuard {
         let in_flight = SnapshotTransferGuard { snapshots: Arc::clone(&self.snapshots), peer };
-        in_flight.lock().insert(peer, last);
+        in_flight.snapshots.lock().insert(peer, last);
         in_flight
     }
 
     /// The last entries of the snapshots that are being sent.
     pub fn snapshots_in_flight(&self) -> Vec<u64> {
-        let snapshots = self.snapshots.lock().unwrap_or_else(PoisonError::into_inner);
+        let snapshots = self.snapshots.lock();
         snapshots.values().copied().collect()
     }
 
@@ -395,7 +389,7 @@ impl PeerLinks {
     pub fn to(self: &Arc<Self>, node_id: u64, record: &MemberRecord) -> PeerLink {
         let moved = self.local_identity.moved.new_address(node_id, &record.peer_address);
         let wanted = moved.as_ref().unwrap_or(&record.peer_address);
-        let mut links = self.lock();
+        let mut links = self.links.lock();
         let link = match links.get(&node_id) {
             Some(known) if known.wanted == *wanted => return known.link.clone(),
             Some(known) => known.link.clone(),
@@ -434,7 +428,7 @@ impl PeerLinks {
     /// Gives the member a link with `dialer`, if that has another address than its present one.
     /// Returns false, and changes nothing, if the member is no longer meant to be at `wanted`.
     fn relink(&self, node_id: u64, wanted: &str, dialer: Option<&Dialer>) -> bool {
-        let mut links = self.lock();
+        let mut links = self.links.lock();
         let Some(known) = links.get_mut(&node_id).filter(|known| known.wanted == wanted) else {
             return false;
         };
@@ -446,14 +440,14 @@ impl PeerLinks {
 
     /// The links that do not have the address of their member yet.
     pub fn at_former_addresses(&self) -> Vec<PeerLink> {
-        let links = self.lock();
+        let links = self.links.lock();
         let former = links.values().filter(|known| known.link.address != known.wanted);
         former.map(|known| known.link.clone()).collect()
     }
 
     /// An existing link.
     pub fn find(&self, node_id: u64) -> Option<PeerLink> {
-        self.lock().get(&node_id).map(|known| known.link.clone())
+        self.links.lock().get(&node_id).map(|known| known.link.clone())
     }
 
     /// Whether there is a link to the node and it responded recently.
@@ -463,17 +457,13 @@ impl PeerLinks {
 
     /// All links.
     pub fn all(&self) -> Vec<PeerLink> {
-        self.lock().values().map(|known| known.link.clone()).collect()
+        self.links.lock().values().map(|known| known.link.clone()).collect()
     }
 
     /// Drops the links of nodes that are no longer members.
     pub fn retain(&self, is_member: impl Fn(u64) -> bool) {
         self.traffic.retain(&is_member);
-        self.lock().retain(|node_id, _link| is_member(*node_id));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, MemberLink>> {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.links.lock().retain(|node_id, _link| is_member(*node_id));
     }
 }
 
@@ -483,14 +473,8 @@ pub struct SnapshotTransferGuard {
     peer: u64,
 }
 
-impl SnapshotTransferGuard {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, u64>> {
-        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Drop for SnapshotTransferGuard {
     fn drop(&mut self) {
-        self.lock().remove(&self.peer);
+        self.snapshots.lock().remove(&self.peer);
     }
 }

@@ -4,13 +4,11 @@
 //! seen in heartbeats, too: each says for how long its sender's oldest sync has been under way. So
 //! measuring takes no message of its own, and works with peers of every release.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use mainstay_resilience::LatencyEstimate;
 use mainstay_world::Instant;
+use parking_lot::Mutex;
 
 use crate::timeouts::Timeouts;
 
@@ -67,10 +65,6 @@ impl SyncTimes {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl OwnTimes {
     pub(crate) fn new(floors: Timeouts) -> Self {
         Self { floors, disk: Arc::default() }
@@ -78,12 +72,12 @@ impl OwnTimes {
 
     /// Records the state of this node's disk, once for each heartbeat.
     pub fn observe_disk(&self, oldest_sync: Duration, last_index: u64) {
-        lock(&self.disk).observe(oldest_sync, last_index);
+        self.disk.lock().observe(oldest_sync, last_index);
     }
 
     /// The usual time of recent syncs.
     pub fn sync(&self) -> Option<Duration> {
-        let disk = lock(&self.disk);
+        let disk = self.disk.lock();
         disk.estimate
             .mean()
             .filter(|_| disk.sampled_at.is_some_and(|at| at.elapsed() < SYNC_SHOWN_FOR))
@@ -91,7 +85,7 @@ impl OwnTimes {
 
     /// The times of steps that need no peer.
     pub fn timeouts(&self) -> Timeouts {
-        let syncs = lock(&self.disk).estimate;
+        let syncs = self.disk.lock().estimate;
         let times = self.floors.measured(Duration::ZERO, syncs.upper_bound());
         times.with_usual_sync(syncs.mean().unwrap_or_default())
     }
@@ -104,34 +98,34 @@ impl OwnTimes {
 
 impl LinkTimes {
     pub(crate) fn record_round_trip(&self, took: Duration) {
-        lock(&self.measured).round_trip.record(took);
+        self.measured.lock().round_trip.record(took);
     }
 
     /// Records the state of the peer's disk, once for each heartbeat.
     pub fn observe_disk(&self, oldest_sync: Duration, last_index: u64) {
-        lock(&self.measured).disk.observe(oldest_sync, last_index);
+        self.measured.lock().disk.observe(oldest_sync, last_index);
     }
 
     /// Records whether an append got its response or was given up.
     pub fn record_append(&self, has_response: bool) {
-        let missed = &mut lock(&self.measured).missed_appends;
+        let missed = &mut self.measured.lock().missed_appends;
         *missed = if has_response { 0 } else { APPEND_DOUBLINGS_MAX.min(*missed + 1) };
     }
 
     /// The usual round trip; `None` before the first.
     pub fn round_trip(&self) -> Option<Duration> {
-        lock(&self.measured).round_trip.mean()
+        self.measured.lock().round_trip.mean()
     }
 
     /// The usual time of the peer's syncs, as far as any was seen.
     pub fn sync(&self) -> Duration {
-        lock(&self.measured).disk.estimate.mean().unwrap_or_default()
+        self.measured.lock().disk.estimate.mean().unwrap_or_default()
     }
 
     /// The times of steps between this node and the peer, on the slower of their disks.
     pub fn timeouts(&self) -> Timeouts {
-        let own_syncs = lock(&self.own.disk).estimate;
-        let measured = lock(&self.measured);
+        let own_syncs = self.own.disk.lock().estimate;
+        let measured = self.measured.lock();
         let peer_syncs = measured.disk.estimate;
         let sync = peer_syncs.upper_bound().max(own_syncs.upper_bound());
         let usual_sync = peer_syncs.mean().max(own_syncs.mean()).unwrap_or_default();
@@ -144,7 +138,7 @@ impl LinkTimes {
     /// How long the log connection may be silent while a response is due.
     pub fn append_timeout(&self) -> Duration {
         let floor = self.timeouts().append();
-        floor * (1 << lock(&self.measured).missed_appends)
+        floor * (1 << self.measured.lock().missed_appends)
     }
 }
 

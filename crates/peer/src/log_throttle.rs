@@ -1,12 +1,9 @@
 //! Limits how often the same message about a peer is logged.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use mainstay_world::Instant;
+use parking_lot::Mutex;
 
 /// The interval at which the same message about the same node is logged.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -21,7 +18,7 @@ pub struct LogThrottle(Mutex<BTreeMap<(u64, String), Instant>>);
 impl LogThrottle {
     /// Whether `text` about `node` should be logged; then it counts as logged.
     pub fn should_log(&self, node: u64, text: String) -> bool {
-        let mut logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.0.lock();
         let key = (node, text);
         if logged.get(&key).is_some_and(|at| at.elapsed() < INTERVAL) {
             return false;

@@ -1,10 +1,8 @@
 //! Durations that wait for a task which collects them every few seconds.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
+
+use parking_lot::Mutex;
 
 /// The number of durations that are kept; older ones are dropped.
 const SAMPLES_MAX: usize = 256;
@@ -16,7 +14,7 @@ pub struct SampleBuffer(Mutex<VecDeque<Duration>>);
 impl SampleBuffer {
     /// Adds a sample.
     pub fn record(&self, sample: Duration) {
-        let mut samples = self.lock();
+        let mut samples = self.0.lock();
         if samples.len() == SAMPLES_MAX {
             samples.pop_front();
         }
@@ -25,10 +23,6 @@ impl SampleBuffer {
 
     /// Removes and returns the samples.
     pub fn take(&self) -> Vec<Duration> {
-        self.lock().drain(..).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<Duration>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().drain(..).collect()
     }
 }

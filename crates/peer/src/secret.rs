@@ -6,12 +6,13 @@
 
 use std::{
     fmt, io,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use hmac::{Hmac, Mac};
 use mainstay_storage::{Identity, PeerSecret};
 use mainstay_world::{Disk, ErrorClass};
+use parking_lot::Mutex;
 use sha2::Sha256;
 use tokio::sync::Mutex as AsyncMutex;
 use tracing::warn;
@@ -45,7 +46,7 @@ impl ClusterSecret {
     /// Reads the record from the data directory, in which changes are stored from now on.
     pub async fn open(&self, disk: &Arc<dyn Disk>, identity: Identity) -> io::Result<()> {
         let record = PeerSecret::load(disk, &identity).await?;
-        *self.record() = record.unwrap_or_default();
+        *self.0.record.lock() = record.unwrap_or_default();
         // A node enters a cluster once.
         let _first = self.0.location.set((Arc::clone(disk), identity));
         Ok(())
@@ -53,12 +54,12 @@ impl ClusterSecret {
 
     /// Whether every member has to prove that it knows the secret.
     pub fn is_in_force(&self) -> bool {
-        self.record().in_force
+        self.0.record.lock().in_force
     }
 
     /// The secret that this node accepted, with the term of the leader that proposed it.
     pub fn accepted(&self) -> Option<(u64, SecretBytes)> {
-        self.record().accepted.map(|(term, secret)| (term, SecretBytes(secret)))
+        self.0.record.lock().accepted.map(|(term, secret)| (term, SecretBytes(secret)))
     }
 
     /// The proof of knowing the secret, for one `challenge`; `None` if this node does not.
@@ -90,7 +91,7 @@ impl ClusterSecret {
     /// Whether the file does not have what was stored in it.
     pub async fn is_file_damaged(&self) -> bool {
         let _guard = self.0.write_lock.lock().await;
-        let record = *self.record();
+        let record = *self.0.record.lock();
         let Some((disk, identity)) = self.0.location.get().filter(|_| record.in_force) else {
             return false;
         };
@@ -111,13 +112,13 @@ impl ClusterSecret {
     pub async fn rewrite_file(&self) -> io::Result<()> {
         let _guard = self.0.write_lock.lock().await;
         let (disk, identity) = self.0.location.get().ok_or(io::ErrorKind::NotFound)?;
-        let record = *self.record();
+        let record = *self.0.record.lock();
         record.save(disk, identity).await
     }
 
     async fn change<T>(&self, change: impl FnOnce(&mut PeerSecret) -> T) -> io::Result<T> {
         let _guard = self.0.write_lock.lock().await;
-        let before = *self.record();
+        let before = *self.0.record.lock();
         let mut record = before;
         let outcome = change(&mut record);
         let is_kept = record.in_force && record.accepted == before.accepted;
@@ -125,13 +126,9 @@ impl ClusterSecret {
         if record != before {
             let location = self.0.location.get().ok_or(io::ErrorKind::NotFound)?;
             record.save(&location.0, &location.1).await?;
-            *self.record() = record;
+            *self.0.record.lock() = record;
         }
         Ok(outcome)
-    }
-
-    fn record(&self) -> MutexGuard<'_, PeerSecret> {
-        self.0.record.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -194,7 +191,7 @@ mod tests {
 
     fn knowing(byte: u8) -> ClusterSecret {
         let known = ClusterSecret::default();
-        known.record().accepted = Some((1, secret(byte).0));
+        known.0.record.lock().accepted = Some((1, secret(byte).0));
         known
     }
 

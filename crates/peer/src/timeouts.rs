@@ -6,11 +6,9 @@
 //!
 //! Pure: `link_times` supplies the measurements.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
 
 /// The longest wait for a peer that is not known to be dead: for a connection, and for a response.
 pub const RESPONSE_MAX: Duration = Duration::from_secs(10);
@@ -72,12 +70,12 @@ impl SharedTimeouts {
 
     /// The present times.
     pub fn get(&self) -> Timeouts {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     /// Replaces the times.
     pub fn set(&self, timeouts: Timeouts) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = timeouts;
+        *self.0.lock() = timeouts;
     }
 }
 

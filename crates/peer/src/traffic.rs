@@ -3,10 +3,12 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
+
+use parking_lot::Mutex;
 
 /// The number of members that are counted; a cluster has far fewer.
 const MEMBERS_MAX: usize = 64;
@@ -35,7 +37,7 @@ impl PeerTrafficCounters {
     /// The counters of a member. Beyond `MEMBERS_MAX` members, new ones get counters that are not
     /// reported.
     pub fn of(&self, node_id: u64) -> Arc<PeerTraffic> {
-        let mut members = self.lock();
+        let mut members = self.0.lock();
         if members.len() >= MEMBERS_MAX && !members.contains_key(&node_id) {
             return Arc::default();
         }
@@ -44,7 +46,7 @@ impl PeerTrafficCounters {
 
     /// Forgets nodes that are no longer members.
     pub fn retain(&self, is_member: impl Fn(u64) -> bool) {
-        self.lock().retain(|node_id, _traffic| is_member(*node_id));
+        self.0.lock().retain(|node_id, _traffic| is_member(*node_id));
     }
 
     /// The bytes so far, by member.
@@ -56,11 +58,7 @@ impl PeerTrafficCounters {
             };
             (*node_id, bytes)
         };
-        self.lock().iter().map(bytes).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<PeerTraffic>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().iter().map(bytes).collect()
     }
 }
 

@@ -11,10 +11,12 @@
 use std::{
     collections::VecDeque,
     io::{self, ErrorKind, Write},
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     thread,
     time::Duration,
 };
+
+use parking_lot::{Condvar, Mutex};
 
 /// The size limit of the queue: enough for some thousand lines.
 const QUEUE_BYTES_MAX: usize = 1024 * 1024;
@@ -73,15 +75,15 @@ impl BackgroundWriter {
 
     /// Waits until all queued lines were written, for at most a second.
     pub fn finish(&self) {
-        let mut queue = self.queue();
+        let mut queue = self.shared.queue.lock();
         queue.is_finishing = true;
         self.shared.changed.notify_all();
         let is_busy = |queue: &mut LogLineQueue| !queue.is_idle;
-        let _in_time = self.shared.changed.wait_timeout_while(queue, FINISH_MAX, is_busy);
+        self.shared.changed.wait_while_for(&mut queue, is_busy, FINISH_MAX);
     }
 
     fn push(&self, line: Box<[u8]>) {
-        let mut queue = self.queue();
+        let mut queue = self.shared.queue.lock();
         if queue.bytes + line.len() > QUEUE_BYTES_MAX {
             queue.lost += 1;
             return;
@@ -97,7 +99,7 @@ impl BackgroundWriter {
             let line = self.next_line();
             self.write(&mut target, &line);
             let lost = {
-                let mut queue = self.queue();
+                let mut queue = self.shared.queue.lock();
                 // The report of the dropped lines needs space in the queue as well.
                 let has_room = queue.bytes <= QUEUE_BYTES_MAX / 2;
                 if has_room { std::mem::take(&mut queue.lost) } else { 0 }
@@ -109,7 +111,7 @@ impl BackgroundWriter {
     }
 
     fn next_line(&self) -> Box<[u8]> {
-        let mut queue = self.queue();
+        let mut queue = self.shared.queue.lock();
         loop {
             if let Some(line) = queue.lines.pop_front() {
                 queue.bytes -= line.len();
@@ -117,7 +119,7 @@ impl BackgroundWriter {
             }
             queue.is_idle = true;
             self.shared.changed.notify_all();
-            queue = self.shared.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            self.shared.changed.wait(&mut queue);
         }
     }
 
@@ -129,20 +131,15 @@ impl BackgroundWriter {
                 Ok(len) if len > 0 => line = &line[len..],
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Ok(_) | Err(_) => {
-                    let queue = self.queue();
+                    let mut queue = self.shared.queue.lock();
                     let goes_on = |queue: &mut LogLineQueue| !queue.is_finishing;
-                    let waited =
-                        self.shared.changed.wait_timeout_while(queue, RETRY_PAUSE, goes_on);
-                    if waited.unwrap_or_else(PoisonError::into_inner).0.is_finishing {
+                    self.shared.changed.wait_while_for(&mut queue, goes_on, RETRY_PAUSE);
+                    if queue.is_finishing {
                         return;
                     }
                 }
             }
         }
-    }
-
-    fn queue(&self) -> MutexGuard<'_, LogLineQueue> {
-        self.shared.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -232,6 +229,6 @@ mod tests {
         drop(answer);
         writer.line("nobody reads this");
         writer.finish();
-        assert!(writer.queue().is_idle);
+        assert!(writer.shared.queue.lock().is_idle);
     }
 }

@@ -3,14 +3,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 
 use mainstay_replica::damage::Damage;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 /// The pace of the scrub in the background.
@@ -110,12 +108,12 @@ impl ScrubState {
 
     /// Keeps `pass` as the last sound one over `part`.
     pub(crate) fn note_verified(&self, part: ScrubPart, pass: ScrubPass) {
-        self.lock().insert(part, pass);
+        self.verified.lock().insert(part, pass);
     }
 
     /// The last sound pass over each part.
     pub(crate) fn verified(&self) -> BTreeMap<ScrubPart, ScrubPass> {
-        self.lock().clone()
+        self.verified.lock().clone()
     }
 
     /// Has all parts verified at full speed; `None` if no scrub runs.
@@ -126,9 +124,5 @@ impl ScrubState {
         let (reply, results) = oneshot::channel();
         self.requests.send(reply).await.ok()?;
         results.await.ok()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ScrubPart, ScrubPass>> {
-        self.verified.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

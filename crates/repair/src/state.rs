@@ -2,12 +2,13 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicUsize},
+    sync::{Arc, atomic::AtomicUsize},
     time::Duration,
 };
 
 use mainstay_peer::message::Application;
 use mainstay_world::{History, Instant};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
@@ -106,13 +107,13 @@ impl RepairState {
     }
 
     pub(crate) fn status(&self) -> RepairStatus {
-        self.lock().status.clone()
+        self.current.lock().status.clone()
     }
 
     /// Sets the status; returns whether it has changed.
     pub(crate) fn set_status(&self, phase: RepairPhase, text: &str) -> bool {
         let status = RepairStatus { phase, text: text.to_owned() };
-        std::mem::replace(&mut self.lock().status, status.clone()) != status
+        std::mem::replace(&mut self.current.lock().status, status.clone()) != status
     }
 
     /// Sets the status, and records it as an event unless it is unchanged.
@@ -128,24 +129,24 @@ impl RepairState {
     }
 
     pub(crate) fn hold_grant(&self) {
-        self.lock().grant_since = Some(Instant::now());
+        self.current.lock().grant_since = Some(Instant::now());
     }
 
     /// Ends the grant of this node.
     pub(crate) fn release_grant(&self) {
-        self.lock().grant_since = None;
+        self.current.lock().grant_since = None;
     }
 
     pub(crate) fn holds_grant(&self) -> bool {
-        self.lock().grant_since.is_some_and(|since| since.elapsed() < GRANT_TTL)
+        self.current.lock().grant_since.is_some_and(|since| since.elapsed() < GRANT_TTL)
     }
 
     pub(crate) fn note(&self, application: Application) {
-        self.lock().applications.insert(application, Instant::now());
+        self.current.lock().applications.insert(application, Instant::now());
     }
 
     pub(crate) fn withdraw(&self, application: Application) {
-        self.lock().applications.remove(&application);
+        self.current.lock().applications.remove(&application);
     }
 
     /// The members that may have a valid grant; `None` if this run is too young to know them.
@@ -155,16 +156,12 @@ impl RepairState {
     }
 
     pub(crate) fn applicants_within(&self, period: Duration) -> Vec<u64> {
-        let mut current = self.lock();
+        let mut current = self.current.lock();
         current.applications.retain(|_application, at| at.elapsed() < GRANT_TTL);
         let recent = current.applications.iter().filter(|(_application, at)| at.elapsed() < period);
         let mut members: Vec<u64> = recent.map(|(application, _at)| application.member).collect();
         members.dedup();
         members
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Current> {
-        self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -11,11 +11,12 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use mainstay_kv::{KeyRange, PartlyReadRevision, Store, StoredRevision};
 use mainstay_world::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::memory_limit::MemoryLimit;
@@ -127,7 +128,7 @@ impl ApplyFeed {
 
     /// Subscribes to applied positions, starting with the current one if anything was applied.
     pub fn follow(&self) -> FeedSubscription {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let subscriber = state.subscribe(false);
         // An empty store has a revision already, so 0 means that nothing was published.
         if state.newest.revision > 0 {
@@ -139,7 +140,7 @@ impl ApplyFeed {
     /// Subscribes to the changes of keys, too, from [`FeedSubscription::changes_from`] on. `store`
     /// is the one whose changes are published, locked.
     pub fn follow_changes(&self, store: &Store) -> FeedSubscription {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if !state.wants_changes() {
             state.restart(store.revision());
         }
@@ -148,13 +149,13 @@ impl ApplyFeed {
 
     /// Whether a subscriber wants changes.
     pub fn wants_changes(&self) -> bool {
-        self.state().wants_changes()
+        self.0.lock().wants_changes()
     }
 
     /// Collects some of the changes since the last batch, if a subscriber wants them; returns
     /// whether there are more.
     pub fn collect(&self, store: &Store) -> bool {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if state.next_revision > store.revision() || !state.wants_changes() {
             return false;
         }
@@ -176,7 +177,7 @@ impl ApplyFeed {
 
     /// Publishes a batch with the changes that were collected since the last one.
     pub fn publish(&self, batch: AppliedBatch) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         if batch.generation != state.newest.generation {
             state.restart(batch.revision);
         }
@@ -194,18 +195,14 @@ impl ApplyFeed {
             true
         });
     }
-
-    fn state(&self) -> MutexGuard<'_, FeedState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for ApplyFeed {
     fn drop(&mut self) {
         for queue in
-            self.state().subscribers.iter().filter_map(|subscriber| subscriber.queue.upgrade())
+            self.0.lock().subscribers.iter().filter_map(|subscriber| subscriber.queue.upgrade())
         {
-            queue.waiting().closed = true;
+            queue.waiting.lock().closed = true;
             queue.filled.notify_one();
         }
     }
@@ -231,7 +228,7 @@ impl FeedSubscription {
         Box::pin(async {
             loop {
                 {
-                    let waiting = self.queue.waiting();
+                    let waiting = self.queue.waiting.lock();
                     if !waiting.batches.is_empty() || waiting.closed {
                         return !waiting.batches.is_empty();
                     }
@@ -265,7 +262,7 @@ struct QueuedAppliedBatches {
 
 impl SubscriberQueue {
     fn push(&self, batch: AppliedBatch) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.changes_bytes += batch.changes_bytes();
         waiting.batches.push_back(batch);
         while waiting.batches.len() > 1
@@ -279,11 +276,7 @@ impl SubscriberQueue {
     }
 
     fn take(&self) -> Option<AppliedBatch> {
-        self.waiting().take()
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, QueuedAppliedBatches> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock().take()
     }
 }
 

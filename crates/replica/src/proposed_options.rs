@@ -4,12 +4,10 @@
 //! that a rule changes only when they agree, and so that leadership avoids a node that cannot follow
 //! the rules. `leadership::option_exchange` fetches them.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use mainstay_kv::{PairOptions, PairRules, SettingValues, Site};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The options of a node that the other voters know. They do not change while it runs.
@@ -68,22 +66,18 @@ pub struct PeerOptions(Mutex<BTreeMap<u64, (u64, Arc<ProposedOptions>)>>);
 impl PeerOptions {
     /// Notes the options of one run of `peer`.
     pub fn insert(&self, peer: u64, incarnation: u64, options: ProposedOptions) {
-        self.lock().insert(peer, (incarnation, Arc::new(options)));
+        self.0.lock().insert(peer, (incarnation, Arc::new(options)));
     }
 
     /// The options of a peer, unless they are not of this `incarnation`.
     pub fn of(&self, peer: u64, incarnation: u64) -> Option<Arc<ProposedOptions>> {
-        let all = self.lock();
+        let all = self.0.lock();
         all.get(&peer).filter(|known| known.0 == incarnation).map(|known| Arc::clone(&known.1))
     }
 
     /// Forgets the peers that are no members any more.
     pub fn retain(&self, is_member: impl Fn(u64) -> bool) {
-        self.lock().retain(|peer, _options| is_member(*peer));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (u64, Arc<ProposedOptions>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().retain(|peer, _options| is_member(*peer));
     }
 }
 

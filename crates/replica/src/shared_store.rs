@@ -8,7 +8,7 @@ use std::{
     collections::BTreeSet,
     io,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -17,6 +17,7 @@ use std::{
 use mainstay_kv::{
     HistoryIterator, Settings, Site, SnapshotIterator, Store, StoredValue, ValueBatch,
 };
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
 use crate::{
@@ -116,7 +117,7 @@ impl SharedStore {
 
     /// Provides the content of the stored snapshot, so that the start need not read it.
     pub fn preload(&self, store: Option<Box<Store>>) {
-        *self.inner.preloaded.lock().unwrap_or_else(PoisonError::into_inner) = store;
+        *self.inner.preloaded.lock() = store;
     }
 
     /// Notes by how many bytes compression has shortened an entry that is applied.
@@ -131,7 +132,7 @@ impl SharedStore {
 
     /// Takes what [`Self::preload`] has provided.
     pub fn take_preloaded(&self) -> Option<Box<Store>> {
-        self.inner.preloaded.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.inner.preloaded.lock().take()
     }
 
     /// Runs `read` on the store. Applying waits meanwhile, so keep it short.
@@ -287,7 +288,7 @@ impl SharedStore {
 
     /// The hashes after recent entries.
     pub fn hashes(&self) -> MutexGuard<'_, HashHistory> {
-        self.inner.hashes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.hashes.lock()
     }
 
     /// The number of batches that held the lock for too long.
@@ -308,19 +309,19 @@ impl SharedStore {
 
     /// Locks the store for reading.
     // A panic inside `apply` ends the state machine's task. Readers then see the state before the
-    // entry at worst, so a poisoned lock is used as it is.
+    // entry at worst, so the lock needs no poisoning.
     pub fn lock(&self) -> RwLockReadGuard<'_, Store> {
-        self.inner.store.read().unwrap_or_else(PoisonError::into_inner)
+        self.inner.store.read()
     }
 
     /// Locks the store for applying.
     pub fn lock_mut(&self) -> RwLockWriteGuard<'_, Store> {
-        self.inner.store.write().unwrap_or_else(PoisonError::into_inner)
+        self.inner.store.write()
     }
 
     /// Who wrote the recent revisions.
     pub fn authors(&self) -> MutexGuard<'_, RevisionAuthors> {
-        self.inner.authors.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.authors.lock()
     }
 
     /// The feed of applied entries.

@@ -14,12 +14,13 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use mainstay_kv::{Command, Envelope, SETTINGS_FORMAT, SiteCommand, Store};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// The peer protocols that this version supports.
@@ -225,49 +226,45 @@ struct PeerVersionState {
 impl PeerVersionTable {
     /// Records the versions of a peer after a successful handshake.
     pub fn note(&self, peer: u64, versions: PeerVersions) {
-        self.lock().versions.insert(peer, versions);
+        self.0.lock().versions.insert(peer, versions);
     }
 
     /// Records that the node at `address` was reached.
     pub fn clear(&self, address: &str) {
-        self.lock().incompatibilities.remove(address);
+        self.0.lock().incompatibilities.remove(address);
     }
 
     /// Records why the node at `address` cannot be connected to. Returns whether the reason is new.
     pub fn record_incompatibility(&self, address: &str, why: &Arc<str>) -> bool {
-        let before = self.lock().incompatibilities.insert(address.to_owned(), Arc::clone(why));
+        let before = self.0.lock().incompatibilities.insert(address.to_owned(), Arc::clone(why));
         before.as_ref() != Some(why)
     }
 
     /// The reason for some peer that cannot be connected to, if there is one.
     pub fn incompatibility(&self) -> Option<Arc<str>> {
-        self.lock().incompatibilities.values().next().cloned()
+        self.0.lock().incompatibilities.values().next().cloned()
     }
 
     /// Whether a peer speaks a protocol that came with `first` or later.
     pub fn speaks(&self, peer: u64, first: u16) -> bool {
-        self.lock().versions.get(&peer).is_some_and(|versions| versions.protocol >= first)
+        self.0.lock().versions.get(&peer).is_some_and(|versions| versions.protocol >= first)
     }
 
     /// The protocol that is used with a peer; 0 before the first handshake.
     pub fn protocol(&self, peer: u64) -> u16 {
-        self.lock().versions.get(&peer).map_or(0, |versions| versions.protocol)
+        self.0.lock().versions.get(&peer).map_or(0, |versions| versions.protocol)
     }
 
     /// The versions of every peer.
     pub fn all(&self) -> BTreeMap<u64, PeerVersions> {
-        self.lock().versions.clone()
+        self.0.lock().versions.clone()
     }
 
     /// Forgets peers that are no longer members, and their addresses.
     pub fn retain(&self, is_member: impl Fn(u64) -> bool, address: impl Fn(&str) -> bool) {
-        let mut announcements = self.lock();
+        let mut announcements = self.0.lock();
         announcements.versions.retain(|id, _versions| is_member(*id));
         announcements.incompatibilities.retain(|at, _why| address(at));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PeerVersionState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -26,11 +26,7 @@ pub(crate) mod stats;
 #[cfg(test)]
 mod tests;
 
-use std::{
-    num::NonZeroU32,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use bytesize::ByteSize;
 use mainstay_resilience::{
@@ -38,6 +34,7 @@ use mainstay_resilience::{
     rollout::Action,
 };
 use mainstay_world::{self as world, Buggify, Instant, planted};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::{
@@ -196,7 +193,7 @@ impl AdmissionController {
         request: &AdmissionRequest<'_>,
         permit: &mut AdmissionPermit<'a>,
     ) -> Result<Option<AdmissionWait>, ServiceError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_on = |mechanism| state.action(mechanism, request) == Action::Enforce;
         permit.is_urgent = request.is_urgent() && is_on(ProtectionMechanism::Lanes);
         planted!(self.buggify, OneLane, permit.is_urgent = false);
@@ -315,7 +312,7 @@ impl AdmissionController {
             AdmissionWait::Token(throttled) => {
                 self.await_token(throttled, request.cost, wait_max).await?;
                 permit.was_throttled = true;
-                self.join_queue(&mut self.state(), request, permit)?
+                self.join_queue(&mut self.state.lock(), request, permit)?
             }
             AdmissionWait::Slot(..) => Some(wait),
         };
@@ -355,7 +352,7 @@ impl AdmissionController {
     /// Puts checked settings in force. Requests that run or wait keep their slots.
     pub(crate) fn set_protection(&self, protection: Protection) {
         let memory_bytes_max = protection.memory_limit().0;
-        let mut state = self.state();
+        let mut state = self.state.lock();
         self.in_flight.set_memory_limit(
             memory_bytes_max.filter(|_| protection.is_on(ProtectionMechanism::Memory)),
         );
@@ -370,12 +367,12 @@ impl AdmissionController {
     }
 
     pub(crate) fn protection(&self) -> Protection {
-        self.state().protection.clone()
+        self.state.lock().protection.clone()
     }
 
     /// Records the periodic measurements: the memory of the process, and the delay of proposals.
     pub(crate) fn record_load(&self, sizes: MemorySample, queue_delay: Option<Duration>) {
-        let (mut state, now) = (self.state(), self.started.elapsed());
+        let (mut state, now) = (self.state.lock(), self.started.elapsed());
         let limit = state.memory_bytes_max;
         state.memory.measure(sizes, limit, now);
         let idle = (state.writes.used() == 0).then_some(Duration::ZERO);
@@ -390,7 +387,7 @@ impl AdmissionController {
 
     /// Why every write that adds data is refused for lack of memory now, if it is.
     pub(crate) fn memory_refusal(&self) -> Option<String> {
-        let state = self.state();
+        let state = self.state.lock();
         let is_enforced = state.protection.is_on(ProtectionMechanism::Memory);
         let max = state.memory_bytes_max.filter(|_max| is_enforced)?;
         let (fixed, fixed_max) = (state.fixed_memory_bytes, max / 100 * FIXED_MEMORY_PERCENT);
@@ -407,12 +404,12 @@ impl AdmissionController {
 
     /// Records the memory of the store that cannot move to disk.
     pub(crate) fn record_fixed_memory(&self, bytes: u64) {
-        self.state().fixed_memory_bytes = bytes;
+        self.state.lock().fixed_memory_bytes = bytes;
     }
 
     /// The part of the load that admission control knows.
     pub(crate) fn load(&self) -> AdmissionLoad {
-        let state = self.state();
+        let state = self.state.lock();
         let compartment = |queue: &Queue| QueueLoad {
             running: queue.used(),
             waiting: queue.waiting() as u64,
@@ -429,10 +426,6 @@ impl AdmissionController {
             memory_bytes_max: state.memory_bytes_max,
             ..AdmissionLoad::default()
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, AdmissionState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -466,7 +459,7 @@ impl AdmissionState {
 impl Drop for AdmissionPermit<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket.take() {
-            let mut state = self.admission.state();
+            let mut state = self.admission.state.lock();
             state.queue(self.cost).leave(ticket);
             state.start_waiting();
         }

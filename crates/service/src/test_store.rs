@@ -1,6 +1,6 @@
 //! A store without consensus: commands are applied at once.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_consensus::{AppliedBatch, ApplyFeed, FeedSubscription};
@@ -8,6 +8,7 @@ use mainstay_kv::{
     Applied, ClockStamp, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, PartlyReadRevision,
     Proposal, Put, QueryError, Store, StoredChanges,
 };
+use parking_lot::Mutex;
 
 use crate::{read::StoreReader, watch::change_reader::ChangeSource};
 
@@ -28,7 +29,7 @@ impl TestStore {
     }
 
     pub(crate) fn apply_as(&self, user: &str, command: Command) -> Applied {
-        let (principal, auth_revision) = (user.to_owned(), self.store().auth().revision());
+        let (principal, auth_revision) = (user.to_owned(), self.store.lock().auth().revision());
         let envelope = Envelope {
             format: ENVELOPE_FORMAT,
             epoch: 1,
@@ -36,7 +37,7 @@ impl TestStore {
             wall_ms: 0,
             proposal: Proposal { principal, auth_revision, ..Proposal::unattributed(command) },
         };
-        let mut store = self.store();
+        let mut store = self.store.lock();
         let applied = store.apply(envelope, 1);
         while self.feed.collect(&store) {}
         self.feed.publish(AppliedBatch::new(&store, 1, store.sequence()));
@@ -45,7 +46,7 @@ impl TestStore {
 
     /// Takes over what another store holds, as from a snapshot of the leader.
     pub(crate) fn install(&self, leader: &Self) {
-        self.replace(std::mem::take(&mut *leader.store()));
+        self.replace(std::mem::take(&mut *leader.store.lock()));
     }
 
     /// As after a restore: another, older store takes the place of this one.
@@ -54,14 +55,10 @@ impl TestStore {
     }
 
     fn replace(&self, next: Store) {
-        let mut store = self.store();
+        let mut store = self.store.lock();
         *store = next;
         let turn = AppliedBatch::new(&store, 1, store.sequence());
         self.feed.publish(AppliedBatch { generation: 1, ..turn });
-    }
-
-    fn store(&self) -> MutexGuard<'_, Store> {
-        self.store.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Writes a key; returns the revision.
@@ -96,7 +93,7 @@ impl TestStore {
 
 impl StoreReader for TestStore {
     fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
-        read(&self.store())
+        read(&self.store.lock())
     }
 }
 
@@ -116,6 +113,6 @@ impl ChangeSource for TestStore {
     }
 
     fn follow_changes(&self) -> FeedSubscription {
-        self.feed.follow_changes(&self.store())
+        self.feed.follow_changes(&self.store.lock())
     }
 }

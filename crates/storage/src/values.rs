@@ -18,7 +18,7 @@ use std::{
     collections::BTreeMap,
     fmt, io,
     sync::{
-        Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak,
+        Arc, OnceLock, Weak,
         atomic::{
             AtomicBool, AtomicU64,
             Ordering::{Relaxed, SeqCst},
@@ -29,6 +29,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileKind};
 use mainstay_world::{Disk, FileId};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::{
@@ -222,7 +223,7 @@ impl ValueFiles {
             is_retired: AtomicBool::new(false),
             lost_keys: Mutex::default(),
         });
-        self.0.files().insert(id, Arc::downgrade(&file));
+        self.0.files.lock().insert(id, Arc::downgrade(&file));
         file
     }
 
@@ -235,7 +236,7 @@ impl ValueFiles {
     /// The number of files that are kept open.
     #[must_use]
     pub fn open_files(&self) -> usize {
-        self.all().iter().filter(|file| file.lock_descriptor().is_some()).count()
+        self.all().iter().filter(|file| file.descriptor.lock().is_some()).count()
     }
 
     /// The files, by id.
@@ -297,23 +298,19 @@ impl ValueFiles {
 
 impl Shared {
     fn all(&self) -> Vec<Arc<ValueFile>> {
-        self.files().values().filter_map(Weak::upgrade).collect()
+        self.files.lock().values().filter_map(Weak::upgrade).collect()
     }
 
     fn close_beyond_limit(&self) {
         let limit = usize::try_from(self.open_files_max.load(Relaxed)).unwrap_or(usize::MAX);
-        if self.files().len() <= limit {
+        if self.files.lock().len() <= limit {
             return;
         }
         let mut open = self.all();
         // A retired file may have lost its name, so that its descriptor is the only way to it.
-        open.retain(|file| !file.is_retired() && file.lock_descriptor().is_some());
+        open.retain(|file| !file.is_retired() && file.descriptor.lock().is_some());
         open.sort_by_cached_key(|file| Reverse(file.last_use.load(Relaxed)));
-        open.iter().skip(limit).for_each(|file| *file.lock_descriptor() = None);
-    }
-
-    fn files(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<ValueFile>>> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        open.iter().skip(limit).for_each(|file| *file.descriptor.lock() = None);
     }
 }
 
@@ -382,20 +379,16 @@ impl ValueFile {
     /// Its descriptor for one use, if it is open.
     fn descriptor(&self) -> Option<Arc<Descriptor>> {
         self.last_use.store(self.shared.uses.fetch_add(1, Relaxed), Relaxed);
-        self.lock_descriptor().clone()
+        self.descriptor.lock().clone()
     }
 
     /// Makes `handle` its descriptor, and closes another file if too many are open then.
     fn keep_open(&self, handle: FileId) -> Arc<Descriptor> {
         let descriptor = Arc::new(Descriptor { disk: Arc::clone(&self.shared.disk), handle });
-        *self.lock_descriptor() = Some(Arc::clone(&descriptor));
+        *self.descriptor.lock() = Some(Arc::clone(&descriptor));
         self.last_use.store(self.shared.uses.fetch_add(1, Relaxed), Relaxed);
         self.shared.close_beyond_limit();
         descriptor
-    }
-
-    fn lock_descriptor(&self) -> MutexGuard<'_, Option<Arc<Descriptor>>> {
-        self.descriptor.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Opens the file again by its name, as a start would, for reads from the device.
@@ -423,7 +416,7 @@ impl ValueFile {
     /// Notes that no copy of the value at `offset` was found, and whose it is. The first thousand
     /// are remembered.
     pub fn note_lost(&self, offset: u64, key: Bytes) {
-        let mut lost_keys = self.lost_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lost_keys = self.lost_keys.lock();
         if lost_keys.len() < LOST_KEYS_MAX {
             lost_keys.insert(offset, key);
         }
@@ -432,7 +425,7 @@ impl ValueFile {
     /// The key that [`Self::note_lost`] was given for `offset`.
     #[must_use]
     pub fn lost_key(&self, offset: u64) -> Option<Bytes> {
-        self.lost_keys.lock().unwrap_or_else(PoisonError::into_inner).get(&offset).cloned()
+        self.lost_keys.lock().get(&offset).cloned()
     }
 
     /// Tells the owner of the directory that the value at `offset` is lost.
@@ -459,9 +452,9 @@ impl ValueFile {
 impl Drop for ValueFile {
     fn drop(&mut self) {
         let shared = &self.shared;
-        shared.files().remove(&self.id);
+        shared.files.lock().remove(&self.id);
         assert_eq!(self.live_bytes(), 0, "a file outlives its values");
-        *self.lock_descriptor() = None;
+        *self.descriptor.lock() = None;
         if self.snapshots.load(SeqCst) == 0 && !shared.is_closed.load(SeqCst) {
             // The call submits the operation; a file that remains is removed at the next start.
             drop(shared.disk.remove(&value_file_name(self.id)));

@@ -25,12 +25,10 @@ pub(crate) mod term_index;
 pub(crate) mod write_queue;
 pub(crate) mod writer;
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use mainstay_world::{Buggify, Disk, Instant};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
 
 use self::{
@@ -124,7 +122,7 @@ pub(crate) enum WriterPhase {
 impl WalShared {
     pub(crate) fn state(&self) -> MutexGuard<'_, WalState> {
         // A panic while the lock is held leaves these plain values usable.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Publishes a failure, if it is the first, and stops the writer and the preallocator.

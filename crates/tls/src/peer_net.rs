@@ -1,8 +1,9 @@
 //! The network on which a node dials its peers, and the choice between TLS and plain text.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mainstay_world::{Listener, Net, NetFuture, Stream};
+use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::{
@@ -94,7 +95,7 @@ impl PeerNet {
     }
 
     fn warn_if_outdated(&self, address: &str) {
-        let (url, mut stored) = (format!("http://{address}"), self.stored());
+        let (url, mut stored) = (format!("http://{address}"), self.stored.lock());
         if self.dialling != Dialling::ByMode && stored.urls.contains(&url) && !stored.has_warned {
             stored.has_warned = true;
             warn!(
@@ -104,15 +105,11 @@ impl PeerNet {
             );
         }
     }
-
-    fn stored(&self) -> MutexGuard<'_, StoredUrls> {
-        self.stored.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Net for PeerNet {
     fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
-        let transport = self.dialling.transport(self.mode, &self.stored().urls, address);
+        let transport = self.dialling.transport(self.mode, &self.stored.lock().urls, address);
         match transport {
             Transport::Plain => self.secured.plain().connect(address),
             Transport::Tls => self.secured.connect(address),
@@ -135,7 +132,7 @@ impl Net for PeerNet {
     }
 
     fn set_peer_urls(&self, urls: Vec<String>) {
-        let mut stored = self.stored();
+        let mut stored = self.stored.lock();
         if stored.urls != urls {
             *stored = StoredUrls { urls, has_warned: false };
         }

@@ -6,11 +6,12 @@
 
 use std::{
     path::PathBuf,
-    sync::{Arc, Condvar, Mutex, PoisonError, RwLock, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use mainstay_world::{spawn_restarted_thread, with_causes};
+use parking_lot::{Condvar, Mutex, RwLock};
 use tracing::{info, warn};
 
 use crate::{
@@ -28,7 +29,7 @@ static RELOAD_REQUESTED: Condvar = Condvar::new();
 /// Makes every listener and dialler of this process read its files at once, instead of within a
 /// few seconds. It does not wait for them; the log says what changed, or why files cannot be used.
 pub fn reload_now() {
-    *RELOADS.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+    *RELOADS.lock() += 1;
     RELOAD_REQUESTED.notify_all();
 }
 
@@ -57,7 +58,7 @@ impl<T: Send + Sync + 'static> Reloader<T> {
         files: Files,
         make: impl Fn(&Files, &PemContents) -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Arc<Self>, TlsError> {
-        let mut reloads = *RELOADS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reloads = *RELOADS.lock();
         let contents = files.read()?;
         let value = RwLock::new(Arc::new(make(&files, &contents)?));
         let seen = ReloadState { in_force: Some(contents.fingerprint()), error: None };
@@ -71,12 +72,12 @@ impl<T: Send + Sync + 'static> Reloader<T> {
 
     /// The value made from the last usable files.
     pub(crate) fn get(&self) -> Arc<T> {
-        Arc::clone(&self.value.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.value.read())
     }
 
     /// Reads the files, and replaces the value if they changed and can be used.
     pub(crate) fn refresh(&self) {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         let made = self.files.read().and_then(|contents| {
             let fingerprint = contents.fingerprint();
             if seen.in_force == Some(fingerprint) {
@@ -87,7 +88,7 @@ impl<T: Send + Sync + 'static> Reloader<T> {
         match made {
             Ok(None) => seen.error = None,
             Ok(Some((value, fingerprint))) => {
-                *self.value.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
+                *self.value.write() = Arc::new(value);
                 *seen = ReloadState { in_force: Some(fingerprint), error: None };
                 info!(file = %self.name().display(), "changed certificates are in use");
             }
@@ -118,9 +119,11 @@ impl<T: Send + Sync + 'static> Reloader<T> {
 /// `handled` is the number of calls of [`reload_now`] that the files in force have followed.
 fn watch<T: Send + Sync + 'static>(watched: &Weak<Reloader<T>>, handled: &mut u64) {
     loop {
-        let reloads = RELOADS.lock().unwrap_or_else(PoisonError::into_inner);
-        let waited = RELOAD_REQUESTED.wait_timeout_while(reloads, INTERVAL, |now| now == handled);
-        let reloads = *waited.unwrap_or_else(PoisonError::into_inner).0;
+        let reloads = {
+            let mut reloads = RELOADS.lock();
+            RELOAD_REQUESTED.wait_while_for(&mut reloads, |now| now == handled, INTERVAL);
+            *reloads
+        };
         let Some(reloader) = watched.upgrade() else { return };
         reloader.refresh();
         if std::mem::replace(handled, reloads) != reloads {

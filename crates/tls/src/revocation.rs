@@ -7,13 +7,14 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::Context,
 };
 
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, pem::PemObject as _};
 use tracing::warn;
 use webpki::{
@@ -142,7 +143,7 @@ impl OpenConnections {
     /// running with the previous lists.
     pub(crate) fn enforce(&self, lists: Arc<RevocationLists>) {
         let open: Vec<_> = {
-            let mut registry = self.lock();
+            let mut registry = self.0.lock();
             registry.lists = Some(Arc::clone(&lists));
             registry.open.values().cloned().collect()
         };
@@ -161,7 +162,7 @@ impl OpenConnections {
         self: &Arc<Self>,
         chain: Option<&[CertificateDer<'_>]>,
     ) -> RevocationGuard {
-        let mut registry = self.lock();
+        let mut registry = self.0.lock();
         let (Some(lists), Some(chain)) = (&registry.lists, chain) else {
             return RevocationGuard(None);
         };
@@ -173,10 +174,6 @@ impl OpenConnections {
         registry.next_id += 1;
         registry.open.insert(id, Arc::clone(&connection));
         RevocationGuard(Some((Arc::clone(self), id, connection)))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ConnectionRegistry> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -204,7 +201,7 @@ impl RevocationGuard {
 impl Drop for RevocationGuard {
     fn drop(&mut self) {
         if let Some((all, id, _connection)) = &self.0 {
-            all.lock().open.remove(id);
+            all.0.lock().open.remove(id);
         }
     }
 }

@@ -3,12 +3,10 @@
 //!
 //! A history may lose its last records in a crash, in production as in simulation.
 
-use std::{
-    collections::{BTreeMap, VecDeque},
-    sync::{Mutex, PoisonError},
-};
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 /// The most bytes that are kept of one kind.
 const KIND_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -83,12 +81,12 @@ pub struct MemoryHistory {
 
 impl History for MemoryHistory {
     fn append(&self, kind: &'static str, record: Bytes, keep: usize) {
-        let mut kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kinds = self.kinds.lock();
         kinds.entry(kind).or_default().append(record, keep);
     }
 
     fn newest(&self, kind: &'static str, limit: usize) -> Vec<HistoryRecord> {
-        let kinds = self.kinds.lock().unwrap_or_else(PoisonError::into_inner);
+        let kinds = self.kinds.lock();
         kinds.get(kind).map(|records| records.newest(limit)).unwrap_or_default()
     }
 }

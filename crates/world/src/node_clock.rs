@@ -3,13 +3,12 @@
 
 use std::{
     any::Any,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering},
     task::{Context, Waker},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
+
+use parking_lot::Mutex;
 
 /// The clock of one node.
 #[derive(Debug)]
@@ -61,7 +60,7 @@ impl NodeClock {
         assert!(rate.is_finite() && rate > 0.0, "a clock's rate is a positive number, not {rate}");
         if let Some(simulated) = &self.simulated {
             let now = tokio::time::Instant::now();
-            let mut line = simulated.line();
+            let mut line = simulated.line.lock();
             *line = LinearTime { true_at: now, local_at: line.local(now), rate };
         }
     }
@@ -85,7 +84,7 @@ impl NodeClock {
     pub fn resume(&self) {
         if let Some(simulated) = &self.simulated {
             simulated.gate.is_paused.store(false, Ordering::Relaxed);
-            let waiting = std::mem::take(&mut *simulated.gate.waiting());
+            let waiting = std::mem::take(&mut *simulated.gate.waiting.lock());
             waiting.into_iter().for_each(Waker::wake);
         }
     }
@@ -103,7 +102,7 @@ impl NodeClock {
     /// again.
     #[must_use]
     pub fn panicked(&self) -> Option<String> {
-        self.simulated.as_ref().and_then(|simulated| simulated.gate.panic().clone())
+        self.simulated.as_ref().and_then(|simulated| simulated.gate.panic.lock().clone())
     }
 
     pub(crate) fn record_panic(&self, panic: &(dyn Any + Send)) {
@@ -113,7 +112,7 @@ impl NodeClock {
             .map(String::as_str)
             .or_else(|| panic.downcast_ref::<&str>().copied())
             .unwrap_or("a task panicked");
-        simulated.gate.panic().get_or_insert_with(|| text.to_owned());
+        simulated.gate.panic.lock().get_or_insert_with(|| text.to_owned());
     }
 
     /// Whether the calling task must not run now; it is woken when it may.
@@ -127,17 +126,17 @@ impl NodeClock {
         simulated.gate.polls_left.store(left - 1, Ordering::Relaxed);
         let is_paused = simulated.gate.is_paused.load(Ordering::Relaxed);
         if is_paused {
-            simulated.gate.waiting().push(context.waker().clone());
+            simulated.gate.waiting.lock().push(context.waker().clone());
         }
         is_paused
     }
 
     pub(crate) fn local(&self, now: tokio::time::Instant) -> tokio::time::Instant {
-        self.simulated.as_ref().map_or(now, |simulated| simulated.line().local(now))
+        self.simulated.as_ref().map_or(now, |simulated| simulated.line.lock().local(now))
     }
 
     pub(crate) fn true_duration(&self, local: Duration) -> Duration {
-        self.simulated.as_ref().map_or(local, |simulated| local.div_f64(simulated.line().rate))
+        self.simulated.as_ref().map_or(local, |simulated| local.div_f64(simulated.line.lock().rate))
     }
 
     pub(crate) fn wall_ms(&self) -> u64 {
@@ -161,12 +160,6 @@ struct SimulatedClock {
     gate: ProcessPauseGate,
 }
 
-impl SimulatedClock {
-    fn line(&self) -> MutexGuard<'_, LinearTime> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Stops the tasks of a simulated process while its clocks continue (`SIGSTOP`), and makes the
 /// tasks of a process panic that spins without letting time advance.
 #[derive(Debug)]
@@ -175,16 +168,6 @@ struct ProcessPauseGate {
     waiting: Mutex<Vec<Waker>>,
     polls_left: AtomicU64,
     panic: Mutex<Option<String>>,
-}
-
-impl ProcessPauseGate {
-    fn waiting(&self) -> MutexGuard<'_, Vec<Waker>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn panic(&self) -> MutexGuard<'_, Option<String>> {
-        self.panic.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Local time as a linear function of true time, from a point where both are known.

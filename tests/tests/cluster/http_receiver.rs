@@ -1,11 +1,8 @@
 //! An HTTP server on loopback that stands in for a webhook, a collector or a failing object store.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeMap, io, sync::Arc};
 
+use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
@@ -49,12 +46,12 @@ impl HttpReceiver {
     }
 
     pub(crate) fn respond_with(&self, status: u16) {
-        self.state.lock().expect("nothing panicked").status = status;
+        self.state.lock().status = status;
     }
 
     /// All requests so far, oldest first.
     pub(crate) fn requests(&self) -> Vec<ReceivedRequest> {
-        self.state.lock().expect("nothing panicked").requests.clone()
+        self.state.lock().requests.clone()
     }
 }
 
@@ -70,7 +67,7 @@ async fn serve(stream: TcpStream, state: Arc<Mutex<ReceiverState>>) -> io::Resul
     stream.read_exact(&mut body).await?;
     let body = serde_json::from_slice(&body).unwrap_or_default();
     let status = {
-        let ReceiverState { status, requests } = &mut *state.lock().expect("nothing panicked");
+        let ReceiverState { status, requests } = &mut *state.lock();
         requests.push(ReceivedRequest { line, headers, body, status: *status });
         *status
     };

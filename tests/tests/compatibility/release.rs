@@ -1,6 +1,8 @@
 //! The releases that judge today's binary, and where their answers come from.
 
-use std::{env, fs, path::PathBuf, process::Command, sync::Mutex};
+use std::{env, fs, path::PathBuf, process::Command};
+
+use parking_lot::Mutex;
 
 /// A release, named by its commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +40,7 @@ impl Release {
         if mode().is_none() {
             return Source::Recorded;
         }
-        let _building = BUILDING.lock().expect("an earlier build has not failed");
+        let _building = BUILDING.lock();
         let script = directory().join("../../../scripts/build-release.sh");
         let built = Command::new(script).arg(self.0).output().expect("the script starts");
         assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));

@@ -99,7 +99,7 @@ impl SimulatedBucket {
             let bytes = usual.get(name, usize::MAX).now_or_never().and_then(Result::ok);
             new.overwrite(name, bytes.expect("objects in memory are read at once"));
         }
-        let stores = &mut self.state().stores;
+        let stores = &mut self.state.lock().stores;
         let store = StoreId(stores.all.len());
         stores.all.push(new);
         let url = if has_own_url { store.0 } else { stores.usual.1 };
@@ -111,7 +111,7 @@ impl SimulatedBucket {
 
     /// Gives all hosts the store and the URL of `host`; the usual ones without a host.
     pub(crate) fn undo_diversion(&self, host: Option<u32>) {
-        let stores = &mut self.state().stores;
+        let stores = &mut self.state.lock().stores;
         if let Some(theirs) = host.and_then(|host| stores.others.get(&host)) {
             stores.usual = *theirs;
         }

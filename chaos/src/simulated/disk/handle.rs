@@ -8,7 +8,7 @@ use std::{
     collections::BTreeMap,
     io,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -16,6 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_world::{self as world, Disk, DiskFuture, FileId};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::simulated::disk::{SharedDisk, directory::Inode, state::DiskState};
@@ -51,7 +52,7 @@ type Work = Box<dyn FnOnce(&DiskHandleState, io::Result<()>) + Send>;
 
 impl DiskHandle {
     pub(super) fn start(shared: Arc<SharedDisk>) -> Self {
-        let process = shared.disk_state().process();
+        let process = shared.disk_state.lock().process();
         let state = Arc::new(DiskHandleState {
             shared,
             process,
@@ -116,7 +117,7 @@ async fn serve(state: Arc<DiskHandleState>, mut queue: mpsc::UnboundedReceiver<Q
 impl DiskHandleState {
     /// Returns an error if the process has ended.
     fn alive(&self) -> io::Result<()> {
-        if self.shared.disk_state().process() == self.process { Ok(()) } else { Err(gone()) }
+        if self.shared.disk_state.lock().process() == self.process { Ok(()) } else { Err(gone()) }
     }
 
     async fn sync(&self, what: FsyncTarget) -> io::Result<()> {
@@ -126,7 +127,7 @@ impl DiskHandleState {
             FsyncTarget::Directory => None,
         };
         let (number, duration) = {
-            let mut disk_state = self.shared.disk_state();
+            let mut disk_state = self.shared.disk_state.lock();
             (disk_state.newest_number(), disk_state.sync_duration())
         };
         if !duration.is_zero() {
@@ -134,16 +135,16 @@ impl DiskHandleState {
         }
         loop {
             let woken = self.shared.unstalled.notified();
-            if !self.shared.disk_state().faults().stalled {
+            if !self.shared.disk_state.lock().faults().stalled {
                 break;
             }
             woken.await;
         }
         self.alive()?;
         let synced = match inode {
-            Some(inode) => self.shared.disk_state().finish_sync(inode, number),
+            Some(inode) => self.shared.disk_state.lock().finish_sync(inode, number),
             None => {
-                self.shared.disk_state().finish_directory_sync(number);
+                self.shared.disk_state.lock().finish_directory_sync(number);
                 Ok(())
             }
         };
@@ -158,21 +159,17 @@ impl DiskHandleState {
     }
 
     fn inode(&self, file: FileId) -> io::Result<Inode> {
-        self.open().get(&file).copied().ok_or_else(|| io::Error::other("the file is closed"))
+        self.open.lock().get(&file).copied().ok_or_else(|| io::Error::other("the file is closed"))
     }
 
     fn new_file_id(&self, inode: Inode) -> FileId {
         let file = FileId(self.next_file.fetch_add(1, Ordering::Relaxed));
-        self.open().insert(file, inode);
+        self.open.lock().insert(file, inode);
         file
     }
 
     fn disk_state(&self) -> MutexGuard<'_, DiskState> {
-        self.shared.disk_state()
-    }
-
-    fn open(&self) -> MutexGuard<'_, BTreeMap<FileId, Inode>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.disk_state.lock()
     }
 
     fn trace(&self, kind: &'static str, numbers: &[u64], bytes: &[u8]) {
@@ -200,7 +197,7 @@ impl Disk for DiskHandle {
 
     fn close(&self, file: FileId) -> DiskFuture<()> {
         self.submit(move |state| {
-            state.open().remove(&file);
+            state.open.lock().remove(&file);
             Ok(())
         })
     }

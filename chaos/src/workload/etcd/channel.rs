@@ -5,7 +5,7 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -16,6 +16,7 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use mainstay_world::{self as world, Net};
+use parking_lot::Mutex;
 use tonic::body::Body;
 
 use crate::simulated::addresses::client_address;
@@ -56,11 +57,11 @@ impl Channel {
 
     /// Drops the connection, which may be blocked.
     pub(in crate::workload) fn forget(&self) {
-        *self.open() = None;
+        *self.open.lock() = None;
     }
 
     async fn connection(&self) -> Result<SendRequest<Body>, NoResponse> {
-        let kept = self.open().clone().filter(|sender| !sender.is_closed());
+        let kept = self.open.lock().clone().filter(|sender| !sender.is_closed());
         if let Some(kept) = kept {
             return Ok(kept);
         }
@@ -78,7 +79,7 @@ impl Channel {
         world::spawn(async move {
             let _ended = connection.await;
         });
-        *self.open() = Some(sender.clone());
+        *self.open.lock() = Some(sender.clone());
         Ok(sender)
     }
 
@@ -96,10 +97,6 @@ impl Channel {
             self.forget();
             NoResponse { sent: true }
         })
-    }
-
-    fn open(&self) -> MutexGuard<'_, Option<SendRequest<Body>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

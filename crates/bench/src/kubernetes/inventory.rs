@@ -5,16 +5,14 @@
 
 use std::{
     ops::Range,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicI64, Ordering},
-    },
+    sync::atomic::{AtomicI64, Ordering},
     time::Duration,
 };
 
 use anyhow::{Context as _, bail};
 use futures_util::future::try_join_all;
 use mainstay_world::{Instant, sleep};
+use parking_lot::Mutex;
 
 use super::{
     calls::{Link, Stored, list},
@@ -43,13 +41,13 @@ impl Table {
 
     pub(super) fn get(&self, number: u64) -> Stored {
         let index = usize::try_from(number).unwrap_or(usize::MAX);
-        self.lock().get(index).copied().unwrap_or_default()
+        self.0.lock().get(index).copied().unwrap_or_default()
     }
 
     /// Ignores an object that is beyond the numbers of this run.
     pub(super) fn set(&self, number: u64, stored: Stored) {
         let index = usize::try_from(number).unwrap_or(usize::MAX);
-        if let Some(known) = self.lock().get_mut(index) {
+        if let Some(known) = self.0.lock().get_mut(index) {
             *known = stored;
         }
     }
@@ -69,10 +67,6 @@ impl Table {
                 return Ok(list.revision);
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Stored>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -11,12 +11,10 @@
 //! This module only keeps state and decides; it sends nothing. It also decides when to refresh the
 //! members: see [`EndpointPool::is_refresh_due`].
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use mainstay_world::{Buggify, Instant, Net};
+use parking_lot::Mutex;
 
 use crate::{
     cluster::Cluster,
@@ -118,12 +116,12 @@ impl EndpointPool {
 
     /// All known endpoints, the configured ones first.
     pub(crate) fn all(&self) -> Vec<Endpoint> {
-        self.lock().nodes.iter().map(|node| node.transport.endpoint().clone()).collect()
+        self.known.lock().nodes.iter().map(|node| node.transport.endpoint().clone()).collect()
     }
 
     /// The node to use next, excluding `tried`; `None` if all were tried.
     pub(crate) fn pick(&self, tried: &[Endpoint], now: Instant) -> Option<Arc<Transport>> {
-        let known = self.lock();
+        let known = self.known.lock();
         let untried =
             known.ring(known.preferred).filter(|node| !tried.contains(node.transport.endpoint()));
         let (mut avoided, mut first) = (None, None);
@@ -143,12 +141,12 @@ impl EndpointPool {
     /// The node for a new request.
     pub(crate) fn preferred(&self, now: Instant) -> Arc<Transport> {
         // The last breaker may open while a node is picked.
-        self.pick(&[], now).unwrap_or_else(|| Arc::clone(&self.lock().nodes[0].transport))
+        self.pick(&[], now).unwrap_or_else(|| Arc::clone(&self.known.lock().nodes[0].transport))
     }
 
     /// The node to use after `endpoint`; the same one if there is no other.
     pub(crate) fn after(&self, endpoint: &Endpoint, now: Instant) -> Arc<Transport> {
-        let known = self.lock();
+        let known = self.known.lock();
         let at = known.index_of(endpoint).unwrap_or(known.preferred);
         let mut others = known.ring(at).skip(1);
         let first = known.ring((at + 1) % known.nodes.len()).next();
@@ -158,7 +156,7 @@ impl EndpointPool {
 
     /// Records that a node responded, and its term.
     pub(crate) fn responded(&self, endpoint: &Endpoint, term: u64) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         if let Some(at) = known.index_of(endpoint) {
             known.nodes[at].avoided_until = None;
         }
@@ -167,7 +165,7 @@ impl EndpointPool {
 
     /// Records that a node failed, and prefers another one from now on.
     pub(crate) fn failed(&self, endpoint: &Endpoint, now: Instant) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         if let Some(at) = known.index_of(endpoint) {
             known.nodes[at].avoided_until = Some(now + AVOID_FOR);
             if at == known.preferred {
@@ -186,7 +184,7 @@ impl EndpointPool {
         if !self.discovers {
             return false;
         }
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         // A new term means a new leader.
         if known.term > known.listed_term && known.listed_term > 0 {
             known.refresh_soon(now);
@@ -198,7 +196,7 @@ impl EndpointPool {
 
     /// Processes a member list; `None` if no node returned one.
     pub(crate) fn refreshed(&self, cluster: Option<&Cluster>, now: Instant) {
-        let mut known = self.lock();
+        let mut known = self.known.lock();
         known.refreshing = false;
         known.last_refresh = now;
         known.refresh_at = now + self.refresh_interval;
@@ -264,10 +262,6 @@ impl EndpointPool {
             return Some(endpoint.with_tls());
         }
         (!endpoint.is_secured() || self.factory.net.secured().is_some()).then_some(endpoint)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PoolState> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,11 +1,9 @@
 //! The measured time of one kind of step at one endpoint, shared by all calls.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use mainstay_resilience::LatencyEstimate;
+use parking_lot::Mutex;
 
 /// A time limit is at most this many times the configured one.
 const GROWTH_MAX: u32 = 8;
@@ -17,21 +15,17 @@ pub(crate) struct SharedEstimate(Mutex<LatencyEstimate>);
 impl SharedEstimate {
     /// The time limit for the next step; `configured` is the least.
     pub(crate) fn timeout(&self, configured: Duration) -> Duration {
-        self.lock().timeout(configured, configured.saturating_mul(GROWTH_MAX))
+        self.0.lock().timeout(configured, configured.saturating_mul(GROWTH_MAX))
     }
 
     /// Records a step that had the time limit `limit`. A failure counts only if it used that up; a
     /// node gives up a tenth earlier than its client.
     pub(crate) fn record(&self, has_succeeded: bool, took: Duration, limit: Duration) {
         if has_succeeded {
-            self.lock().record(took);
+            self.0.lock().record(took);
         } else if took >= limit - limit / 8 {
-            self.lock().record_miss();
+            self.0.lock().record_miss();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LatencyEstimate> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

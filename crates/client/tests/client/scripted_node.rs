@@ -4,12 +4,13 @@ use std::{
     cell::RefCell,
     collections::{BTreeMap, VecDeque},
     io,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use mainstay_client::{Client, ClientOptions, Endpoint};
 use mainstay_world::{Listener, Net, NetFuture, Stream, spawn};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The reaction to one request.
@@ -96,14 +97,14 @@ impl Node {
 
     /// All requests received so far.
     pub(crate) fn seen(&self) -> Vec<Seen> {
-        self.seen.lock().expect("no test panics with the lock").clone()
+        self.seen.lock().clone()
     }
 }
 
 async fn serve(mut stream: Stream, script: Script, connection: usize) {
     while let Some(request) = read_request(&mut stream, connection).await {
-        script.seen.lock().expect("no test panics with the lock").push(request);
-        let reply = script.replies.lock().expect("no test panics with the lock").pop_front();
+        script.seen.lock().push(request);
+        let reply = script.replies.lock().pop_front();
         let (bytes, goes_on) = match reply.unwrap_or(Reply::Silence) {
             Reply::Respond(text) => (text, true),
             Reply::RespondThenClose(text) => (text, false),

@@ -6,12 +6,13 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
 use mainstay_peer::message::{Election, ElectionCause};
 use mainstay_world::History;
+use parking_lot::Mutex;
 
 /// Kind of the records in the history.
 const KIND: &str = "elections";
@@ -64,14 +65,14 @@ impl ElectionHistory {
     pub(crate) fn new(history: Arc<dyn History>) -> Self {
         let elections = Self { history, state: Arc::default() };
         let newest = elections.newest(1).pop();
-        elections.lock().kept_term = newest.map_or(0, |newest| newest.term);
+        elections.state.lock().kept_term = newest.map_or(0, |newest| newest.term);
         elections
     }
 
     /// The newest election, and older ones from the history, newest first.
     pub(crate) fn newest(&self, limit: usize) -> Vec<Election> {
         let mut elections: Vec<Election> =
-            self.lock().open.iter().rev().map(|open| open.election.clone()).collect();
+            self.state.lock().open.iter().rev().map(|open| open.election.clone()).collect();
         let kept = self.history.newest(KIND, limit);
         elections.extend(
             kept.iter().filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_MAX).ok()),
@@ -82,7 +83,7 @@ impl ElectionHistory {
 
     /// The newest election that this node won since its start.
     pub(crate) fn newest_won(&self) -> Option<Election> {
-        self.lock().won.clone()
+        self.state.lock().won.clone()
     }
 
     /// Records a leader that this node sees; a report of the winner replaces this.
@@ -97,12 +98,12 @@ impl ElectionHistory {
 
     /// Records an election that this node won.
     pub(crate) fn won(&self, election: Election) {
-        self.lock().won = Some(election.clone());
+        self.state.lock().won = Some(election.clone());
         self.reported(election);
     }
 
     fn note(&self, election: Election, from_winner: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.announced.take_if(|(term, _cause)| *term < election.term);
         if election.term <= state.kept_term {
             return;
@@ -124,7 +125,7 @@ impl ElectionHistory {
 
     /// Writes all elections to the history, complete or not.
     pub(crate) fn flush(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         while !state.open.is_empty() {
             self.keep_oldest(&mut state);
         }
@@ -133,7 +134,7 @@ impl ElectionHistory {
     /// As [`Self::flush`], before the node ends, but without the newest elections that no winner
     /// has reported: they will be observed again after the next start.
     pub(crate) fn flush_reported(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         while state.open.iter().any(|open| open.from_winner) {
             self.keep_oldest(&mut state);
         }
@@ -141,18 +142,18 @@ impl ElectionHistory {
 
     /// Records why the leader of `term` hands over to this node.
     pub(crate) fn announce(&self, term: u64, cause: ElectionCause) {
-        self.lock().announced = Some((term, cause));
+        self.state.lock().announced = Some((term, cause));
     }
 
     /// Why the last leader before `term` handed over, if it did.
     pub(crate) fn announced_cause(&self, term: u64) -> Option<ElectionCause> {
-        let (before, cause) = self.lock().announced?;
+        let (before, cause) = self.state.lock().announced?;
         (1..=HAND_OVER_TERMS_MAX).contains(&term.saturating_sub(before)).then_some(cause)
     }
 
     /// Elections since the start, by cause.
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
-        self.lock().counts.clone()
+        self.state.lock().counts.clone()
     }
 
     fn keep_oldest(&self, state: &mut ElectionHistoryState) {
@@ -162,10 +163,6 @@ impl ElectionHistory {
         if let Ok(bytes) = mainstay_codec::encode(&election) {
             self.history.append(KIND, Bytes::from(bytes), KEPT);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ElectionHistoryState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

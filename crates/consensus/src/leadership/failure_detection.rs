@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -24,6 +24,7 @@ use mainstay_peer::{
     sample_buffer::SampleBuffer,
 };
 use mainstay_world::{self as world, Instant};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::info;
 
@@ -130,7 +131,7 @@ impl PeerMonitor {
     pub(crate) fn watch_only(&self, peers: impl Iterator<Item = u64>) {
         let now = self.now();
         let peers: Vec<u64> = peers.collect();
-        let mut state = self.lock();
+        let mut state = self.0.state.lock();
         let watched: Vec<u64> = state.detector.readings(now).map(|reading| reading.peer).collect();
         for gone in watched.into_iter().filter(|id| !peers.contains(id)) {
             state.detector.forget(gone);
@@ -161,7 +162,7 @@ impl PeerMonitor {
             oldest_sync_age: Duration::from_millis(beat.oldest_sync_ms),
             scheduling_lag: Duration::from_millis(beat.lag_ms),
         };
-        let mut state = self.lock();
+        let mut state = self.0.state.lock();
         let mut heard = state.detector.heartbeat(peer, &heartbeat, now);
         if matches!(heard, Err(Ignored::OldIncarnation { .. })) {
             let times = state.old_incarnations.entry(peer).or_default();
@@ -228,7 +229,7 @@ impl PeerMonitor {
     /// Records an append of `peer`, the leader of `term`.
     pub(crate) fn append_arrived(&self, peer: u64, term: u64) {
         let now = self.now();
-        let mut state = self.lock();
+        let mut state = self.0.state.lock();
         state.last_append = Some(Instant::now());
         state.last_append_term = term;
         state.detector.contact(peer, now);
@@ -236,19 +237,19 @@ impl PeerMonitor {
 
     /// When the last append arrived.
     pub(crate) fn last_append(&self) -> Option<Instant> {
-        self.lock().last_append
+        self.0.state.lock().last_append
     }
 
     /// The term of the last append; 0 before the first.
     pub(crate) fn last_append_term(&self) -> u64 {
-        self.lock().last_append_term
+        self.0.state.lock().last_append_term
     }
 
     /// Updates this node's own health and logs changes of the others' state; returns the time until
     /// the next call.
     pub(crate) fn check(&self, own: OwnHealth) -> Duration {
         let now = self.now();
-        let mut state = self.lock();
+        let mut state = self.0.state.lock();
         state.own = own;
         state.detector.own_health(own, now);
         loop {
@@ -270,17 +271,17 @@ impl PeerMonitor {
 
     /// The state of a peer; `None` if it is not watched.
     pub(crate) fn level(&self, peer: u64) -> Option<Level> {
-        self.lock().detector.level(peer, self.now())
+        self.0.state.lock().detector.level(peer, self.now())
     }
 
     /// All facts about a peer.
     pub(crate) fn reading(&self, peer: u64) -> Option<Reading> {
-        self.lock().detector.reading(peer, self.now())
+        self.0.state.lock().detector.reading(peer, self.now())
     }
 
     /// The newest heartbeat of a peer.
     pub(crate) fn peer_health(&self, peer: u64) -> Option<PeerHealth> {
-        self.lock().peer_health.get(&peer).copied()
+        self.0.state.lock().peer_health.get(&peer).copied()
     }
 
     /// When the newest heartbeat of `leader` arrived, if it says that it no longer leads `term`.
@@ -291,12 +292,12 @@ impl PeerMonitor {
 
     /// The health of this node.
     pub(crate) fn own_health(&self) -> OwnHealth {
-        self.lock().own
+        self.0.state.lock().own
     }
 
     /// A snapshot of the detector's state, for display.
     pub(crate) fn report(&self, stall_budget: Duration) -> DetectorStatus {
-        let state = self.lock();
+        let state = self.0.state.lock();
         DetectorStatus {
             own: state.detector.own_reading(),
             own_health: state.own,
@@ -307,7 +308,7 @@ impl PeerMonitor {
 
     /// Heartbeats that were counted but not used, by peer.
     pub(crate) fn ignored(&self) -> BTreeMap<u64, IgnoredCounts> {
-        let state = self.lock();
+        let state = self.0.state.lock();
         state.detector.readings(self.now()).map(|reading| (reading.peer, reading.ignored)).collect()
     }
 
@@ -337,10 +338,6 @@ impl PeerMonitor {
 
     fn now(&self) -> Duration {
         self.0.origin.elapsed()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, PeerMonitorState> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

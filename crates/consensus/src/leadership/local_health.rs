@@ -1,9 +1,6 @@
 //! Measures this node's timers and disk, and finds the faults that keep it from leading.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use mainstay_failure_detector::{Level, OwnHealth};
 use mainstay_peer::{
@@ -11,6 +8,7 @@ use mainstay_peer::{
     timeouts::STALL_BUDGET_MIN,
 };
 use mainstay_world::{planted, whole_ms};
+use parking_lot::Mutex;
 
 use crate::{leadership::failure_detection::PeerMonitor, node_handle::NodeHandle};
 
@@ -35,18 +33,19 @@ impl LocalHealth {
 
     /// Records the delay of a timer.
     pub(crate) fn timer_fired(&self, late: Duration) {
-        self.lag().record(late);
+        self.lag.lock().record(late);
         self.detector.lag_samples().record(late);
     }
 
     /// The health of this node, for the detector.
     pub(crate) fn own_health(&self) -> OwnHealth {
-        OwnHealth { scheduling_lag: self.lag().recent, oldest_sync_age: self.oldest_sync() }
+        OwnHealth { scheduling_lag: self.lag.lock().recent, oldest_sync_age: self.oldest_sync() }
     }
 
     /// Whether no write waits for the disk, and timers fire on time.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.lag().recent < LAG_AT_REST && self.node.storage.progress().oldest_unfinished.is_none()
+        self.lag.lock().recent < LAG_AT_REST
+            && self.node.storage.progress().oldest_unfinished.is_none()
     }
 
     /// The reasons why this leader cannot write, or only slowly.
@@ -56,7 +55,7 @@ impl LocalHealth {
         // Followers may still hear it and not replace it, while their responses arrive too late for
         // it to commit anything.
         let quorum_age = node.overdue_quorum().filter(|_age| !is_alone);
-        let lag = self.lag().mean;
+        let lag = self.lag.lock().mean;
         let slow_part = self.detector.placement_reports().slow_part(node.peers.node_id);
         let faults = [
             node.has_failed_storage().then_some(ElectionCause::StorageFailed),
@@ -98,10 +97,6 @@ impl LocalHealth {
 
     fn oldest_sync(&self) -> Duration {
         self.node.storage.progress().oldest_unfinished.unwrap_or_default()
-    }
-
-    fn lag(&self) -> MutexGuard<'_, TimerLag> {
-        self.lag.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,10 +4,7 @@
 //! here is the end of the leader's log, which each heartbeat carries, compared with what has been
 //! replicated and applied. It is sampled a few times a second, so writes cost nothing here.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use mainstay_leadership::LinkState;
 use mainstay_peer::{
@@ -15,6 +12,7 @@ use mainstay_peer::{
 };
 use mainstay_world::{Instant, planted};
 use openraft::async_runtime::WatchReceiver as _;
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::{
@@ -72,7 +70,7 @@ impl LogHealth {
 
     /// Takes a sample if one is due, and logs what has changed.
     pub(crate) fn sample(&self) {
-        let (shared, now, mut state) = (&self.0, Instant::now(), self.lock());
+        let (shared, now, mut state) = (&self.0, Instant::now(), self.0.state.lock());
         if now < state.next_sample {
             return;
         }
@@ -107,7 +105,7 @@ impl LogHealth {
 
     /// Why requests to this node would wait for long, provided that it knows a leader with a quorum.
     pub(crate) fn fault(&self, leadership: KnownLeader) -> Option<LogFault> {
-        self.0.fault(&mut self.lock(), leadership)
+        self.0.fault(&mut self.0.state.lock(), leadership)
     }
 
     /// Whether this node gets appends from a leader that it cannot connect to.
@@ -122,7 +120,7 @@ impl LogHealth {
 
     /// Whether the log of a member reaches as far as it should, so that it could help to commit.
     pub(crate) fn keeps_up(&self, id: u64, leadership: KnownLeader) -> bool {
-        let (shared, mut state) = (&self.0, self.lock());
+        let (shared, mut state) = (&self.0, self.0.state.lock());
         planted!(shared.node.buggify, ToleranceIgnoresLog, return true);
         shared.advance_recovery(&mut state, leadership);
         let (last, oldest_sync) = if id == shared.node.peers.node_id {
@@ -144,7 +142,7 @@ impl LogHealth {
 
     /// The running members to which this leader cannot send its log.
     pub(crate) fn replication_failures(&self) -> Vec<ReplicationFailure> {
-        self.lock().replication.failures.clone()
+        self.0.state.lock().replication.failures.clone()
     }
 
     /// The state of the link between this node, as the leader of `term`, and a member.
@@ -152,13 +150,9 @@ impl LogHealth {
         if !link.is_healthy() {
             return LinkState::Silent;
         }
-        let state = self.lock();
+        let state = self.0.state.lock();
         let sampled = state.replication.links.get(&link.node_id);
         *sampled.filter(|_sample| state.leads_in == Some(term)).unwrap_or(&LinkState::Works)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

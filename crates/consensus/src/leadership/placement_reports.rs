@@ -2,12 +2,10 @@
 //!
 //! Reports age in intervals of `placement_exchange`, so that reading them needs no clock.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
 
 use mainstay_peer::message::{PlacementReport, SlowPart};
+use parking_lot::Mutex;
 
 /// A report is dropped after this many intervals without a newer one.
 const AGE_MAX: u32 = 3;
@@ -18,12 +16,12 @@ pub(crate) struct PlacementReports(Mutex<BTreeMap<u64, (u32, PlacementReport)>>)
 
 impl PlacementReports {
     pub(crate) fn insert(&self, id: u64, report: PlacementReport) {
-        self.lock().insert(id, (0, report));
+        self.0.lock().insert(id, (0, report));
     }
 
     /// Counts an interval, and drops the reports that are too old.
     pub(crate) fn age(&self) {
-        self.lock().retain(|_id, (age, _report)| {
+        self.0.lock().retain(|_id, (age, _report)| {
             *age += 1;
             *age <= AGE_MAX
         });
@@ -31,22 +29,18 @@ impl PlacementReports {
 
     /// The reports of those of `ids` that have one.
     pub(crate) fn of(&self, ids: impl Iterator<Item = u64>) -> BTreeMap<u64, PlacementReport> {
-        let reports = self.lock();
+        let reports = self.0.lock();
         ids.filter_map(|id| Some((id, reports.get(&id)?.1.clone()))).collect()
     }
 
     /// What the member has found slow about itself, if anything.
     pub(crate) fn slow_part(&self, id: u64) -> Option<SlowPart> {
-        Some(self.lock().get(&id)?.1.slow.first()?.part)
+        Some(self.0.lock().get(&id)?.1.slow.first()?.part)
     }
 
     /// Whether the member would keep leadership in `zone`: it prefers that zone, and is not damaged.
     pub(crate) fn would_stay(&self, id: u64, zone: &str) -> bool {
         let stays = |report: &PlacementReport| report.preferred_zone == zone && !report.is_damaged;
-        self.lock().get(&id).is_some_and(|(_age, report)| stays(report))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, (u32, PlacementReport)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().get(&id).is_some_and(|(_age, report)| stays(report))
     }
 }

@@ -12,7 +12,7 @@
 
 use std::{
     sync::{
-        Arc, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -160,8 +160,7 @@ impl LeaderTransfer {
         if !has_caught_up && !may_lag {
             return Err(lagging());
         }
-        *self.notice.lock().unwrap_or_else(PoisonError::into_inner) =
-            TransferNotice { cause, has_caught_up };
+        *self.notice.lock() = TransferNotice { cause, has_caught_up };
         if self.node.raft.trigger().transfer_leader(wanted).await.is_err() {
             return Err(HandOverError::ShuttingDown);
         }

@@ -9,7 +9,7 @@
 //!
 //! Every node checks before each of its heartbeats, and reports a shortage with them.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use mainstay_kv::{
     Proposal, SiteCommand,
@@ -17,6 +17,7 @@ use mainstay_kv::{
 };
 use mainstay_peer::message::DiskPressure;
 use mainstay_storage::{FreeSpaceState, Storage};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// Log that may be written from the reserve before a snapshot covers it, in bytes.
@@ -110,7 +111,7 @@ impl DiskSpace {
     }
 
     fn reserve(&self, is_nearly_full: bool) -> DiskReserveState {
-        let mut used_since = self.0.used_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used_since = self.0.used_since.lock();
         if !is_nearly_full {
             *used_since = None;
             return DiskReserveState::Unused;

@@ -2,17 +2,14 @@
 //!
 //! It makes no decisions. Decisions are kept in the node's local history, the rest in memory.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_peer::message::{
     AutopilotDecision, AutopilotState, DowntimeReport, MembershipError, Recommendation,
 };
 use mainstay_world::{self as world, History, Instant};
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::{
@@ -53,7 +50,7 @@ impl AutopilotHistory {
 
     /// What this node, as the leader, reports about the members, with at most `limit` decisions.
     pub(crate) fn report(&self, enabled: bool, leader: u64, limit: usize) -> AutopilotState {
-        let advice = self.lock().advice.clone();
+        let advice = self.state.lock().advice.clone();
         let kept = self.history.newest(KIND, limit);
         let decisions = kept
             .iter()
@@ -64,7 +61,7 @@ impl AutopilotHistory {
 
     /// The number of successful actions since the start, by name.
     pub(crate) fn counts(&self) -> BTreeMap<&'static str, u64> {
-        self.lock().counts.clone()
+        self.state.lock().counts.clone()
     }
 
     /// Stores a leader's report of silent members or, on a new leader, a reminder.
@@ -91,11 +88,11 @@ impl AutopilotHistory {
 
     /// Runs `work` on the silent members, with the time since this node's start.
     pub(super) fn downtimes<T>(&self, work: impl FnOnce(&mut MemberDowntimes, Duration) -> T) -> T {
-        work(&mut self.lock().downtimes, self.origin.elapsed())
+        work(&mut self.state.lock().downtimes, self.origin.elapsed())
     }
 
     pub(super) fn set_advice(&self, advice: Vec<Recommendation>) {
-        self.lock().advice = advice;
+        self.state.lock().advice = advice;
     }
 
     /// Records a decision, unless it failed in the same way as the previous one.
@@ -106,7 +103,7 @@ impl AutopilotHistory {
         outcome: Result<(i64, i64), &MembershipError>,
     ) {
         let outcome = outcome.map_err(ToString::to_string);
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if outcome.is_ok() {
             *state.counts.entry(advice.action.as_str()).or_default() += 1;
         }
@@ -127,10 +124,6 @@ impl AutopilotHistory {
             }
         }
         state.last = Some(decision);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, AutopilotHistoryState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -10,7 +10,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -31,6 +31,7 @@ use openraft::{
     errors::{ClientWriteError, RaftError},
     raft::Precondition,
 };
+use parking_lot::Mutex;
 use tokio::sync::{Mutex as AsyncMutex, MutexGuard as AsyncMutexGuard};
 use tracing::{info, warn};
 
@@ -108,7 +109,7 @@ impl MembershipChanger {
         &self,
         work: impl FnOnce(&mut LearnerReadiness, Duration) -> T,
     ) -> T {
-        let mut readiness = self.0.readiness.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut readiness = self.0.readiness.lock();
         work(&mut readiness, self.0.origin.elapsed())
     }
 

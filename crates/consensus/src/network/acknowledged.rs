@@ -2,10 +2,9 @@
 //!
 //! openraft then sends the entries again; this only serves to tell the operator, once.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
 
 /// The acknowledgements of all followers; clones share them.
 #[derive(Debug, Clone, Default)]
@@ -23,12 +22,12 @@ pub(crate) struct FollowerLog {
 impl Acknowledged {
     /// What is known before a request is sent.
     pub(crate) fn of(&self, follower: u64) -> FollowerLog {
-        self.lock().get(&follower).copied().unwrap_or_default()
+        self.0.lock().get(&follower).copied().unwrap_or_default()
     }
 
     /// Notes a response to a request that was sent after `before`, unless the log has gone back since.
     pub(crate) fn note(&self, follower: u64, before: FollowerLog, term: u64, index: u64) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let log = all.entry(follower).or_default();
         if log.reversions == before.reversions {
             log.last = log.last.max(Some((term, index)));
@@ -45,14 +44,10 @@ impl Acknowledged {
         index: u64,
     ) -> Option<u64> {
         let (_term, had) = before.last.filter(|last| last.0 == term && index <= last.1)?;
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let log = all.get_mut(&follower).filter(|log| log.reversions == before.reversions)?;
         *log = FollowerLog { last: None, reversions: log.reversions + 1 };
         Some(had)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, FollowerLog>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

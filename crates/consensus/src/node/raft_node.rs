@@ -6,7 +6,7 @@
 mod peer_requests;
 
 use std::{
-    sync::{Arc, Mutex, atomic::AtomicU64},
+    sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -19,6 +19,7 @@ use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, Buggify, World};
 use openraft::{Config, Raft, SnapshotPolicy};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{

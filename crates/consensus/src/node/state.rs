@@ -5,7 +5,7 @@
 //! wait or are refused.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -19,6 +19,7 @@ use mainstay_peer::{
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::{NodeRecord, Storage, Vote};
 use mainstay_world::{self as world, Instant, NodeEvent, World, planted, with_causes};
+use parking_lot::{Mutex, RwLock};
 use tracing::{error, info, warn};
 
 use crate::{
@@ -131,7 +132,7 @@ impl NodeState {
 
     /// Whether the directory is in a cluster.
     pub(crate) fn is_in_cluster(&self) -> bool {
-        self.directory().cluster_id != 0
+        self.directory.lock().cluster_id != 0
     }
 
     /// Whether the cluster has been initialised, as far as this node's log shows.
@@ -148,7 +149,7 @@ impl NodeState {
 
     /// How this node introduces itself to peers.
     pub(crate) fn local_identity(&self) -> Arc<LocalIdentity> {
-        Arc::clone(&self.local_identity.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.local_identity.read())
     }
 
     pub(crate) fn set_unavailable_reason(&self, text: &str) {
@@ -167,7 +168,7 @@ impl NodeState {
 
     /// The member record of this node, in the layout that every version reads.
     pub(crate) fn record(&self) -> MemberRecord {
-        self.options.member_record(self.directory().node_id)
+        self.options.member_record(self.directory.lock().node_id)
     }
 
     /// What this node reports to peers that create a cluster.
@@ -178,11 +179,11 @@ impl NodeState {
 
     /// Records that the cluster removed this node. That is permanent.
     pub(crate) async fn note_removal(&self) {
-        let directory = NodeRecord { removed: true, ..self.directory().clone() };
+        let directory = NodeRecord { removed: true, ..self.directory.lock().clone() };
         if let Err(error) = directory.save(&self.world.log_disk).await {
             warn!(%error, "the directory could not be marked as that of a removed node");
         }
-        *self.directory() = directory;
+        *self.directory.lock() = directory;
         self.set_unavailable_reason(
             "this node was removed from its cluster; its data directory is of no use any more, and \
              with an empty one it can join again as a new node",
@@ -195,7 +196,7 @@ impl NodeState {
         self: &Arc<Self>,
         notice: ClusterAssignment,
     ) -> PeerResponse {
-        let node_id = self.directory().node_id;
+        let node_id = self.directory.lock().node_id;
         if !notice.founders.contains_key(&node_id) {
             return PeerResponse::Refused("this node is not among those that are meant".to_owned());
         }
@@ -221,7 +222,7 @@ impl NodeState {
         notice: &ClusterAssignment,
     ) -> Result<(), EnterError> {
         let _guard = self.entering.lock().await;
-        let directory = self.directory().clone();
+        let directory = self.directory.lock().clone();
         if directory.cluster_id != 0 && directory.cluster_id != notice.cluster_id {
             return Err(EnterError::OtherCluster(directory.cluster_id));
         }
@@ -232,9 +233,9 @@ impl NodeState {
             let directory = NodeRecord { node_id, cluster_id, epoch, ..directory };
             let saved = directory.save_as_member(&self.world.log_disk).await;
             saved.map_err(EnterError::Record)?;
-            *self.local_identity.write().unwrap_or_else(PoisonError::into_inner) =
+            *self.local_identity.write() =
                 Arc::new(self.options.local_identity(&directory, self.store.format()));
-            *self.directory() = directory;
+            *self.directory.lock() = directory;
         }
         if self.running.get().is_some() {
             return Ok(());
@@ -385,10 +386,6 @@ impl NodeState {
             let task = relocation::forget_when_stored(moved, peers, store, disk, identity);
             world::spawn_critical_job("new-addresses", task);
         }
-    }
-
-    fn directory(&self) -> MutexGuard<'_, NodeRecord> {
-        self.directory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -8,11 +8,7 @@
 //! A standby stops following at a format that it does not know. So a cluster that may have one waits
 //! until disaster recovery has found out what the other site supports.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use mainstay_kv::{COLD_FORMAT, Command, Proposal, SITE_FORMAT};
 use mainstay_peer::peers::Peers;
@@ -21,6 +17,7 @@ use mainstay_replica::{
     versions::{OPTIONS_SINCE, PeerVersions, Versions},
 };
 use mainstay_world::{self as world, Instant, planted};
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::{
@@ -75,27 +72,23 @@ struct FormatUpgradeState {
 
 impl FormatUpgradeStatus {
     pub(crate) fn held_up(&self) -> Option<BlockedFormatUpgrade> {
-        let state = self.lock();
+        let state = self.0.lock();
         let (since, held) = state.held_up.as_ref()?;
         Some(BlockedFormatUpgrade { since: since.elapsed(), ..held.clone() })
     }
 
     pub(crate) fn note_other_site(&self, format: OtherSiteFormat) {
-        self.lock().other_site = format;
+        self.0.lock().other_site = format;
     }
 
     fn set(&self, held: Option<BlockedFormatUpgrade>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let since = state.held_up.as_ref().map_or_else(Instant::now, |(since, _held)| *since);
         // The other site is looked up only while nothing else holds the format up.
         if held.as_ref().is_none_or(|held| !held.by.is_empty()) {
             state.other_site = OtherSiteFormat::Unchecked;
         }
         state.held_up = held.map(|held| (since, held));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FormatUpgradeState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -188,7 +181,7 @@ impl FormatUpgradeTask {
                 by.insert(voter);
             }
         }
-        let other_site = self.may_have_standby().then(|| self.record.lock().other_site.clone());
+        let other_site = self.may_have_standby().then(|| self.record.0.lock().other_site.clone());
         let limit = match other_site {
             None | Some(OtherSiteFormat::Absent) => format,
             Some(OtherSiteFormat::Supports(limit)) => limit,

@@ -5,13 +5,11 @@
 //! repeated: a second create-only put finds the first one. Delays and deadlines are floors, which grow
 //! with the measured time of the store's calls.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use mainstay_resilience::LatencyEstimate;
 use mainstay_world::{self as world, BoxFuture, Instant, ObjectError};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 /// How long a call without a large body may take before it is made again.
@@ -30,11 +28,7 @@ pub(crate) struct StoreLatency(Arc<Mutex<LatencyEstimate>>);
 impl StoreLatency {
     /// A time that few calls exceed.
     pub(crate) fn upper_bound(&self) -> Duration {
-        self.lock().upper_bound().min(LATENCY_MAX)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LatencyEstimate> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().upper_bound().min(LATENCY_MAX)
     }
 }
 
@@ -64,7 +58,7 @@ impl RequestHedger {
             let began = Instant::now();
             let result = attempt().await;
             if !result.as_ref().is_err_and(ObjectError::is_retryable) {
-                self.latency.lock().record(began.elapsed());
+                self.latency.0.lock().record(began.elapsed());
             }
             result
         };

@@ -3,7 +3,6 @@
 use std::{
     error::Error,
     io::{self, Write as _},
-    sync::{Mutex, PoisonError},
     time::Duration,
 };
 
@@ -11,6 +10,7 @@ use bytes::Bytes;
 use mainstay_api::JobProgress;
 use mainstay_kv::KeyRange;
 use mainstay_world::{BoxFuture, Instant, Scope, lower_priority, with_causes};
+use parking_lot::Mutex;
 
 use super::{ArchiveMessage, ArchiveTask, PastPoint, Request};
 use crate::{
@@ -89,7 +89,7 @@ async fn send_pairs(restored: &RestoredCluster, prefixes: Vec<Bytes>) -> io::Res
 }
 
 fn report(progress: RestoreProgress, last_report: &Mutex<Option<Instant>>) {
-    let mut last_report = last_report.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut last_report = last_report.lock();
     if last_report.is_some_and(|at| at.elapsed() < PROGRESS_INTERVAL) {
         return;
     }

@@ -4,17 +4,14 @@
 //! can decide. [`RestoredCluster::create_cluster`] writes it as a new cluster, as a recovery does.
 //! It begins above all [`UsedNumbers`].
 
-use std::{
-    io,
-    path::Path,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, path::Path, sync::Arc};
 
 use futures_util::future::join;
 use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, load_pairs};
 use mainstay_kv::{KeyRange, KeyValue, RangeQuery, Store};
 use mainstay_storage::LogPosition;
 use mainstay_world::{BoxFuture, Scope, with_causes};
+use parking_lot::Mutex;
 
 use super::{
     ProgressCallback, RestoreFailure, RestoreProgress, RestoreTarget, RestoredState,
@@ -316,7 +313,7 @@ impl<'a> ProgressAdapter<'a> {
     }
 
     fn step(&self, step: RestoreProgress) {
-        let mut done = self.done.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut done = self.done.lock();
         let (task, reached, of) = match step {
             RestoreProgress::BaseSnapshot { bytes, of } => (1, bytes, of),
             RestoreProgress::Segments { count, of } => (2, count, of),

@@ -8,10 +8,11 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// With more than this in the buffer, a write waits until the client has received some of it.
@@ -24,6 +25,7 @@ const COPIED_BYTES_MAX: usize = 16 * 1024;
 const KEPT_BYTES: usize = 1024;
 
 /// The stream of a connection; clones share it.
+// Only the task of the connection locks the buffer, so it never waits.
 pub(crate) struct CoalescingStream<S>(Arc<Mutex<WriteBuffer<S>>>);
 
 struct WriteBuffer<S> {
@@ -49,17 +51,12 @@ impl<S> CoalescingStream<S> {
         let (pending, sent, is_unflushed, failure) = (Vec::new(), 0, false, None);
         Self(Arc::new(Mutex::new(WriteBuffer { stream, pending, sent, is_unflushed, failure })))
     }
-
-    /// Only the task of the connection locks it, so it never waits.
-    fn lock(&self) -> MutexGuard<'_, WriteBuffer<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     /// Sends as much as the client receives now. The rest is to be sent when `context` is woken.
     pub(crate) fn send(&self, context: &mut Context<'_>) {
-        let mut buffered = self.lock();
+        let mut buffered = self.0.lock();
         if let Poll::Ready(Err(failure)) = buffered.poll_send(context) {
             buffered.pending = Vec::new();
             buffered.sent = 0;
@@ -128,7 +125,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut buffered = self.lock();
+        let mut buffered = self.0.lock();
         buffered.check()?;
         Pin::new(&mut buffered.stream).poll_read(context, buffer)
     }
@@ -140,16 +137,16 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        self.lock().poll_write(context, &[IoSlice::new(bytes)])
+        self.0.lock().poll_write(context, &[IoSlice::new(bytes)])
     }
 
     /// Does not send: the task of the connection does, after everything that is ready was written.
     fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.lock().check())
+        Poll::Ready(self.0.lock().check())
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut buffered = self.lock();
+        let mut buffered = self.0.lock();
         buffered.check()?;
         ready!(buffered.poll_send(context))?;
         Pin::new(&mut buffered.stream).poll_shutdown(context)
@@ -160,7 +157,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
         context: &mut Context<'_>,
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.lock().poll_write(context, parts)
+        self.0.lock().poll_write(context, parts)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -227,7 +224,7 @@ mod tests {
     }
 
     fn received(stream: &CoalescingStream<Client>) -> Vec<Vec<u8>> {
-        std::mem::take(&mut stream.lock().stream.received)
+        std::mem::take(&mut stream.0.lock().stream.received)
     }
 
     #[tokio::test]
@@ -240,7 +237,7 @@ mod tests {
         assert_eq!(received(&stream), [b""; 0]);
         send(&stream);
         assert_eq!(received(&stream), [b"headvaluestatus"]);
-        assert!(!stream.lock().stream.keeps_end);
+        assert!(!stream.0.lock().stream.keeps_end);
     }
 
     #[tokio::test]
@@ -251,7 +248,7 @@ mod tests {
         stream.write_all(&value).await.expect("is written");
         assert_eq!(received(&stream), [b"head".to_vec(), value]);
         send(&stream);
-        assert!(!stream.lock().stream.keeps_end);
+        assert!(!stream.0.lock().stream.keeps_end);
     }
 
     #[tokio::test]
@@ -265,7 +262,7 @@ mod tests {
             assert!(written <= PENDING_BYTES_MAX + part.len());
         }
         send(&stream);
-        stream.lock().stream.room = usize::MAX;
+        stream.0.lock().stream.room = usize::MAX;
         stream.shutdown().await.expect("sends the rest first");
         assert_eq!(received(&stream).concat().len(), written);
     }
@@ -273,7 +270,7 @@ mod tests {
     #[tokio::test]
     async fn the_connection_learns_that_its_client_is_gone() {
         let mut stream = stream(0);
-        stream.lock().stream.is_gone = true;
+        stream.0.lock().stream.is_gone = true;
         stream.write_all(b"answer").await.expect("is written");
         send(&stream);
         let error = stream.flush().await.expect_err("nobody received it");

@@ -17,7 +17,7 @@ use std::{
     collections::BTreeMap,
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     task::{Context, Poll},
@@ -27,6 +27,7 @@ use std::{
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
 use mainstay_monitoring::ConnectionCounts;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
 
@@ -106,7 +107,7 @@ impl Connections {
 
     /// Registers a connection; `None` if the limit is reached.
     pub(crate) fn open(self: &Arc<Self>) -> Option<OpenConnection> {
-        let mut open = self.lock();
+        let mut open = self.open.lock();
         if open.len() >= self.max {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return None;
@@ -120,7 +121,7 @@ impl Connections {
     /// The open and the refused connections, and the limit.
     pub fn counts(&self) -> ConnectionCounts {
         let refused = self.refused.load(Ordering::Relaxed);
-        ConnectionCounts { open: self.lock().len(), max: self.max, refused }
+        ConnectionCounts { open: self.open.lock().len(), max: self.max, refused }
     }
 
     /// The error for a refused client.
@@ -145,7 +146,7 @@ impl Connections {
     pub(crate) async fn closed(&self) {
         loop {
             let closed = self.all_closed.notified();
-            if self.lock().is_empty() {
+            if self.open.lock().is_empty() {
                 return;
             }
             closed.await;
@@ -170,17 +171,13 @@ impl Connections {
 
     fn tick(&self) -> u64 {
         let now = self.clock.fetch_add(1, Ordering::Relaxed) + 1;
-        let open = self.lock();
+        let open = self.open.lock();
         let timeouts =
             if open.len() >= self.max { IdleTimeouts::WHEN_FULL } else { IdleTimeouts::DEFAULT };
         for state in open.values().filter(|state| state.is_timed_out(now, timeouts)) {
             state.ended.notify_one();
         }
         now
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<ConnectionState>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -194,7 +191,7 @@ pub(crate) struct OpenConnection {
 
 impl Drop for OpenConnection {
     fn drop(&mut self) {
-        let mut open = self.connections.lock();
+        let mut open = self.connections.open.lock();
         assert!(open.remove(&self.id).is_some(), "an open connection is registered");
         if open.is_empty() {
             self.connections.all_closed.notify_waiters();

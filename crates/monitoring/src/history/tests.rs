@@ -2,6 +2,7 @@
 
 use std::{fs, ops::Range, os::unix::fs::MetadataExt as _, path::PathBuf};
 
+use parking_lot::MutexGuard;
 use proptest::{prelude::*, sample::Index, test_runner::RngSeed};
 use tempfile::TempDir;
 
@@ -63,7 +64,7 @@ fn temporary() -> ExclusiveDirectory {
     static ONLY_ONE: Mutex<()> = Mutex::new(());
     ExclusiveDirectory {
         directory: mainstay_test_support::temporary_directory(),
-        _only_one: ONLY_ONE.lock().unwrap_or_else(PoisonError::into_inner),
+        _only_one: ONLY_ONE.lock(),
     }
 }
 
@@ -136,7 +137,7 @@ fn a_deferred_record_is_written_only_with_another_or_at_the_end() {
     let history = SledHistory { shared: Arc::default() };
     history.append_deferred(KIND, record(1, 4), KEEP);
     assert_eq!(history.newest(KIND, 9).len(), 1);
-    assert!(history.shared.state().unwritten_kinds.is_empty());
+    assert!(history.shared.state.lock().unwritten_kinds.is_empty());
     history.append(KIND, record(2, 4), KEEP);
     assert_eq!(history.shared.next_write(false), Some(false));
     history.append_deferred(KIND, record(3, 4), KEEP);

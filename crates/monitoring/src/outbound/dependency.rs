@@ -2,10 +2,7 @@
 //!
 //! It neither makes nor retries calls itself.
 
-use std::{
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::time::Duration;
 
 use mainstay_api::CircuitBreaker;
 use mainstay_resilience::{
@@ -14,6 +11,7 @@ use mainstay_resilience::{
     bulkhead::BulkheadPermit,
 };
 use mainstay_world::Instant;
+use parking_lot::Mutex;
 use tracing::{info, warn};
 
 /// A call that is dropped after this time counts as failed: callers time out by dropping it.
@@ -106,7 +104,7 @@ impl Dependency {
 
     /// Requests permission for a call now.
     pub(crate) fn enter(&self) -> Result<CallPermit<'_>, OutboundCallRejection> {
-        self.try_enter().inspect_err(|_why| self.record().report.rejected += 1)
+        self.try_enter().inspect_err(|_why| self.record.lock().report.rejected += 1)
     }
 
     /// Waits for permission for a call. The caller bounds the wait.
@@ -120,7 +118,7 @@ impl Dependency {
     }
 
     fn try_enter(&self) -> Result<CallPermit<'_>, OutboundCallRejection> {
-        let record = self.record();
+        let record = self.record.lock();
         // The bulkhead is checked first, or a call that it rejects could use up the breaker's
         // probe.
         let full = |_full| OutboundCallRejection::Full(record.report.running_max);
@@ -144,12 +142,12 @@ impl Dependency {
 
     /// Counts messages for this dependency that were given up.
     pub(crate) fn count_dropped(&self, messages: usize) {
-        self.record().report.dropped += messages as u64;
+        self.record.lock().report.dropped += messages as u64;
     }
 
     /// Overrides the breaker.
     pub fn switch(&self, switch: BreakerCommand) {
-        let mut record = self.record();
+        let mut record = self.record.lock();
         match switch {
             BreakerCommand::Reset => self.breaker.reset(),
             BreakerCommand::ForceOpen => self.breaker.force_open(),
@@ -160,7 +158,7 @@ impl Dependency {
 
     /// The state of its circuit breaker.
     pub fn report(&self) -> CircuitBreaker {
-        let record = self.record();
+        let record = self.record.lock();
         let state = match self.breaker.state() {
             State::Closed => "closed",
             State::Open => "open",
@@ -190,10 +188,6 @@ impl Dependency {
             warn!(breaker = self.name, last_error, "the circuit breaker is open");
         }
     }
-
-    fn record(&self) -> MutexGuard<'_, OutboundCallStats> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl CallPermit<'_> {
@@ -205,7 +199,7 @@ impl CallPermit<'_> {
     fn report(&mut self, outcome: CallOutcome) {
         let Some(permit) = self.permit.take() else { return };
         let Dependency { breaker, origin, .. } = self.dependency;
-        let mut record = self.dependency.record();
+        let mut record = self.dependency.record.lock();
         if let CallOutcome::Refused(why) | CallOutcome::Failed(why) = &outcome {
             record.report.failed += 1;
             record.report.last_error = Some(why.clone());

@@ -1,11 +1,9 @@
 //! A bounded queue of messages for one sender. When it is full the oldest message is dropped, since
 //! the newest describes the present.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::VecDeque;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// A bounded queue that drops its oldest message when it is full.
@@ -22,7 +20,7 @@ impl<T> Outbox<T> {
 
     /// Adds a message; returns the one that was dropped for it.
     pub(crate) fn push(&self, message: T) -> Option<T> {
-        let mut messages = self.messages();
+        let mut messages = self.messages.lock();
         let dropped = if messages.len() >= self.len_max { messages.pop_front() } else { None };
         messages.push_back(message);
         self.filled.notify_one();
@@ -31,16 +29,12 @@ impl<T> Outbox<T> {
 
     /// Waits for a message, and takes the oldest ones, at most `count`.
     pub(crate) async fn take(&self, count: usize) -> Vec<T> {
-        while self.messages().is_empty() {
+        while self.messages.lock().is_empty() {
             self.filled.notified().await;
         }
-        let mut messages = self.messages();
+        let mut messages = self.messages.lock();
         let count = count.min(messages.len());
         messages.drain(..count).collect()
-    }
-
-    fn messages(&self) -> MutexGuard<'_, VecDeque<T>> {
-        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

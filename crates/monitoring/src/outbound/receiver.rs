@@ -145,9 +145,9 @@ fn requested_pause(value: &str, now_ms: u64) -> Option<Duration> {
 
 #[cfg(test)]
 pub(super) mod tests {
-    use std::sync::Mutex;
 
     use mainstay_world::BoxFuture;
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::outbound::transport::PostResult;
@@ -174,14 +174,14 @@ pub(super) mod tests {
         }
 
         pub(crate) fn bodies(&self) -> Vec<Bytes> {
-            self.bodies.lock().unwrap().clone()
+            self.bodies.lock().clone()
         }
     }
 
     impl Transport for Scripted {
         fn post(&self, _headers: HeaderMap, body: Bytes) -> BoxFuture<'_, PostResult> {
             let response = self.responses.get(self.bodies().len()).copied();
-            self.bodies.lock().unwrap().push(body);
+            self.bodies.lock().push(body);
             Box::pin(async move {
                 let Some(response) = response else { return std::future::pending().await };
                 let (status, pause) = response.split_once(' ').unwrap_or((response, ""));

@@ -4,11 +4,12 @@
 //! before the next one begins: its tasks are cancelled, which frees its store, and its files are
 //! closed after their last call.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use mainstay_http::reject_while_starting;
 use mainstay_peer::server::close_connections;
 use mainstay_world::{NodeEvent, SharedListener, TaskGroup, TrackedDisk, World, task_supervisor};
+use parking_lot::Mutex;
 use tracing::info;
 
 use super::{ExitReason, NodeSetup, RunEnd, run_supervised};
@@ -31,7 +32,7 @@ pub(super) struct KeptSockets(Mutex<Option<Sockets>>);
 impl KeptSockets {
     /// Lets each socket close when the running node is done with it.
     pub(super) fn release(&self) -> Option<Sockets> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
+        self.0.lock().take()
     }
 }
 

@@ -4,12 +4,13 @@ use std::{
     collections::BTreeMap,
     io::{self, BufRead as _, BufReader, Read, Write},
     net::{SocketAddr, TcpListener, TcpStream},
-    sync::{Arc, Mutex, MutexGuard},
+    sync::Arc,
     thread::{self, JoinHandle},
 };
 
 use mainstay_object_store::{Environment, open};
 use mainstay_world::ObjectStore;
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::Url;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
@@ -78,7 +79,7 @@ impl Mock {
         let shared = Arc::clone(&state);
         let server = thread::spawn(move || {
             for stream in listener.incoming().map_while(Result::ok) {
-                if shared.lock().expect("no panic").is_stopped {
+                if shared.lock().is_stopped {
                     return;
                 }
                 // A client that refuses the certificate breaks the connection off.
@@ -95,7 +96,7 @@ impl Mock {
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("no panic")
+        self.state.lock()
     }
 
     pub(crate) fn rule(&self, rule: impl FnMut(&Request) -> Option<Response> + Send + 'static) {
@@ -124,9 +125,7 @@ impl Mock {
 
 impl Drop for Mock {
     fn drop(&mut self) {
-        if let Ok(mut state) = self.state.lock() {
-            state.is_stopped = true;
-        }
+        self.state.lock().is_stopped = true;
         if TcpStream::connect(self.address).is_ok() {
             let _ended = self.server.take().map(JoinHandle::join);
         }
@@ -148,7 +147,7 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>) -> io::Result<()> {
     let mut body = vec![0; length];
     stream.read_exact(&mut body)?;
     let request = Request { method: method.to_owned(), url: url.expect("a URL"), headers, body };
-    let (status, body) = state.lock().expect("no panic").respond(request);
+    let (status, body) = state.lock().respond(request);
     let response = format!(
         "HTTP/1.1 {status} -\r\nConnection: close\r\nETag: \"1\"\r\nContent-Length: {}\r\n\
          Last-Modified: Thu, 01 Jan 2026 00:00:00 GMT\r\n\r\n{}",

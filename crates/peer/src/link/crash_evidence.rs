@@ -5,13 +5,10 @@
 //! this node's calls leaves the peer's own connections open. A machine that has lost power or its
 //! network gives no evidence, and neither does a proxy that accepts connections in its place.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mainstay_world as world;
+use parking_lot::Mutex;
 use tracing::info;
 
 use crate::{channel::RpcFailure, link::PeerLinks, message::PeerRequest};
@@ -24,27 +21,21 @@ const PROBE_PAUSES_MS: [u64; 6] = [0, 0, 1, 2, 4, 8];
 #[derive(Debug, Default)]
 pub(super) struct IncomingConnections(Mutex<BTreeMap<u64, usize>>);
 
-impl IncomingConnections {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, usize>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl PeerLinks {
     /// Whether all connections from the member have closed, and its port has refused the last one.
     pub fn has_crashed(&self, id: u64) -> bool {
-        !self.incoming.lock().contains_key(&id)
+        !self.incoming.0.lock().contains_key(&id)
             && self.find(id).is_some_and(|link| link.is_refused())
     }
 
     /// Records a connection from a member.
     pub(crate) fn connection_opened(&self, id: u64) {
-        *self.incoming.lock().entry(id).or_default() += 1;
+        *self.incoming.0.lock().entry(id).or_default() += 1;
     }
 
     /// Records the end of such a connection. If it was the last one, the member's port is probed.
     pub(crate) fn connection_closed(self: &Arc<Self>, id: u64) {
-        let mut incoming = self.incoming.lock();
+        let mut incoming = self.incoming.0.lock();
         if let Some(others @ 1..) = incoming.remove(&id).map(|open| open - 1) {
             incoming.insert(id, others);
             return;

@@ -5,11 +5,12 @@
 
 use std::{
     collections::{BTreeMap, VecDeque, btree_map::Entry},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
 use mainstay_kv::{CompressedValue, ValueReference};
+use parking_lot::Mutex;
 
 /// The memory of this is at most that part of the values that it covers.
 const MEMORY_PART: u64 = 4;
@@ -43,7 +44,7 @@ impl RecentCompressed {
     pub(crate) fn add(&self, value: CompressedValue, covered_bytes: u64) {
         let digest = ValueReference::to(&value.plain, 0, 0).digest;
         let (plain_len, len) = (value.plain.len() as u64, value.compressed.len() as u64);
-        let mut kept = self.lock();
+        let mut kept = self.0.lock();
         kept.plain_bytes += plain_len;
         while kept.plain_bytes > covered_bytes
             && let Some((oldest, plain_len)) = kept.order.pop_front()
@@ -62,11 +63,7 @@ impl RecentCompressed {
 
     /// Takes out the compressed form of the value with this digest.
     pub(crate) fn take(&self, digest: u128) -> Option<Bytes> {
-        self.lock().remove(digest)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Kept> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().remove(digest)
     }
 }
 

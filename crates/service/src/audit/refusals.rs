@@ -4,16 +4,12 @@
 //! values or secrets. The rate is limited, because a client that retries in a tight loop must not
 //! cause a disk write each time; the next record says how many were skipped.
 
-use std::{
-    fmt,
-    net::SocketAddr,
-    ops::RangeInclusive,
-    sync::{Mutex, PoisonError},
-};
+use std::{fmt, net::SocketAddr, ops::RangeInclusive};
 
 use bytes::Bytes;
 use mainstay_kv::auth::NAME_LEN_MAX;
 use mainstay_world::{History, Instant};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
@@ -122,7 +118,7 @@ impl RefusalLog {
 
     /// The number of refusals skipped since the last record, or `None` if this one is skipped, too.
     fn admit(&self) -> Option<u64> {
-        let mut window = self.window.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut window = self.window.lock();
         let now = Instant::now();
         if now.since(window.second_began).as_secs() >= 1 {
             window.second_began = now;

@@ -12,7 +12,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError, RwLock, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -24,6 +24,7 @@ use mainstay_kv::{Auth, Store, auth::SEVERAL_USERS};
 use mainstay_world::{
     Buggify, Instant, NodeEvent, WorkerThread, planted, timeout, wall_clock_ms, whole_ms,
 };
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use crate::{
@@ -333,14 +334,14 @@ impl Authorizer {
     /// The cache for the present auth revision.
     fn cache(&self) -> Arc<AuthCache> {
         let in_force = self.consensus.auth_revision_if_enabled();
-        let cache = Arc::clone(&self.cache.read().unwrap_or_else(PoisonError::into_inner));
+        let cache = Arc::clone(&self.cache.read());
         let mut is_current = cache.auth.revision() == in_force;
         planted!(self.buggify, StalePermissions, is_current = true);
         if cache.auth.is_enabled() && is_current {
             return cache;
         }
         let next = Arc::new(AuthCache { auth: self.auth(), ..AuthCache::default() });
-        *self.cache.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(&next);
+        *self.cache.write() = Arc::clone(&next);
         next
     }
 }
@@ -379,7 +380,7 @@ pub(crate) async fn detect_cut_off(
 impl AuthCache {
     /// The rights of a user; `None` if it does not exist.
     fn rights(&self, user: &str) -> Option<Arc<UserRights>> {
-        let users = self.users.read().unwrap_or_else(PoisonError::into_inner);
+        let users = self.users.read();
         if let Some(rights) = users.get(user) {
             return Some(Arc::clone(rights));
         }
@@ -390,7 +391,7 @@ impl AuthCache {
             grants: self.auth.grants(user)?,
             auth_revision: self.auth.revision(),
         });
-        let mut users = self.users.write().unwrap_or_else(PoisonError::into_inner);
+        let mut users = self.users.write();
         users.insert(user.to_owned(), Arc::clone(&rights));
         Some(rights)
     }
@@ -403,7 +404,7 @@ impl AuthCache {
     ) -> Result<Arc<UserRights>, Denied> {
         let id: TokenId = *token.last_chunk().ok_or(Denied::InvalidToken)?;
         let now_ms = wall_clock_ms();
-        let tokens = self.tokens.read().unwrap_or_else(PoisonError::into_inner);
+        let tokens = self.tokens.read();
         let is_current = |cache: &&VerifiedToken| cache.token == *token && now_ms < cache.until_ms;
         if let Some(verified) = tokens.get(&id).filter(is_current) {
             return Ok(Arc::clone(&verified.rights));
@@ -415,13 +416,13 @@ impl AuthCache {
             .filter(|rights| rights.stored.login_revision() == claims.login_revision)
             .ok_or(Denied::InvalidToken)?;
         let until_ms = if claims.is_renewable() {
-            let mut renewals = renewals.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut renewals = renewals.lock();
             renewals.renew(id, claims.ends_ms, whole_ms(policy.ttl), now_ms)
         } else {
             (now_ms < claims.ends_ms).then_some(claims.ends_ms)
         };
         let until_ms = until_ms.ok_or(Denied::InvalidToken)?;
-        let mut tokens = self.tokens.write().unwrap_or_else(PoisonError::into_inner);
+        let mut tokens = self.tokens.write();
         if tokens.len() >= TOKENS_MAX {
             tokens.clear();
         }

@@ -18,7 +18,7 @@ mod tests;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -30,6 +30,7 @@ use mainstay_kv::{
     auth::{Secret, User},
 };
 use mainstay_world::{Instant, WorkerThread, secret_bytes, sleep, spawn};
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::watch;
 
@@ -156,7 +157,7 @@ impl PasswordChecker {
     /// [`Self::check`] decides.
     pub(crate) fn is_known(&self, attempt: PasswordAttempt<'_>) -> bool {
         let digest = self.digest(attempt);
-        lock(&self.cache).look_up(attempt, digest) == Ok(CachedVerdict::Right)
+        self.cache.lock().look_up(attempt, digest) == Ok(CachedVerdict::Right)
     }
 
     /// Checks a password. A refusal is held back for no longer than `wait_max`.
@@ -166,7 +167,7 @@ impl PasswordChecker {
         wait_max: Duration,
     ) -> Result<(), Denied> {
         let (client, digest) = (attempt.client(), self.digest(attempt));
-        let known = lock(&self.cache).look_up(attempt, digest)?;
+        let known = self.cache.lock().look_up(attempt, digest)?;
         let is_right = match known {
             CachedVerdict::Right => return Ok(()),
             CachedVerdict::Wrong { refusals } => {
@@ -177,7 +178,7 @@ impl PasswordChecker {
             }
             CachedVerdict::Nothing => self.compute(attempt, digest).await?,
         };
-        let mut cache = lock(&self.cache);
+        let mut cache = self.cache.lock();
         cache.record(&client, digest, is_right);
         if !is_right {
             return Err(Denied::WrongPassword);
@@ -188,14 +189,14 @@ impl PasswordChecker {
 
     /// Starts or joins the computation that tells whether the password is right.
     async fn compute(&self, attempt: PasswordAttempt<'_>, digest: Digest) -> Result<bool, Denied> {
-        let (mut check, sender) = lock(&self.cache).join(digest)?;
+        let (mut check, sender) = self.cache.lock().join(digest)?;
         if let Some(sender) = sender {
             let verified = self.worker.run(verification(attempt.user, attempt.password));
             let (cache, client) = (Arc::clone(&self.cache), attempt.client());
             #[expect(clippy::disallowed_methods, reason = "a task for one password")]
             spawn(async move {
                 if let Ok(is_right) = verified.await {
-                    lock(&cache).record(&client, digest, is_right);
+                    cache.lock().record(&client, digest, is_right);
                     sender.send_replace(Some(is_right));
                 }
             });
@@ -294,8 +295,4 @@ impl CheckCache {
         }
         self.connections.insert(connection, digest);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

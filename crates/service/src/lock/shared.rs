@@ -8,13 +8,14 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 use bytes::Bytes;
 use mainstay_consensus::Consensus;
 use mainstay_kv::{KeyRange, PartlyReadRevision, Store, StoredRevision};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 
 use crate::{
@@ -77,12 +78,12 @@ impl SharedQueues {
 
     /// The locks that were lately found to be blocked.
     pub(crate) fn blocked(&self) -> Vec<Bytes> {
-        locked(&self.blocked).iter().cloned().collect()
+        self.blocked.lock().iter().cloned().collect()
     }
 
     /// The queue `name`, which is not read yet if no other call uses it.
     pub(crate) fn get(self: &Arc<Self>, name: &LockName) -> Result<Arc<SharedQueue>, ServiceError> {
-        let mut by_name = locked(&self.by_name);
+        let mut by_name = self.by_name.lock();
         if let Some(shared) = by_name.get(name).and_then(Weak::upgrade) {
             return Ok(shared);
         }
@@ -107,7 +108,7 @@ impl SharedQueues {
 impl SharedQueue {
     /// The queue as it is in `store`.
     pub(crate) fn update(&self, store: &Store) -> Result<MutexGuard<'_, QueueState>, LockError> {
-        let mut state = locked(&self.state);
+        let mut state = self.state.lock();
         let (account, before) = (self.all.hub.in_flight(), state.queue.bytes());
         let updated = state.update(store, &self.range);
         account.add_watch_bytes(state.queue.bytes());
@@ -117,8 +118,8 @@ impl SharedQueue {
 
     /// Notes that a call was refused because of a key without a lease.
     pub(crate) fn note_blocked(&self) {
-        let name = locked(&self.state).queue.name().bytes().clone();
-        let mut blocked = locked(&self.all.blocked);
+        let name = self.state.lock().queue.name().bytes().clone();
+        let mut blocked = self.all.blocked.lock();
         blocked.retain(|other| *other != name);
         blocked.push_front(name);
         blocked.truncate(BLOCKED_MAX);
@@ -182,9 +183,9 @@ async fn follow(shared: Weak<SharedQueue>, client: SocketAddr) -> Option<()> {
 
 impl Drop for SharedQueue {
     fn drop(&mut self) {
-        let state = locked(&self.state);
+        let state = self.state.lock();
         self.all.hub.in_flight().release_watch_bytes(QUEUE_BYTES + state.queue.bytes());
-        let (mut by_name, name) = (locked(&self.all.by_name), state.queue.name());
+        let (mut by_name, name) = (self.all.by_name.lock(), state.queue.name());
         // Another call may have made a new one already.
         if by_name.get(name).is_some_and(|shared| shared.strong_count() == 0) {
             by_name.remove(name);
@@ -251,8 +252,4 @@ pub(crate) fn changes_after(
     let unfinished = &mut PartlyReadRevision::default();
     let changes = store.stored_changes(range, revision + 1, CHANGES_BYTES_MAX, unfinished).ok()?;
     (changes.next_revision > store.revision()).then_some(changes.revisions)
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -6,15 +6,13 @@
 //! bound.
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
 use mainstay_consensus::Consensus;
 use mainstay_world::Instant;
+use parking_lot::Mutex;
 
 use crate::{context::RequestContext, error::ServiceError, response::Freshness};
 
@@ -33,7 +31,7 @@ pub(crate) struct StaleFallback {
 impl StaleFallback {
     /// Notes the present staleness, if it is known; returns the best bound.
     pub(crate) fn record_staleness(&self, staleness: Option<Duration>) -> Option<Duration> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let now = Instant::now();
         let remembered = known.map(|(then, staleness)| staleness + now.since(then));
         let best = remembered.into_iter().chain(staleness).min()?;

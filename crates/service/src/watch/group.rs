@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use bytes::Bytes;
 use mainstay_kv::KeyRange;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::watch::{
     WatchEnd,
@@ -32,7 +33,7 @@ impl WatchGroup {
     }
 
     pub(crate) fn queue(&self) -> MutexGuard<'_, SharedQueue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 

@@ -16,7 +16,7 @@ mod fan_out;
 use std::{
     future::pending,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -27,6 +27,7 @@ use mainstay_kv::{
     Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges, StoredChanges,
 };
 use mainstay_world::{Buggify, planted};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
 
@@ -123,11 +124,11 @@ impl WatchHub {
             if self.load_pending().await {
                 continue;
             }
-            if std::mem::take(&mut self.subscribers().has_fanned_out) {
+            if std::mem::take(&mut self.subscribers.lock().has_fanned_out) {
                 mainstay_world::sleep(BATCH_PAUSE).await;
                 continue;
             }
-            let feed = self.subscribers().reader.as_ref().map(ChangeReader::feed);
+            let feed = self.subscribers.lock().reader.as_ref().map(ChangeReader::feed);
             let applied = async {
                 match feed {
                     Some(feed) => feed.ready().await,
@@ -148,12 +149,12 @@ impl WatchHub {
 
     /// Loads the cold values that the next revision waits for; returns whether there were any.
     async fn load_pending(&self) -> bool {
-        let Some(missing) = self.subscribers().pending.take_missing() else { return false };
+        let Some(missing) = self.subscribers.lock().pending.take_missing() else { return false };
         match load_values(&missing).await {
-            Ok(loaded) => self.subscribers().pending.provide(loaded),
+            Ok(loaded) => self.subscribers.lock().pending.provide(loaded),
             Err(error) => {
                 warn!(%error, "watches were interrupted");
-                self.cancel_all(&mut self.subscribers(), CancelReason::ValueUnreadable);
+                self.cancel_all(&mut self.subscribers.lock(), CancelReason::ValueUnreadable);
             }
         }
         true
@@ -161,7 +162,7 @@ impl WatchHub {
 
     /// Dispatches some changes; returns whether there may be more.
     pub(crate) fn dispatch_slice(&self) -> bool {
-        let mut subscribers = self.subscribers();
+        let mut subscribers = self.subscribers.lock();
         match self.read_changes(&mut subscribers) {
             Ok(true) => {}
             Ok(false) => return false,
@@ -229,7 +230,7 @@ impl WatchHub {
 
     /// The selector of the watches that equal `request`, or a new one.
     pub(crate) fn selector(&self, request: &WatchRequest) -> Result<Arc<Selector>, ServiceError> {
-        match self.subscribers().groups.find(&request.range, Selector::options_of(request)) {
+        match self.subscribers.lock().groups.find(&request.range, Selector::options_of(request)) {
             Some(group) => Ok(Arc::clone(&group.selector)),
             None => Selector::new(request, &self.in_flight),
         }
@@ -244,7 +245,7 @@ impl WatchHub {
         next_revision: u64,
         watch: WatchAddress<'_>,
     ) -> (u64, Option<Subscription>) {
-        let mut subscribers = self.subscribers();
+        let mut subscribers = self.subscribers.lock();
         let is_first = subscribers.reader.is_none();
         let reader =
             subscribers.reader.get_or_insert_with(|| ChangeReader::start(self.source.as_ref()));
@@ -270,14 +271,14 @@ impl WatchHub {
 
     /// Removes a watch from its group.
     pub(crate) fn unsubscribe(&self, subscription: &Subscription, watch: WatchAddress<'_>) {
-        let mut subscribers = self.subscribers();
+        let mut subscribers = self.subscribers.lock();
         subscribers.groups.leave(subscription, watch);
         subscribers.stop_reading_if_empty();
     }
 
     /// Ends all watches, including those that start later.
     pub(crate) fn close(&self, reason: CancelReason) {
-        let mut subscribers = self.subscribers();
+        let mut subscribers = self.subscribers.lock();
         subscribers.closed.get_or_insert(reason);
         self.cancel_all(&mut subscribers, reason);
         drop(subscribers);
@@ -309,7 +310,7 @@ impl WatchHub {
 
     /// Why the hub is closed, if it is.
     pub(crate) fn closed(&self) -> Option<CancelReason> {
-        self.subscribers().closed
+        self.subscribers.lock().closed
     }
 
     /// Reads past changes for one watch.
@@ -370,7 +371,7 @@ impl WatchHub {
 
     /// The number of subscribed watches.
     pub(crate) fn subscriber_count(&self) -> usize {
-        self.subscribers().groups.members()
+        self.subscribers.lock().groups.members()
     }
 
     /// Ends the groups because their next changes cannot be read.
@@ -396,10 +397,6 @@ impl WatchHub {
         subscribers.stop_reading();
         self.interruptions.fetch_add(1, Ordering::Release);
         self.wake_all();
-    }
-
-    fn subscribers(&self) -> MutexGuard<'_, Subscribers> {
-        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,9 +2,11 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
 };
+
+use parking_lot::Mutex;
 
 /// The capacity that an empty inbox keeps.
 const KEPT_IDS_MAX: usize = 256;
@@ -40,7 +42,7 @@ impl Inbox {
 
     /// The next watch; `None` after [`Self::notify`].
     pub(crate) fn poll_next(&self, context: &Context<'_>) -> Poll<Option<i64>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let id = state.ids.pop_front();
         if std::mem::take(&mut state.is_notified) || id.is_some() {
             return Poll::Ready(id);
@@ -53,21 +55,17 @@ impl Inbox {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.state().ids.is_empty()
+        self.state.lock().ids.is_empty()
     }
 
     fn wake_after(&self, change: impl FnOnce(&mut InboxState)) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         change(&mut state);
         let waker = state.waker.take();
         drop(state);
         if let Some(waker) = waker {
             waker.wake();
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, InboxState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,13 +6,14 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use mainstay_kv::KeyRange;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::watch::{revision::SharedRevisionChanges, selector::Selector};
@@ -112,7 +113,7 @@ impl LargeRevisions {
     ) -> Option<LargeRevision> {
         let request = (revision, selector.range.clone(), selector.previous);
         let shared = || {
-            let loaded = self.loaded();
+            let loaded = self.loaded.lock();
             loaded.iter().filter(|it| it.request == request).find_map(|it| it.changes.upgrade())
         };
         let reserved = || self.budget.try_reserve(bytes, max).map(LargeRevision::Reserved);
@@ -128,13 +129,9 @@ impl LargeRevisions {
     ) {
         changes.keep(reservation);
         let request = (changes.changes().revision, selector.range.clone(), selector.previous);
-        let mut loaded = self.loaded();
+        let mut loaded = self.loaded.lock();
         loaded.retain(|it| it.changes.strong_count() > 0);
         loaded.push(Loaded { request, changes: Arc::downgrade(changes) });
         self.budget.changed.notify_waiters();
-    }
-
-    fn loaded(&self) -> MutexGuard<'_, Vec<Loaded>> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -2,13 +2,10 @@
 //!
 //! Dispatching changes does not use these lists. Their length is bounded by the account of watches.
 
-use std::{
-    collections::BTreeMap,
-    net::SocketAddr,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 
 use mainstay_kv::KeyRange;
+use parking_lot::Mutex;
 
 use crate::watch::{inbox::Inbox, selector::Selector};
 
@@ -47,7 +44,7 @@ struct Registered {
 impl WatcherRegistry {
     /// Adds a watch; returns the number by which it is removed.
     pub(crate) fn add(&self, client: Arc<WatchClient>, selector: Arc<Selector>) -> u64 {
-        let mut all = self.all();
+        let mut all = self.0.lock();
         all.last_number += 1;
         let number = all.last_number;
         all.watches.insert(number, (client, selector));
@@ -55,17 +52,17 @@ impl WatcherRegistry {
     }
 
     pub(crate) fn remove(&self, number: u64) {
-        self.all().watches.remove(&number);
+        self.0.lock().watches.remove(&number);
     }
 
     /// The number of open watches.
     pub(crate) fn count(&self) -> usize {
-        self.all().watches.len()
+        self.0.lock().watches.len()
     }
 
     /// Adds a set; returns its inbox.
     pub(crate) fn add_set(&self) -> Arc<Inbox> {
-        let mut all = self.all();
+        let mut all = self.0.lock();
         all.last_number += 1;
         let inbox = Arc::new(Inbox::new(all.last_number));
         all.sets.insert(inbox.set, Arc::clone(&inbox));
@@ -73,14 +70,14 @@ impl WatcherRegistry {
     }
 
     pub(crate) fn remove_set(&self, inbox: &Inbox) {
-        self.all().sets.remove(&inbox.set);
+        self.0.lock().sets.remove(&inbox.set);
     }
 
     /// The inboxes of all sets; the registry is not locked between two of them.
     pub(crate) fn inboxes(&self) -> impl Iterator<Item = Arc<Inbox>> + use<> {
         let (registry, mut next) = (self.clone(), 0);
         std::iter::from_fn(move || {
-            let inbox = Arc::clone(registry.all().sets.range(next..).next()?.1);
+            let inbox = Arc::clone(registry.0.lock().sets.range(next..).next()?.1);
             next = inbox.set + 1;
             Some(inbox)
         })
@@ -91,7 +88,7 @@ impl WatcherRegistry {
         let (mut first, mut count, mut next) = (Vec::new(), 0, 0);
         loop {
             {
-                let all = self.all();
+                let all = self.0.lock();
                 let mut watches = all.watches.range(next..);
                 for (_number, (client, selector)) in watches.by_ref().take(SLICE_WATCHES) {
                     let is_watching = selector.range.contains(key);
@@ -106,9 +103,5 @@ impl WatcherRegistry {
             }
             tokio::task::yield_now().await;
         }
-    }
-
-    fn all(&self) -> MutexGuard<'_, Registered> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

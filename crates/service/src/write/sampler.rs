@@ -6,7 +6,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
@@ -14,6 +14,7 @@ use std::{
 
 use mainstay_consensus::{SpanContext, StageTimes, WriteRecorder, WriteStopwatch};
 use mainstay_world::{Instant, random_bytes, random_u64};
+use parking_lot::Mutex;
 
 use crate::context::RequestContext;
 
@@ -89,14 +90,14 @@ impl WriteSampler {
     /// Ends the timing of a write.
     pub(crate) fn finish(&self, sample: &WriteSample, operation: &'static str, failed: bool) {
         let times = sample.stopwatch.finish(operation, failed);
-        let finished = &mut self.timings().finished;
+        let finished = &mut self.timings.lock().finished;
         if sample.is_timed && !failed && finished.len() < TIMINGS_MAX {
             finished.push(times);
         }
     }
 
     pub(crate) fn take_timings(&self) -> Vec<StageTimes> {
-        std::mem::take(&mut self.timings().finished)
+        std::mem::take(&mut self.timings.lock().finished)
     }
 
     /// The span that the write becomes a part of, if it is traced.
@@ -113,16 +114,12 @@ impl WriteSampler {
     }
 
     fn is_due(&self) -> bool {
-        let (now, mut timings) = (Instant::now(), self.timings());
+        let (now, mut timings) = (Instant::now(), self.timings.lock());
         let is_due = now >= timings.next;
         if is_due {
             timings.next = now + TIMING_INTERVAL;
         }
         is_due
-    }
-
-    fn timings(&self) -> MutexGuard<'_, WriteTimings> {
-        self.timings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

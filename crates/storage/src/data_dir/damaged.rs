@@ -14,11 +14,12 @@ mod prefix;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use bytes::Bytes;
 use mainstay_world::{Buggify, Disk, sleep};
+use parking_lot::Mutex;
 
 use crate::{
     data_dir::{

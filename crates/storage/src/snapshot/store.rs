@@ -1,8 +1,9 @@
 //! The snapshots of a running storage: the current one, and those that are being written.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mainstay_world::{Buggify, Disk};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 
 use crate::{identity::Identity, snapshot::SnapshotFile};
@@ -31,6 +32,6 @@ pub(crate) struct SnapshotState {
 
 impl SnapshotStore {
     pub(crate) fn state(&self) -> MutexGuard<'_, SnapshotState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }

@@ -11,9 +11,10 @@
 //! Only then is the content of the log reported. The vote is written before the log, so a directory
 //! with a log but no vote must have lost its vote.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use mainstay_world::{BoxFuture, Buggify, Disk, Instant, NodeEvent, planted, spawn_critical_job};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use crate::{

@@ -7,14 +7,11 @@
 
 mod state;
 
-use std::{
-    collections::VecDeque,
-    io,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, io, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_world::{Disk, DiskFuture, FileId, sleep};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, oneshot};
 
 pub(crate) use state::{Call, Directory, InjectedError};
@@ -48,7 +45,7 @@ impl FaultyDisk {
     }
 
     pub(crate) fn directory(&self) -> MutexGuard<'_, Directory> {
-        lock(&self.shared.directory)
+        self.shared.directory.lock()
     }
 
     /// The lane named `log` or `side`, valid until the next restart.
@@ -84,7 +81,7 @@ impl FaultyDisk {
         };
         for (_name, stalled) in lanes {
             loop {
-                let Some(job) = lock(&stalled).pop_front() else { break };
+                let Some(job) = stalled.lock().pop_front() else { break };
                 job(&mut self.directory());
             }
         }
@@ -97,15 +94,15 @@ impl Lane {
         call: Call,
         work: impl FnOnce(&mut Directory) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
-        let mut directory = lock(&self.shared.directory);
+        let mut directory = self.shared.directory.lock();
         if directory.run_process != self.run_process || directory.is_dead() {
             return Box::pin(std::future::pending());
         }
         let is_sync = matches!(call, Call::SyncData(_));
         let is_stalled = is_sync && directory.stall_next_sync == Some(self.name);
-        if is_stalled || !lock(&self.stalled).is_empty() {
+        if is_stalled || !self.stalled.lock().is_empty() {
             let (sender, outcome) = oneshot::channel();
-            lock(&self.stalled).push_back(Box::new(move |directory| {
+            self.stalled.lock().push_back(Box::new(move |directory| {
                 let _ = sender
                     .send(directory.call(call, work).unwrap_or(Err(io::ErrorKind::Other.into())));
             }));
@@ -183,8 +180,4 @@ impl Disk for Lane {
     fn free_bytes(&self) -> DiskFuture<u64> {
         self.call(Call::FreeBytes, |directory| Ok(directory.free_bytes()))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,9 @@
 //! The model for the histories: a naive log, the requests, and the expected state.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mainstay_storage::{LogEntry, LogPosition, RecoveredState, Storage, StorageFailure, Vote};
+use parking_lot::Mutex;
 
 use crate::harness::{chunks, read_all, read_snapshot};
 
@@ -65,12 +66,8 @@ pub(crate) struct Requests {
 
 pub(crate) type SharedRequests = Arc<Mutex<Requests>>;
 
-pub(crate) fn lock(requests: &SharedRequests) -> MutexGuard<'_, Requests> {
-    requests.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 pub(crate) fn record_request(requests: &SharedRequests, next: ModelLog) -> usize {
-    let mut requests = lock(requests);
+    let mut requests = requests.lock();
     requests.logs.push(next);
     requests.logs.len() - 1
 }
@@ -80,7 +77,7 @@ pub(crate) fn record_outcome(
     number: usize,
     outcome: &Result<(), StorageFailure>,
 ) {
-    let mut requests = lock(requests);
+    let mut requests = requests.lock();
     match outcome {
         Ok(()) => requests.acknowledged = requests.acknowledged.max(number),
         Err(_failure) => requests.is_failed = true,

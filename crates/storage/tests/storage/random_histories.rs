@@ -8,25 +8,26 @@
 
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
 use mainstay_storage::{FreeSpaceState, OpenError, Storage, Vote};
 use mainstay_world::{Bug, BugInjector, Buggify, CrashPoint, Rng};
+use parking_lot::Mutex;
 use proptest::prelude::*;
 
 use crate::{
     faulty_disk::FaultyDisk,
     harness::{OURS, at, entries, open_with_bugs, run_process, small, snapshot},
-    model::{ModelLog, Requests, SharedRequests, check, lock, record_outcome, record_request},
+    model::{ModelLog, Requests, SharedRequests, check, record_outcome, record_request},
 };
 
 /// Makes random requests until the disk stops or the list is done.
 async fn use_storage(storage: &Storage, requests: &SharedRequests, rng: &mut Rng, term: &mut u64) {
     let steps = if rng.one_in(3) { rng.below(4) } else { rng.below(60) };
     for _ in 0..steps {
-        let log = lock(requests).logs.last().expect("begins with one").clone();
+        let log = requests.lock().logs.last().expect("begins with one").clone();
         let last = log.last().map_or(0, |last| last.index);
         match rng.below(40) {
             0..=23 => {
@@ -48,7 +49,7 @@ async fn use_storage(storage: &Storage, requests: &SharedRequests, rng: &mut Rng
             24..=27 => {
                 // A new leader truncates and writes other entries in its own term. Committed
                 // entries are never truncated.
-                let committed = lock(requests).committed.iter().map(|at| at.index).max();
+                let committed = requests.lock().committed.iter().map(|at| at.index).max();
                 let first = log.purged.map_or(0, |purged| purged.index).max(committed.unwrap_or(0));
                 let keep = first + rng.below(last - first + 1);
                 *term += 1;
@@ -61,9 +62,9 @@ async fn use_storage(storage: &Storage, requests: &SharedRequests, rng: &mut Rng
             28..=30 => {
                 *term += 1;
                 let vote = Vote { term: *term, node_id: rng.below(3), committed: rng.one_in(2) };
-                lock(requests).votes.push(Some(vote));
+                requests.lock().votes.push(Some(vote));
                 let outcome = storage.save_vote(vote).await;
-                let mut requests = lock(requests);
+                let mut requests = requests.lock();
                 match outcome {
                     Ok(()) => requests.votes = vec![Some(vote)],
                     Err(_failure) => requests.is_failed = true,
@@ -76,7 +77,7 @@ async fn use_storage(storage: &Storage, requests: &SharedRequests, rng: &mut Rng
                         .synced
                         .is_some_and(|synced| synced.index >= position.index)
                 {
-                    lock(requests).committed.push(position);
+                    requests.lock().committed.push(position);
                     storage.save_committed(position);
                 }
             }
@@ -86,7 +87,7 @@ async fn use_storage(storage: &Storage, requests: &SharedRequests, rng: &mut Rng
                 mainstay_world::sleep(Duration::from_millis(rng.below(1_500))).await;
             }
         }
-        if lock(requests).is_failed {
+        if requests.lock().is_failed {
             return;
         }
         tokio::task::yield_now().await;
@@ -124,12 +125,12 @@ async fn install_snapshot(
     // Once it is renamed, the snapshot determines the start of the log at the next start.
     let number = record_request(requests, next);
     if !try_snapshot(storage, requests, position).await {
-        lock(requests).is_failed = true;
+        requests.lock().is_failed = true;
         return;
     }
     let outcome = storage.purge_for_snapshot(position).await;
     record_outcome(requests, number, &outcome);
-    lock(requests).is_installed = true;
+    requests.lock().is_installed = true;
 }
 
 async fn try_snapshot(
@@ -137,10 +138,10 @@ async fn try_snapshot(
     requests: &SharedRequests,
     last: mainstay_storage::LogPosition,
 ) -> bool {
-    lock(requests).snapshots.push((last, false));
+    requests.lock().snapshots.push((last, false));
     let outcome = snapshot(storage, last).await;
     if outcome.is_ok() {
-        let mut requests = lock(requests);
+        let mut requests = requests.lock();
         let newest = requests.snapshots.last_mut().expect("was just pushed");
         newest.1 = true;
     }
@@ -171,7 +172,7 @@ impl BugInjector for RandomInjector {
     }
 
     fn delay(&self, _point: CrashPoint) -> Option<Duration> {
-        let mut rng = self.rng.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rng = self.rng.lock();
         rng.one_in(4).then(|| Duration::from_micros(rng.below(2_000)))
     }
 }
@@ -212,7 +213,7 @@ impl History {
                     (directory.calls_left.take(), directory.log_writes_left.take())
                 };
                 let now = Arc::new(Mutex::new(check(&storage, &recovered, before).await));
-                *requests.lock().expect("no panics") = Some(Arc::clone(&now));
+                *requests.lock() = Some(Arc::clone(&now));
                 {
                     let mut directory = disk.directory();
                     directory.calls_left = calls_left;
@@ -238,8 +239,8 @@ impl History {
             })
             .await;
         });
-        if let Some(after) = requests.into_inner().expect("no panics") {
-            self.requests = std::mem::take(&mut *lock(&after));
+        if let Some(after) = requests.into_inner() {
+            self.requests = std::mem::take(&mut *after.lock());
             self.coverage.installed += u64::from(self.requests.is_installed);
         }
     }

@@ -1,14 +1,10 @@
 //! What the connections of one listener share: its present certificates, and the log of failed
 //! handshakes.
 
-use std::{
-    io,
-    net::SocketAddr,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use mainstay_world::Instant;
+use parking_lot::Mutex;
 use rustls::{ServerConfig, server::NoServerSessionStorage};
 use tokio_rustls::TlsAcceptor;
 use tracing::{debug, warn};
@@ -84,7 +80,7 @@ impl AcceptorState {
     /// logged once a minute.
     pub(crate) fn log_refusal(&self, from: SocketAddr, error: &io::Error) {
         let why = error.to_string();
-        let mut last_logged = self.last_logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_logged = self.last_logged.lock();
         let should_log = last_logged.as_ref().is_none_or(|(at, before)| {
             at.elapsed() >= if *before == why { REPEAT_LOG_INTERVAL } else { LOG_INTERVAL }
         });

@@ -5,9 +5,10 @@ use std::{
     io::{self, ErrorKind},
     os::unix::fs::{DirBuilderExt as _, MetadataExt as _},
     path::{Path, PathBuf, absolute},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use tracing::warn;
 
 use crate::disk::data_dir_lock::{DIRECTORY_MODE, DataDirLock, create_private, sync_directory};
@@ -61,7 +62,7 @@ impl DiskDirectory {
     }
 
     fn current(&self) -> io::Result<Arc<File>> {
-        let mut opened = self.opened.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut opened = self.opened.lock();
         match self.path.metadata() {
             Ok(found) if identity(&found) == opened.identity => {}
             Ok(_other) => {

@@ -12,10 +12,11 @@ use std::{
     io,
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::Path,
-    sync::{Arc, Mutex, PoisonError, RwLock, RwLockWriteGuard, mpsc},
+    sync::{Arc, mpsc},
 };
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, RwLock};
 use rustix::fs::statvfs;
 #[cfg(target_os = "linux")]
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
@@ -135,7 +136,7 @@ impl RealDisk {
     /// Sends the held write and then `job` to the thread, and holds `hold`. If the thread has ended,
     /// the jobs are dropped, which fails their calls.
     fn send(&self, job: Option<Job>, hold: Option<Job>) {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock();
         let job: Job = match (std::mem::replace(&mut *held, hold), job) {
             (Some(first), Some(second)) => Box::new(move |directory| {
                 first(directory);
@@ -181,7 +182,7 @@ impl Disk for RealDisk {
 
     fn close(&self, file: FileId) -> DiskFuture<()> {
         self.submit(move |directory| {
-            let closed = directory.files.lock_mut().remove(&file);
+            let closed = directory.files.0.write().remove(&file);
             drop(closed);
             directory.direct.remove(&file);
             Ok(())
@@ -302,7 +303,7 @@ impl DiskThread {
         let file = options.open(self.path()?.join(name))?;
         let id = FileId(self.next_file);
         self.next_file += 1;
-        self.files.lock_mut().insert(id, Arc::new(file));
+        self.files.0.write().insert(id, Arc::new(file));
         Ok(id)
     }
 
@@ -313,12 +314,8 @@ impl DiskThread {
 
 impl OpenFiles {
     fn get(&self, id: FileId) -> io::Result<Arc<File>> {
-        let file = self.0.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned();
+        let file = self.0.read().get(&id).cloned();
         file.ok_or_else(|| io::Error::other(format!("file {} is closed", id.0)))
-    }
-
-    fn lock_mut(&self) -> RwLockWriteGuard<'_, BTreeMap<FileId, Arc<File>>> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,12 +1,10 @@
 //! A disk that knows which files are open through it, so that they can be closed when their users
 //! are gone but the process goes on.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::disk::{Disk, DiskFuture, FileId};
 
@@ -25,7 +23,7 @@ impl TrackedDisk {
 
     /// Closes all files that are still open, and returns when every earlier call has been executed.
     pub async fn close_all(&self) {
-        let open = std::mem::take(&mut *lock(&self.open));
+        let open = std::mem::take(&mut *self.open.lock());
         for file in open {
             drop(self.disk.close(file));
         }
@@ -37,14 +35,10 @@ impl TrackedDisk {
         let open = Arc::clone(&self.open);
         Box::pin(async move {
             let file = opening.await?;
-            lock(&open).insert(file);
+            open.lock().insert(file);
             Ok(file)
         })
     }
-}
-
-fn lock(open: &Mutex<BTreeSet<FileId>>) -> MutexGuard<'_, BTreeSet<FileId>> {
-    open.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Disk for TrackedDisk {
@@ -57,7 +51,7 @@ impl Disk for TrackedDisk {
     }
 
     fn close(&self, file: FileId) -> DiskFuture<()> {
-        lock(&self.open).remove(&file);
+        self.open.lock().remove(&file);
         self.disk.close(file)
     }
 

@@ -16,10 +16,11 @@ use std::{
     io::{self, ErrorKind, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::{
     BoxFuture,
@@ -54,7 +55,7 @@ impl MountGuard {
     /// Fails if the file system that held `directory` is no longer mounted. One that is mounted
     /// again may have a new device number, and is recognised by its content.
     fn check(&self, directory: &Path) -> Result<(), ObjectError> {
-        let seen = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let seen = || self.0.lock();
         let mut around = directory.ancestors().map(fs::metadata);
         let nearest =
             around.find(|found| !found.as_ref().is_err_and(|it| it.kind() == ErrorKind::NotFound));
@@ -365,7 +366,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a directory");
         let directory = root.path().join("archive");
         let store = FileSystemObjectStore::new(&directory);
-        let change_device = || *store.mount.0.lock().unwrap().as_mut().expect("was seen") ^= 1;
+        let change_device = || *store.mount.0.lock().as_mut().expect("was seen") ^= 1;
         let create = || store.create("a", Bytes::from_static(b"1"));
         fill(&store).await;
         change_device();

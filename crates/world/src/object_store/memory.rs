@@ -1,12 +1,9 @@
 //! An object store in memory that never fails, for tests and as the base of the simulated one.
 
-use std::{
-    collections::BTreeMap,
-    ops::Bound,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, ops::Bound};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::{
     BoxFuture,
@@ -22,17 +19,13 @@ pub struct MemoryObjectStore {
 impl MemoryObjectStore {
     /// Replaces or creates an object; only for fault injection.
     pub fn overwrite(&self, name: &str, bytes: Bytes) {
-        self.lock().insert(name.to_owned(), bytes);
+        self.objects.lock().insert(name.to_owned(), bytes);
     }
 
     /// The names of all objects, in order.
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        self.lock().keys().cloned().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Bytes>> {
-        self.objects.lock().unwrap_or_else(PoisonError::into_inner)
+        self.objects.lock().keys().cloned().collect()
     }
 
     /// Creates an object at once.
@@ -40,7 +33,7 @@ impl MemoryObjectStore {
     /// # Errors
     /// [`ObjectErrorKind::AlreadyExists`].
     pub fn create_now(&self, name: &str, bytes: Bytes) -> Result<(), ObjectError> {
-        let mut objects = self.lock();
+        let mut objects = self.objects.lock();
         if objects.contains_key(name) {
             return Err(ObjectError::new(
                 ObjectErrorKind::AlreadyExists,
@@ -52,7 +45,7 @@ impl MemoryObjectStore {
     }
 
     fn get_now(&self, name: &str, bytes_max: usize) -> Result<Bytes, ObjectError> {
-        let found = self.lock().get(name).cloned();
+        let found = self.objects.lock().get(name).cloned();
         let bytes = found.ok_or_else(|| {
             ObjectError::new(ObjectErrorKind::NotFound, format!("there is no object {name}"))
         })?;
@@ -69,7 +62,8 @@ impl MemoryObjectStore {
         } else {
             Bound::Excluded(after.to_owned())
         };
-        self.lock()
+        self.objects
+            .lock()
             .range((start, Bound::Unbounded))
             .take_while(|(name, _bytes)| name.starts_with(prefix))
             .take(OBJECT_PAGE_MAX)
@@ -105,7 +99,7 @@ impl ObjectStore for MemoryObjectStore {
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
         Box::pin(async move {
-            self.lock().remove(name);
+            self.objects.lock().remove(name);
             Ok(())
         })
     }

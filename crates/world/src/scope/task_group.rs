@@ -2,12 +2,9 @@
 //!
 //! A task is in the group of the task that spawned it. Threads are in none.
 
-use std::{
-    cell::RefCell,
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{cell::RefCell, collections::BTreeMap, sync::Arc};
 
+use parking_lot::Mutex;
 use tokio::{sync::Notify, task::AbortHandle};
 
 use crate::{
@@ -53,18 +50,18 @@ impl TaskGroup {
     /// [`Self::run`] must have been dropped before.
     pub async fn cancel(&self) {
         let handles: Vec<AbortHandle> = {
-            let mut tasks = self.tasks();
+            let mut tasks = self.0.tasks.lock();
             tasks.is_cancelled = true;
             tasks.running.values_mut().filter_map(Option::take).collect()
         };
         handles.iter().for_each(AbortHandle::abort);
-        while !self.tasks().running.is_empty() {
+        while !self.0.tasks.lock().running.is_empty() {
             self.0.emptied.notified().await;
         }
     }
 
     pub(super) fn join(&self) -> GroupMember {
-        let mut tasks = self.tasks();
+        let mut tasks = self.0.tasks.lock();
         let id = tasks.next_id;
         tasks.next_id += 1;
         tasks.running.insert(id, None);
@@ -73,7 +70,7 @@ impl TaskGroup {
 
     /// Notes the handle of the task `id`, which may have ended already.
     pub(super) fn spawned(&self, id: u64, handle: AbortHandle) {
-        let mut tasks = self.tasks();
+        let mut tasks = self.0.tasks.lock();
         if tasks.is_cancelled {
             drop(tasks);
             handle.abort();
@@ -81,16 +78,12 @@ impl TaskGroup {
             *slot = Some(handle);
         }
     }
-
-    fn tasks(&self) -> MutexGuard<'_, Tasks> {
-        self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for GroupMember {
     fn drop(&mut self) {
         let (_handle, is_last) = {
-            let mut tasks = self.group.tasks();
+            let mut tasks = self.group.0.tasks.lock();
             (tasks.running.remove(&self.id), tasks.running.is_empty())
         };
         if is_last {

@@ -1,7 +1,7 @@
 //! Tests that clients behind a load balancer follow the primary site.
 
 use std::sync::{
-    Arc, Mutex,
+    Arc,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -16,6 +16,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     watch_client::WatchClient, watch_request::RequestUnion,
 };
 use mainstay_tests::{RunbookRunner, WAIT_TIMEOUT, until};
+use parking_lot::Mutex;
 use tokio::{
     io::copy_bidirectional,
     net::{TcpListener, TcpStream},
@@ -51,7 +52,7 @@ impl BalancedClient {
         tokio::spawn(async move {
             while let Ok((mut near, _client)) = listener.accept().await {
                 connections.fetch_add(1, Ordering::Relaxed);
-                let target = target.lock().expect("is not poisoned").clone();
+                let target = target.lock().clone();
                 let mut far = TcpStream::connect(target).await.expect("the node listens");
                 tokio::spawn(async move { copy_bidirectional(&mut near, &mut far).await });
             }
@@ -61,7 +62,7 @@ impl BalancedClient {
 
     fn direct_to(&self, runner: &RunbookRunner, node: &str) {
         let address = runner.client(node).url().replace("http://", "");
-        *self.target.lock().expect("is not poisoned") = address;
+        *self.target.lock() = address;
     }
 
     fn connections(&self) -> u64 {

@@ -14,7 +14,7 @@ pub(crate) use self::findings::{done, new_cluster_json, replaced_files};
 use std::{
     io::{self, BufRead as _, Write as _},
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use clap::Args;
@@ -27,6 +27,7 @@ use mainstay_disaster_recovery::{
 };
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_world::Net;
+use parking_lot::Mutex;
 
 use self::findings::RecoveryPlan;
 use crate::{
@@ -286,7 +287,7 @@ pub(crate) struct RecoveryProgressBar(Mutex<Option<ProgressBar>>);
 
 impl RecoveryProgressBar {
     fn with(&self, act: impl FnOnce(&mut Option<ProgressBar>)) {
-        act(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner));
+        act(&mut self.0.lock());
     }
 }
 

@@ -1,6 +1,6 @@
 //! Tests of the page size, and of reading leases from a member that lags behind its cluster.
 
-use std::{convert::Infallible, sync::Arc, sync::Mutex};
+use std::{convert::Infallible, sync::Arc};
 
 use http::{HeaderMap, Request};
 use http_body_util::{BodyExt, Full};
@@ -8,6 +8,7 @@ use hyper::{body::Incoming, server::conn::http2, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay_etcd_protocol::channel::WorldExecutor;
 use mainstay_world::{Net, RealNet};
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -63,7 +64,7 @@ async fn lagging_member() -> (String, Arc<Mutex<Vec<String>>>) {
                 let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
                 let body = request.into_body().collect().await.expect("a request").to_bytes();
                 let has_read = {
-                    let mut log = log.lock().expect("no test panics with the lock");
+                    let mut log = log.lock();
                     log.push(method.clone());
                     log.iter().any(|method| method == "Range")
                 };
@@ -101,5 +102,5 @@ async fn a_lagging_member_does_not_hide_live_leases() {
     let leases = etcd.leases(&BTreeSet::from([7, 9])).await.expect("answers");
     let lease = |id| EtcdLease { id, ttl_ms: 60_000, remaining_ms: 50_000 };
     assert_eq!(leases, [lease(7), lease(8)]);
-    assert_eq!(asked.lock().expect("no test panics with the lock")[..2], ["Range", "LeaseLeases"]);
+    assert_eq!(asked.lock()[..2], ["Range", "LeaseLeases"]);
 }

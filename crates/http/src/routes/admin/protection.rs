@@ -2,7 +2,7 @@
 //!
 //! They are not replicated, so they can be changed while the cluster is too overloaded to commit.
 
-use std::{collections::BTreeMap, sync::PoisonError};
+use std::collections::BTreeMap;
 
 use axum::extract::State;
 use http::Method;
@@ -122,7 +122,7 @@ fn apply(
     change: &[(String, String)],
     dry_run: bool,
 ) -> Result<BTreeMap<String, String>, ProtectionError> {
-    let _alone = state.port.changing_protection.lock().unwrap_or_else(PoisonError::into_inner);
+    let _alone = state.port.changing_protection.lock();
     let mut protection = state.service.protection();
     for (key, value) in change {
         protection.set(key, value)?;

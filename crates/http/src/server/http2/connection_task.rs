@@ -11,13 +11,14 @@
 use std::{
     future::poll_fn,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Wake, Waker},
 };
 
 use mainstay_world::BoxFuture;
+use parking_lot::Mutex;
 use tokio::{io::AsyncWrite, task::coop};
 
 use crate::server::coalescing_stream::CoalescingStream;
@@ -81,7 +82,7 @@ impl Wake for SubtaskWaker {
             return;
         }
         let task = {
-            let mut woken = lock(&self.woken.0);
+            let mut woken = self.woken.0.lock();
             woken.numbers.push(self.number);
             woken.task.take()
         };
@@ -128,7 +129,7 @@ impl<'a, S: AsyncWrite + Unpin> ConnectionTask<'a, S> {
             // Bounds the turns of the task: children may wake themselves again and again.
             let Poll::Ready(budget) = coop::poll_proceed(context) else { return Poll::Pending };
             {
-                let mut woken = lock(&self.requests.woken.0);
+                let mut woken = self.requests.woken.0.lock();
                 if woken.numbers.is_empty() && unsent == 0 {
                     woken.task = Some(context.waker().clone());
                     return Poll::Pending;
@@ -191,10 +192,6 @@ impl<'a> RunningRequests<'a> {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::sync::oneshot;
@@ -237,8 +234,8 @@ mod tests {
             let (left, responded) = (Arc::clone(&left), Arc::clone(&responded));
             Box::pin(async move {
                 receiver.await.expect("is answered");
-                *lock(&left) -= 1;
-                responded.store(*lock(&left) == 0, Ordering::Relaxed);
+                *left.lock() -= 1;
+                responded.store(*left.lock() == 0, Ordering::Relaxed);
             }) as Request
         });
         let responding = async {

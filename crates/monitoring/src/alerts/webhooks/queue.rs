@@ -1,13 +1,11 @@
 //! The notifications that wait for one webhook. They are stored in the node's history until they are
 //! delivered, so they survive a restart.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::VecDeque, sync::Arc};
 
 use mainstay_api::Alert;
 use mainstay_world::History;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -45,7 +43,7 @@ impl NotificationQueue {
 
     /// Adds a notification; returns the oldest one if that was dropped for it.
     pub(super) fn push(&self, notification: Notification) -> Option<Notification> {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         let dropped = if waiting.len() >= WAITING_MAX { waiting.pop_front() } else { None };
         waiting.push_back(notification);
         self.store(&waiting);
@@ -56,7 +54,7 @@ impl NotificationQueue {
     /// Waits for a notification, and returns the oldest, which stays in the queue.
     pub(super) async fn oldest(&self) -> Notification {
         loop {
-            if let Some(oldest) = self.waiting().front() {
+            if let Some(oldest) = self.waiting.lock().front() {
                 return oldest.clone();
             }
             self.filled.notified().await;
@@ -64,7 +62,7 @@ impl NotificationQueue {
     }
 
     pub(super) fn remove(&self, id: &str) {
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.retain(|notification| notification.id != id);
         self.store(&waiting);
     }
@@ -72,10 +70,6 @@ impl NotificationQueue {
     fn store(&self, waiting: &VecDeque<Notification>) {
         let record = serde_json::to_vec(waiting).expect("notifications are plain data");
         self.history.append(self.kind, record.into(), 1);
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, VecDeque<Notification>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -105,7 +105,7 @@ async fn abandon(passwords: &PasswordChecker, attempt: PasswordAttempt<'_>) -> O
 
 /// Waits until all checks have ended, and returns their number.
 async fn finish(passwords: &PasswordChecker) -> usize {
-    let running: Vec<VerdictReceiver> = lock(&passwords.cache).running.values().cloned().collect();
+    let running: Vec<VerdictReceiver> = passwords.cache.lock().running.values().cloned().collect();
     for mut check in running.clone() {
         check.wait_for(Option::is_some).await.expect("it is computed");
     }
@@ -135,7 +135,7 @@ async fn guesses_count_before_they_are_checked_and_the_waiting_checks_are_bounde
     }
     let denied = abandon(&passwords, from(1, &user, &secret("another"))).await;
     assert!(matches!(denied, Some(Denied::TooManyFailures { .. })), "{denied:?}");
-    let (any, waiting) = (secret("any"), lock(&passwords.cache).running.len());
+    let (any, waiting) = (secret("any"), passwords.cache.lock().running.len());
     for other in waiting..=WAITING_MAX {
         let name = other.to_string();
         let denied =

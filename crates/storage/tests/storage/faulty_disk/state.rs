@@ -3,12 +3,13 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     io,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
 use mainstay_world::{FileId, Rng};
+use parking_lot::Mutex;
 
 use super::Job;
 

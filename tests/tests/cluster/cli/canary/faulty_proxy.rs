@@ -1,12 +1,9 @@
 //! A proxy for the client port of a node that breaks one guarantee for the keys with a prefix.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    sync::{Arc, Mutex, MutexGuard},
-};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use mainstay_tests::{Client, free_port, from_base64};
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::{TcpListener, TcpStream},
@@ -55,7 +52,7 @@ impl FaultyProxy {
     }
 
     pub(super) fn plant(&self, prefix: &str, fault: Fault) {
-        lock(&self.state).faults.push((prefix.to_owned(), fault));
+        self.state.lock().faults.push((prefix.to_owned(), fault));
     }
 }
 
@@ -63,10 +60,6 @@ impl Drop for FaultyProxy {
     fn drop(&mut self) {
         self.accepting.abort();
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().expect("nothing panics with the lock")
 }
 
 /// Serves one request, and asks the node to close the connection after its response.
@@ -82,7 +75,7 @@ async fn serve(client: TcpStream, node_port: u16, state: Arc<Mutex<State>>) -> i
     client.read_exact(&mut body).await?;
     let (line, headers) = head.split_once(" HTTP/1.1\r\n").expect("a request");
     let key = key_of(line);
-    let fault = lock(&state).faults.iter().find(|(it, _)| key.starts_with(it)).map(|it| it.1);
+    let fault = state.lock().faults.iter().find(|(it, _)| key.starts_with(it)).map(|it| it.1);
 
     let drops = fault == Some(Fault::DroppedDeletions) && line.starts_with("GET /v1/watch");
     let filter = if drops { "&filter=no_delete" } else { "" };
@@ -99,7 +92,7 @@ async fn serve(client: TcpStream, node_port: u16, state: Arc<Mutex<State>>) -> i
         response = text.replace("mainstay-epoch: ", "mainstay-epoch: 1").into_bytes();
     }
     if matches!(fault, Some(Fault::StaleReads | Fault::NewEpoch)) && line.starts_with("GET ") {
-        response = lock(&state).first_responses.entry(key).or_insert(response).clone();
+        response = state.lock().first_responses.entry(key).or_insert(response).clone();
     }
     if fault == Some(Fault::EarlyLeaseEnd)
         && let Some((_path, lease)) = line.split_once("/expiring?lease=")

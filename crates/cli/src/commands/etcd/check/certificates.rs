@@ -6,7 +6,7 @@
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use mainstay_tls::{
     Acceptor, Certificates, Dialling, Files, PeerNet, Protocol, ServerOptions, TlsError, TlsNet,
 };
 use mainstay_world::{Listener, Net, NetFuture, Stream, timeout, wall_clock_ms, with_causes};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
 
 use super::finding::{Finding, Status};
@@ -153,7 +154,7 @@ impl PipeEnd {
     }
 
     fn take(&self) -> io::Result<Stream> {
-        let stream = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let stream = self.0.lock().take();
         stream.ok_or_else(|| io::ErrorKind::ConnectionRefused.into())
     }
 }

@@ -7,12 +7,13 @@ use std::{
     collections::BTreeMap,
     ops::Range,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
 use mainstay_world::{Instant, whole_ms};
+use parking_lot::Mutex;
 
 use super::http_messages::{HANDSHAKE, HttpConnection};
 
@@ -49,10 +50,6 @@ pub(super) struct ConnectionCalls {
     open: BTreeMap<u32, Request>,
 }
 
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl CallCounter {
     pub(super) fn new() -> Self {
         Self { start: Instant::now(), counts: Arc::default(), failed_handshakes: Arc::default() }
@@ -86,7 +83,7 @@ impl CallCounter {
     }
 
     fn count(&self, is_counted: impl Fn(&Request) -> bool) -> u64 {
-        let counts = lock(&self.counts);
+        let counts = self.counts.lock();
         counts
             .iter()
             .filter(|(request, _count)| is_counted(request))
@@ -99,11 +96,11 @@ impl CallCounter {
     }
 
     fn add(&self, request: Request) {
-        *lock(&self.counts).entry(request).or_default() += 1;
+        *self.counts.lock().entry(request).or_default() += 1;
     }
 
     fn remove(&self, request: Request) {
-        let mut counts = lock(&self.counts);
+        let mut counts = self.counts.lock();
         if let Some(count @ 2..) = counts.remove(&request) {
             counts.insert(request, count - 1);
         }

@@ -4,13 +4,7 @@
 //! process listens at the client addresses, as a load balancer does. With TLS it presents the nodes'
 //! certificate, and opens a second TLS connection under the name in the client's certificate.
 
-use std::{
-    collections::BTreeMap,
-    io,
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use mainstay_tls::{
@@ -19,12 +13,10 @@ use mainstay_tls::{
     certified_client,
 };
 use mainstay_world::{Listener, Net, RealNet, Stream, sleep, spawn};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split};
 
-use super::{
-    call_counter::{CallCounter, lock},
-    http_messages::HttpConnection,
-};
+use super::{call_counter::CallCounter, http_messages::HttpConnection};
 use crate::commands::dev::local_cluster::layout::{DevClusterLayout, TLS_DIRECTORY};
 
 const BUFFER_BYTES: usize = 16 * 1024;
@@ -121,7 +113,7 @@ impl Relay {
         };
         let is_http2 = matches!(http, HttpConnection::Http2 { .. });
         let calls = Mutex::new(self.calls.connection(self.node, http));
-        lock(&calls).note_sent(&first_bytes);
+        calls.lock().note_sent(&first_bytes);
 
         let name = certified_client(&client).and_then(|client| client.name().cloned());
         let net = self
@@ -133,8 +125,8 @@ impl Relay {
         node.flush().await?;
         let ((from_client, to_client), (from_node, to_node)) = (split(client), split(node));
         tokio::try_join!(
-            copy(from_client, to_node, |bytes| lock(&calls).note_sent(bytes)),
-            copy(from_node, to_client, |bytes| lock(&calls).note_received(bytes)),
+            copy(from_client, to_node, |bytes| calls.lock().note_sent(bytes)),
+            copy(from_node, to_client, |bytes| calls.lock().note_received(bytes)),
         )?;
         Ok(())
     }
@@ -142,7 +134,7 @@ impl Relay {
 
 impl TlsToNodes {
     fn net(&self, kind: ClientKind) -> anyhow::Result<Arc<dyn Net>> {
-        let mut nets = lock(&self.nets);
+        let mut nets = self.nets.lock();
         if let Some(net) = nets.get(&kind) {
             return Ok(Arc::clone(net));
         }
