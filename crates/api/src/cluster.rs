@@ -9,7 +9,10 @@ pub(crate) mod times;
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    encoding::{As, Decimal},
+    problem::ReadOnly,
+};
 
 /// The cluster as seen by one node.
 // The client keeps the settings as it got them, because newer nodes may have more.
@@ -125,6 +128,14 @@ pub struct NodeState {
     pub trouble: Option<String>,
     /// When the first of its certificates expires, in milliseconds since 1970; `None` without TLS.
     pub certificate_expires_at_ms: Option<u64>,
+}
+
+impl NodeState {
+    /// The field `read_only` as an enum.
+    #[must_use]
+    pub fn read_only(&self) -> Option<ReadOnly> {
+        self.read_only.as_deref().map(ReadOnly::of)
+    }
 }
 
 /// A snapshot that was taken by request.

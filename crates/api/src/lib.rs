@@ -9,8 +9,8 @@
 //! routes and these types, to which the feature `schema` adds their JSON Schema.
 //!
 //! The modules follow the routes: `store`, `auth`, `cluster`, `node`, `disaster_recovery`, `jobs` and
-//! `doctor`. `report` joins those about one node, `problem` has the errors, and `encoding` the
-//! encodings of fields. This crate does no I/O.
+//! `doctor`. `report` joins those about one node, `problem` has the errors, `states` the enums for
+//! roles and causes, and `encoding` the encodings of fields. This crate does no I/O.
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
@@ -33,7 +33,9 @@ mod node;
 mod problem;
 mod released_routes;
 mod report;
+mod states;
 mod store;
+mod string_enum;
 mod understood;
 
 pub use auth::{
@@ -80,10 +82,17 @@ pub use node::{
     repairs::{RepairEvent, Repairs},
     warnings::{Forecast, OptionDifference, SlowVoter, Warnings},
 };
-pub use problem::{Problem, ReadOnly, TookEffect};
+pub use problem::{ErrorCode, Problem, ReadOnly, TookEffect};
 #[expect(deprecated, reason = "only its users are to be warned")]
 pub use released_routes::{Content, Kind, Operation, Parameter, ROUTES, Route};
 pub use report::{Fact, Report};
+pub use states::{
+    cluster::{CancelReason, ElectionCause, MemberChangeKind, MemberRole, ScoreReason},
+    node::{
+        BreakerState, BudgetKind, DamageKind, RepairPhase, RepairStep, Resource, SlowPart, Urgency,
+    },
+    sites::{DrillPoint, FailoverState, SiteEventKind, SiteRole},
+};
 pub use store::{
     import::{ImportProgress, ImportRequest, ImportState},
     key_restore::{KeyChange, KeyRestoreRequest, KeyRestoreResult},

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Deserializer, Serialize, de::IntoDeserializer};
 
+use crate::string_enum::string_enum;
+
 /// Whether a failed request took effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -57,6 +59,113 @@ fn known_or_unknown<'de, D: Deserializer<'de>>(from: D) -> Result<TookEffect, D:
     Ok(known.unwrap_or(TookEffect::Unknown))
 }
 
+string_enum! {
+    /// The kind of a [`Problem`]. `docs/reference/http-api.md` explains each code.
+    #[fields(Problem::code)]
+    pub enum ErrorCode {
+        AcquisitionEnded = "acquisition_ended",
+        AddressTaken = "address_taken",
+        AlreadyClaimed = "already_claimed",
+        AlreadyLeads = "already_leads",
+        AmbiguousMember = "ambiguous_member",
+        AnswerTooLarge = "answer_too_large",
+        Archive = "archive",
+        AuthDisabled = "auth_disabled",
+        BadHeader = "bad_header",
+        BadImport = "bad_import",
+        BadParameter = "bad_parameter",
+        BadRequest = "bad_request",
+        BadSetting = "bad_setting",
+        BreakerNotFound = "breaker_not_found",
+        BreaksQuorum = "breaks_quorum",
+        Busy = "busy",
+        Compacted = "compacted",
+        CompareFailed = "compare_failed",
+        CutOff = "cut_off",
+        DuplicateKey = "duplicate_key",
+        Exists = "exists",
+        ForeignHost = "foreign_host",
+        ForeignOrigin = "foreign_origin",
+        Format = "format",
+        FormatTooOld = "format_too_old",
+        FutureRevision = "future_revision",
+        Held = "held",
+        IdTaken = "id_taken",
+        IdempotencyFull = "idempotency_full",
+        ImportOutOfPlace = "import_out_of_place",
+        ImportRunning = "import_running",
+        Internal = "internal",
+        InvalidToken = "invalid_token",
+        JobNotFound = "job_not_found",
+        KeyEmpty = "key_empty",
+        KeyReused = "key_reused",
+        KeyTooLarge = "key_too_large",
+        Lagging = "lagging",
+        LastVoter = "last_voter",
+        LearnerLags = "learner_lags",
+        LeaseExists = "lease_exists",
+        LeaseNotFound = "lease_not_found",
+        LeaseTtlTooLarge = "lease_ttl_too_large",
+        LimitDiffers = "limit_differs",
+        LockBlocked = "lock_blocked",
+        LockLost = "lock_lost",
+        LockNotHeld = "lock_not_held",
+        LowersFailuresTolerated = "lowers_failures_tolerated",
+        MalformedJson = "malformed_json",
+        MemberUnreachable = "member_unreachable",
+        MethodNotAllowed = "method_not_allowed",
+        NameTaken = "name_taken",
+        NoArchive = "no_archive",
+        NoCandidate = "no_candidate",
+        NoImport = "no_import",
+        NoLeader = "no_leader",
+        NoQuorum = "no_quorum",
+        NoReservation = "no_reservation",
+        NoUser = "no_user",
+        NotAVoter = "not_a_voter",
+        NotEmpty = "not_empty",
+        NotFound = "not_found",
+        NotGranted = "not_granted",
+        NotHandedOver = "not_handed_over",
+        NotHealthy = "not_healthy",
+        NotPermitted = "not_permitted",
+        NotReady = "not_ready",
+        NotUpgraded = "not_upgraded",
+        OtherCluster = "other_cluster",
+        OtherNode = "other_node",
+        OutcomeUnknown = "outcome_unknown",
+        Overloaded = "overloaded",
+        PasswordTooLong = "password_too_long",
+        PermissionDenied = "permission_denied",
+        PermissionsChanged = "permissions_changed",
+        Protocol = "protocol",
+        ReadOnly = "read_only",
+        Removed = "removed",
+        RoleExists = "role_exists",
+        RoleNotFound = "role_not_found",
+        RootNeeded = "root_needed",
+        SessionEnded = "session_ended",
+        SessionNumber = "session_number",
+        ShuttingDown = "shutting_down",
+        Silent = "silent",
+        SiteOrderRefused = "site_order_refused",
+        SnapshotFailed = "snapshot_failed",
+        Timeout = "timeout",
+        TooDeep = "too_deep",
+        TooLarge = "too_large",
+        TooMany = "too_many",
+        TooManyMembers = "too_many_members",
+        TooManyOperations = "too_many_operations",
+        UnknownMember = "unknown_member",
+        UnknownRoute = "unknown_route",
+        Unreachable = "unreachable",
+        UserExists = "user_exists",
+        UserNotFound = "user_not_found",
+        ValueUnreadable = "value_unreadable",
+        WrongPassword = "wrong_password",
+    }
+}
+
 /// The reason why writes are refused.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -103,7 +212,7 @@ impl Problem {
     /// The reason, if the problem is a refused write in read-only mode.
     #[must_use]
     pub fn read_only(&self) -> Option<ReadOnly> {
-        let is_it = self.status == 503 && self.code == "read_only";
+        let is_it = self.status == 503 && self.code() == ErrorCode::ReadOnly;
         is_it.then(|| ReadOnly::of(self.reason.as_deref().unwrap_or_default()))
     }
 }

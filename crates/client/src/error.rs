@@ -8,7 +8,7 @@
 use std::{io, time::Duration};
 
 use http::StatusCode;
-use mainstay_api::{Problem, TookEffect};
+use mainstay_api::{ErrorCode, Problem, TookEffect};
 
 use crate::endpoint::Endpoint;
 
@@ -30,6 +30,18 @@ impl CallError {
     #[must_use]
     pub fn code(&self) -> Option<&str> {
         self.problem().map(|problem| problem.code.as_str())
+    }
+
+    /// The error code as an enum, if a node refused the request.
+    #[must_use]
+    pub fn error_code(&self) -> Option<ErrorCode> {
+        self.problem().map(Problem::code)
+    }
+
+    /// Whether a node refused the request with this error code.
+    #[must_use]
+    pub fn has_code(&self, code: ErrorCode) -> bool {
+        self.error_code() == Some(code)
     }
 
     /// The problem document, if a node refused the request.
@@ -159,7 +171,7 @@ pub(crate) fn problem_of(status: StatusCode, body: &[u8]) -> Option<Problem> {
 pub(crate) fn settles_earlier_attempts(problem: &Problem) -> bool {
     (400..500).contains(&problem.status)
         && !matches!(problem.status, 408 | 429)
-        && !matches!(problem.code.as_str(), "session_ended" | "session_number")
+        && !matches!(problem.code(), ErrorCode::SessionEnded | ErrorCode::SessionNumber)
 }
 
 #[cfg(test)]

@@ -90,20 +90,22 @@ pub use kv::{
 };
 pub use mainstay_api::{
     Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
-    Backup, BackupPoint, BackupRange, BackupVerification, BaseList, BurnRate, Capacity,
-    CircuitBreaker, Compacted, DamageReport, Deleted, DiskReport, Drill, DrillStarted, Drills,
-    Election, ElectionPhases, ErrorBudget, Fact, FailureDetector, Forecast, FormatReport, Health,
+    Backup, BackupPoint, BackupRange, BackupVerification, BaseList, BreakerState, BudgetKind,
+    BurnRate, CancelReason, Capacity, CircuitBreaker, Compacted, DamageKind, DamageReport, Deleted,
+    DiskReport, Drill, DrillPoint, DrillStarted, Drills, Election, ElectionCause, ElectionPhases,
+    ErrorBudget, ErrorCode, Fact, FailoverState, FailureDetector, Forecast, FormatReport, Health,
     HealthCheck, HealthMonitor, HeldUpFormat, IgnoredHeartbeats, ImportProgress, ImportState,
     Integrity, Job, JobList, JobProgress, JobState, KeyAuthor, KeyChange, KeyRestoreRequest,
     KeyRestoreResult, KeyUse, KeyWatcher, LatencyBudget, LatencyStage, LeaderChange, Lease,
     LeaseGranted, LimitReport, ListedBase, LockHolder, LockList, LockStatus, LostWrite,
-    LostWritePage, MemberChange, MemberDamage, MemberResults, MonitorCheck, NewMember, NodeReport,
-    OptionDifference, OtherSite, OwnReading, Page, PairPlan, PairSite, PairStatus, Password,
-    PauseRequest, PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly,
-    Refusals, RefusedRequest, Reliability, RepairEvent, Repairs, Report, Role, RoundTrip,
-    RulesRequest, Scrubbed, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, SlowVoter, Span,
-    StoreReport, Times, TookEffect, TxnResponse, Uptime, User, VerifiedPart, Version, Warnings,
-    WitnessRequest, Written, error_advice,
+    LostWritePage, MemberChange, MemberChangeKind, MemberDamage, MemberResults, MemberRole,
+    MonitorCheck, NewMember, NodeReport, OptionDifference, OtherSite, OwnReading, Page, PairPlan,
+    PairSite, PairStatus, Password, PauseRequest, PeerReading, PeerReport, Problem, Protection,
+    ProtectionChange, ReadOnly, Refusals, RefusedRequest, Reliability, RepairEvent, RepairPhase,
+    RepairStep, Repairs, Report, Resource, Role, RoundTrip, RulesRequest, ScoreReason, Scrubbed,
+    SiteEventKind, SiteHistoryEvent, SitePlan, SiteRequest, SiteRole, SiteStatus, SlowPart,
+    SlowVoter, Span, StoreReport, Times, TookEffect, TxnResponse, Uptime, Urgency, User,
+    VerifiedPart, Version, Warnings, WitnessRequest, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{

@@ -141,6 +141,18 @@ fn add_item(item: &Item, lines: &mut BTreeSet<String>) {
             declared.attrs.push(syn::parse_quote!(#[non_exhaustive]));
             add_item(&Item::Struct(declared), lines);
         }
+        // This macro makes an enum that can grow, and an accessor for each of its `fields`.
+        Item::Macro(it) if it.mac.path.is_ident("string_enum") => {
+            let mut declared: syn::ItemEnum = it.mac.parse_body().expect("is an enum");
+            let name = &declared.ident;
+            for fields in declared.attrs.iter().filter(|it| it.path().is_ident("fields")) {
+                let fields = text(&fields.meta.require_list().expect("has a list").tokens);
+                let accessors = fields.split(',').map(|field| field.replace("::", ": fn "));
+                lines.extend(accessors.map(|accessor| format!("{accessor}(&Self)->{name}")));
+            }
+            declared.attrs.push(syn::parse_quote!(#[non_exhaustive]));
+            add_item(&Item::Enum(declared), lines);
+        }
         Item::Enum(it) if is_public(&it.vis) => {
             let variant = |it: &syn::Variant| {
                 format!("{}({})", it.ident, fields(&it.fields, false).join(", "))
