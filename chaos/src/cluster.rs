@@ -34,12 +34,14 @@ use std::{
 };
 
 use mainstay_client::diagnosis::NodeView;
-use mainstay_consensus::{Consensus, Election, Versions};
+use mainstay_consensus::Consensus;
 use mainstay_kv::{
     command::KeyRange,
     query::{KeyValue, RangeQuery},
 };
 use mainstay_node::Config;
+use mainstay_peer::message::Election;
+use mainstay_replica::versions::Versions;
 use mainstay_scenario::LinkEnd;
 use mainstay_world::{CrashPoint, Rng};
 use turmoil::Sim;

@@ -9,7 +9,7 @@ mod tests;
 
 use std::ops::Range;
 
-use mainstay_consensus::ARCHIVE_LAG_MAX;
+use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
 use mainstay_world::whole_ms;
 
 use crate::{

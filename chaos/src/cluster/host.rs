@@ -8,9 +8,10 @@ use std::sync::{
     atomic::{AtomicU32, AtomicU64, Ordering},
 };
 
-use mainstay_consensus::{BootstrapMode, Consensus, Status, Versions};
+use mainstay_consensus::{BootstrapMode, Consensus, Status};
 use mainstay_node::{Config, Listeners, RunError, StartedNode, StorageOptions, run_observed};
 use mainstay_repair::Repairs;
+use mainstay_replica::versions::Versions;
 use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};

@@ -2,17 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{ArchiveAck, BootstrapMode, BootstrapPeer, Versions};
+use mainstay_consensus::BootstrapMode;
 use mainstay_disaster_recovery::{
     ARCHIVE_INTERVAL_DEFAULT, CLEAR_ENTRY, EncryptionKeys, FailoverMode, KeyFile,
     PERMIT_TTL_DEFAULT, RetentionRule,
 };
+use mainstay_kv::ArchiveAck;
 use mainstay_node::{
     ArchiveConfig, AuditDetail, Config, JOIN_TIMEOUT_DEFAULT, LogFormat, Options, Profile,
     Protection, ReliabilityConfig, RuntimeKind, Security, SitesConfig, StorageOptions,
     ValueOptions, WATCH_PROGRESS_INTERVAL_DEFAULT,
 };
+use mainstay_peer::message::BootstrapPeer;
 use mainstay_repair::ScrubOptions;
+use mainstay_replica::versions::Versions;
 use mainstay_scenario::Place;
 use mainstay_world::whole_ms;
 

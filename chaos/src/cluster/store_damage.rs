@@ -8,8 +8,8 @@ use std::{
     ops::RangeInclusive,
 };
 
-use mainstay_consensus::Damage;
 use mainstay_repair::RepairMode;
+use mainstay_replica::damage::Damage;
 use mainstay_world::StoreFault;
 
 use crate::{

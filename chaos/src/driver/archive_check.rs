@@ -7,12 +7,13 @@
 use std::{collections::BTreeMap, error::Error, sync::Arc};
 
 use mainstay_client::Backup;
-use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, OfflineState};
+use mainstay_consensus::{ClusterSeed, NewCluster, OfflineState};
 use mainstay_disaster_recovery::{
     Archive, ArchiveFindings, ArchiveSurvey, BaseSnapshot, RestoreTarget, RestoredCluster, Segment,
     UsedNumbers, ValueScratch, restore as restore_point,
 };
 use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Store, StoreRestorer};
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_storage::OfflineReader;
 use mainstay_world::{MemoryObjectStore, NodeClock, ObjectStore, Rng, Scope, with_causes};
 

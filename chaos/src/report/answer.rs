@@ -4,8 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use mainstay_consensus::ArchiveAck;
-use mainstay_kv::PairRules;
+use mainstay_kv::{ArchiveAck, PairRules};
 use mainstay_node::Profile;
 use mainstay_scenario::{Measure, ScenarioFile, unmet_bounds};
 use mainstay_world::whole_ms;

@@ -1,7 +1,7 @@
 //! Stores go wrong: they stop serving, spread nothing, and without a majority that agrees writes
 //! stop. Repair is off, so that this state lasts until the scenario restarts the node.
 
-use mainstay_consensus::ElectionCause;
+use mainstay_peer::message::ElectionCause;
 use mainstay_repair::RepairMode;
 use mainstay_scenario::Fault;
 

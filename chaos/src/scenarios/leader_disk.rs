@@ -1,7 +1,7 @@
 //! Only the leader's disk hangs or is full: another node must lead within a time limit and state
 //! the cause, and the old leader must return as a follower.
 
-use mainstay_consensus::ElectionCause;
+use mainstay_peer::message::ElectionCause;
 use mainstay_scenario::Fault;
 
 use super::{Scenario, busy, default_workload, three_nodes};

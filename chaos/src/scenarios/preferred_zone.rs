@@ -1,7 +1,7 @@
 //! Leadership returns to the preferred zone, but neither against an operator nor again and again to
 //! a node that keeps failing.
 
-use mainstay_consensus::ElectionCause;
+use mainstay_peer::message::ElectionCause;
 use mainstay_world::Rng;
 
 use super::{Scenario, warnings::light};

@@ -5,8 +5,9 @@ mod episodes;
 
 use std::ops::RangeInclusive;
 
-use mainstay_consensus::{ArchiveAck, Versions};
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
+use mainstay_kv::ArchiveAck;
+use mainstay_replica::versions::Versions;
 use mainstay_world::{Rng, whole_ms};
 
 use self::episodes::{

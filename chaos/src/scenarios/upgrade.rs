@@ -8,7 +8,7 @@
 //! One scenario upgrades from a program that lacks the newest protocol and format, the other from
 //! the versions of the released commit 79d0e00.
 
-use mainstay_consensus::Versions;
+use mainstay_replica::versions::Versions;
 use mainstay_world::Rng;
 
 use super::{

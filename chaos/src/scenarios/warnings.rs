@@ -1,7 +1,7 @@
 //! Warnings before a failure: a voter that becomes slow is named and does not lead, and a quota that
 //! fills up raises an alert before it refuses a write.
 
-use mainstay_consensus::{ElectionCause, SlowPart};
+use mainstay_peer::message::{ElectionCause, SlowPart};
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 

@@ -1,7 +1,7 @@
 //! The episodes for a pair of sites. Each begins with a healthy pair and leaves its faults active.
 
 use mainstay_client::{Client, SiteCommand, SiteRequest};
-use mainstay_consensus::ArchiveAck;
+use mainstay_kv::ArchiveAck;
 use mainstay_scenario::Fault;
 
 use crate::{

@@ -2,8 +2,8 @@
 //! with orders that fail.
 
 use mainstay_client::{Client, PauseRequest, SiteRequest, WitnessRequest};
-use mainstay_consensus::{ArchiveAck, Versions};
-use mainstay_kv::SiteRole;
+use mainstay_kv::{ArchiveAck, SiteRole};
+use mainstay_replica::versions::Versions;
 use mainstay_scenario::Fault;
 
 use crate::{

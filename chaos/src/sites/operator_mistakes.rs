@@ -1,7 +1,8 @@
 //! Episodes in which operators and infrastructure break what the sites assume. Each begins with a
 //! healthy pair, and ends with the remedy that the alarms and the runbook name.
 
-use mainstay_consensus::{ArchiveAck, Consensus};
+use mainstay_consensus::Consensus;
+use mainstay_kv::ArchiveAck;
 use mainstay_scenario::Fault;
 
 use crate::{

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::ArchiveAck;
 use mainstay_disaster_recovery::{FailoverMode, RestoreTarget, RetentionRule};
+use mainstay_kv::ArchiveAck;
 use mainstay_node::{Config, SitesConfig};
 
 use crate::{

@@ -10,9 +10,9 @@ use std::{
 use bytes::Bytes;
 use mainstay_canary::calls;
 use mainstay_client::{CallError, Client, SiteCommand, SiteRequest, SiteStatus, TookEffect};
-use mainstay_consensus::{ArchiveAck, Consensus};
+use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{Archive, EncryptedStore};
-use mainstay_kv::{Chain, Site, SiteEventKind, Store};
+use mainstay_kv::{ArchiveAck, Chain, Site, SiteEventKind, Store};
 use mainstay_node::Config;
 
 use crate::{

@@ -57,41 +57,6 @@ pub use append_guard::AppendGuard;
 pub use error::{EnterError, ProposeError, ReadIndexError, RequestRejection, StartError};
 pub use leadership::failure_detection::DetectorStatus;
 pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
-pub use mainstay_failure_detector::{
-    Adaptation, IgnoredCounts, Level, OwnHealth, OwnReading, Reading, Reason,
-};
-pub use mainstay_kv::ArchiveAck;
-pub use mainstay_peer::{
-    log_id::log_order_key,
-    member_record::{MemberRecord, Reservation, peer_address_of},
-    message::{
-        AutopilotAction, AutopilotDecision, AutopilotState, BootstrapPeer, CompletedLeaderTransfer,
-        Election, ElectionCause, ElectionPhases, HandOverError, MemberChange, MemberChangeKind,
-        MemberOperation, MemberRequest, MembershipError, Recommendation, SlowPart, Slowness,
-        SpanContext,
-    },
-    probe::{PeerProbe, probe_peer},
-    timeouts::{MeasuredTimes, ROUND_TRIP_MAX, SYNC_MAX},
-    traffic::PeerByteCounts,
-};
-pub use mainstay_replica::{
-    agreement::{Confirmation, MemberIntegrity, UntrustedState},
-    damage::{Damage, DamageReports, FileDamage, Fork, LostWrites},
-    feed::{AppliedBatch, ApplyFeed, FeedSubscription},
-    histogram::{DurationCounts, DurationHistogram},
-    memory_limit::MemoryLimit,
-    pinned_history::{HistoryError, PinnedKeyHistory},
-    proposed_options::{LeadObstacle, ProposedOptions, VoterOptions},
-    revision_authors::RevisionAuthor,
-    shared_store::AppliedPosition,
-    values::{
-        load::{ValueError, apply_loading, load_pairs, load_values},
-        mover::{MovableValues, ValueMover},
-        snapshots::{MemorySnapshot, PortableSnapshot},
-    },
-    versions::{PeerVersions, UnsupportedFormat, Versions},
-    write_gate::{ARCHIVE_LAG_MAX, RulesInForce, WriteGate, WriteGateConfig, WriteGateState},
-};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use network::fuzzing;
 pub use node::{

@@ -6,7 +6,8 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
-use mainstay_consensus::{Consensus, Level};
+use mainstay_consensus::Consensus;
+use mainstay_failure_detector::Level;
 use mainstay_monitoring::{RequestCounters, RequestTotals};
 use mainstay_world::{History, wall_clock_ms, whole_ms};
 use parking_lot::Mutex;

@@ -2,9 +2,9 @@
 
 use std::{io, path::Path, sync::Arc};
 
-use mainstay_consensus::LostWrites;
 use mainstay_kv::Envelope;
 use mainstay_repair::recorded_loss;
+use mainstay_replica::damage::LostWrites;
 use mainstay_storage::{OfflineReadError, OfflineReader, ReadError};
 use mainstay_world::{Disk, ReadOnlyDisk};
 

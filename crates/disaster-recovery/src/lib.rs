@@ -76,8 +76,9 @@ pub use encryption::{
     EncryptedStore, EncryptionKeys, Encryptor, KeyFile, KeyFileError, KeyId, KeyParseError,
 };
 pub use kept_writes::{KeptWrites, KeptWritesError};
-pub use mainstay_consensus::{MemberRecord, NewCluster};
+pub use mainstay_consensus::NewCluster;
 pub use mainstay_kv::FailoverMode;
+pub use mainstay_peer::member_record::MemberRecord;
 pub use mainstay_roles::{Order as RoleChange, PERMIT_TTL_DEFAULT, Phase};
 pub use offline::{
     ProgressReporter,

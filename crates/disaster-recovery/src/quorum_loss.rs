@@ -26,8 +26,11 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use mainstay_consensus::{
-    MemberRecord, NewCluster, OfflineState, PeerProbe, log_order_key, probe_peer,
+use mainstay_consensus::{NewCluster, OfflineState};
+use mainstay_peer::{
+    log_id::log_order_key,
+    member_record::MemberRecord,
+    probe::{PeerProbe, probe_peer},
 };
 use mainstay_repair::Salvage;
 use mainstay_storage::OfflineReader;

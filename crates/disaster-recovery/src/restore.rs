@@ -44,8 +44,8 @@ mod target;
 mod time_search;
 pub(crate) mod verification;
 
-use mainstay_consensus::Versions;
 use mainstay_kv::{HighWaterMarks, Store, StoreRestorer};
+use mainstay_replica::versions::Versions;
 use mainstay_storage::LogPosition;
 use mainstay_world::BoxFuture;
 

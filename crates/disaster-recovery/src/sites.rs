@@ -46,13 +46,12 @@ mod witness_client;
 use std::{sync::Arc, time::Duration};
 
 use mainstay_client::Credentials;
-use mainstay_consensus::{
-    AppliedLogError, Consensus, ProposeError, Role, RulesInForce, UnsupportedFormat,
-};
+use mainstay_consensus::{AppliedLogError, Consensus, ProposeError, Role};
 use mainstay_kv::{
     Chain, Command, Pair, Proposal, Refusal, RestoreError, Site, SiteChange, SiteCommand,
     SiteEvent, SiteEventKind, Store,
 };
+use mainstay_replica::{versions::UnsupportedFormat, write_gate::RulesInForce};
 use mainstay_roles::{Obstacle, Phase, SiteReport};
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Buggify, Instant, Net};

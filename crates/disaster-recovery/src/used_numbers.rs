@@ -5,8 +5,9 @@
 //! with all that a cluster can have written in the time since. Fencing tokens are revisions, and so
 //! they only grow as well.
 
-use mainstay_consensus::{ClusterSeed, MemberRecord};
+use mainstay_consensus::ClusterSeed;
 use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, Store};
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_storage::LogPosition;
 use mainstay_world::wall_clock_ms;
 

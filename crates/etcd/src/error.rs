@@ -6,8 +6,9 @@
 use std::time::Duration;
 
 use http::Response;
-use mainstay_consensus::{HandOverError, MembershipError, ReadOnlyReason, RequestRejection};
+use mainstay_consensus::{ReadOnlyReason, RequestRejection};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
+use mainstay_peer::message::{HandOverError, MembershipError};
 use mainstay_service::{Denied, ServiceError, request_limits::BudgetExceeded};
 use mainstay_world::whole_ms;
 use tonic::{Code, Status, body::Body, metadata::MetadataValue};

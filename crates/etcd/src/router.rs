@@ -20,8 +20,8 @@ use std::{
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http::{Request, Response, request};
-use mainstay_consensus::{DurationCounts, DurationHistogram};
 use mainstay_etcd_protocol::schema::{self, METHODS};
+use mainstay_replica::histogram::{DurationCounts, DurationHistogram};
 use mainstay_world::Instant;
 use tonic::{Code, Status, body::Body};
 

@@ -9,8 +9,9 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::DATE};
-use mainstay_consensus::{AppliedPosition, Consensus};
+use mainstay_consensus::Consensus;
 use mainstay_kv::Site;
+use mainstay_replica::shared_store::AppliedPosition;
 use mainstay_service::Freshness;
 use mainstay_world::whole_ms;
 use parking_lot::Mutex;

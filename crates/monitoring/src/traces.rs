@@ -7,8 +7,7 @@ mod otlp;
 use std::{convert::Infallible, time::Duration};
 
 use http::HeaderMap;
-use mainstay_consensus::Consensus;
-use mainstay_service::TraceSpan;
+use mainstay_consensus::{Consensus, TraceSpan};
 use mainstay_world::Instant;
 
 use self::otlp::SpanSource;

@@ -38,10 +38,12 @@ use std::{
 };
 
 use mainstay_api::SettingsChange;
-use mainstay_consensus::{BootstrapMode, BootstrapPeer, Versions};
+use mainstay_consensus::BootstrapMode;
 use mainstay_kv::Settings;
 pub use mainstay_monitoring::{Percent, ReliabilityConfig};
+use mainstay_peer::message::BootstrapPeer;
 use mainstay_repair::{RepairMode, ScrubOptions};
+use mainstay_replica::versions::Versions;
 pub use mainstay_service::parse_duration;
 use mainstay_service::{Protection, QUOTA_BYTES_MIN};
 

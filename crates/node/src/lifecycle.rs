@@ -15,7 +15,7 @@ mod start;
 
 use std::{convert::Infallible, fmt, future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
-use mainstay_consensus::{AppliedPosition, BootstrapMode, Consensus};
+use mainstay_consensus::{BootstrapMode, Consensus};
 use mainstay_console::Console;
 use mainstay_disaster_recovery::{Archiver, PairHandle, Sites};
 use mainstay_etcd::EtcdApi;
@@ -28,6 +28,7 @@ use mainstay_monitoring::{
     Metrics, MonitoredNode, Reliability, SledHistory, VERSION, monitor, record_last_run,
 };
 use mainstay_repair::{Repairs, StartRepairOptions};
+use mainstay_replica::{shared_store::AppliedPosition, write_gate::WriteGate};
 use mainstay_service::{InFlightLimits, Service};
 use mainstay_storage::{StorageOptions, ValueOptions};
 use mainstay_world::{
@@ -638,10 +639,7 @@ fn consensus_options(
         },
         memory,
         archive_floor: mainstay_consensus::ArchiveFloor::default(),
-        gate: mainstay_consensus::WriteGate::new(
-            proposed_options::of(config, world),
-            config.sites.begins_as_standby,
-        ),
+        gate: WriteGate::new(proposed_options::of(config, world), config.sites.begins_as_standby),
         versions: config.versions,
     }
 }

@@ -3,8 +3,9 @@
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
 
-use mainstay_consensus::{BootstrapMode, BootstrapPeer, StartError};
+use mainstay_consensus::{BootstrapMode, StartError};
 use mainstay_disaster_recovery::quorum_loss::in_place::{self, ForceError};
+use mainstay_peer::message::BootstrapPeer;
 use mainstay_storage::NodeRecord;
 use mainstay_world::{DataDirLock, Disk, Net};
 use tracing::info;

@@ -7,13 +7,13 @@
 use std::{error::Error, hint::black_box, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{
-    ArchiveFloor, BootstrapMode, BootstrapPeer, Consensus, Options, Versions, WriteGate,
-};
+use mainstay_consensus::{ArchiveFloor, BootstrapMode, Consensus, Options};
 use mainstay_kv::{
     AUTH_FORMAT, AuthCommand, KeyRange, Settings,
     auth::{KeyAccess, Permission, Secret},
 };
+use mainstay_peer::message::BootstrapPeer;
+use mainstay_replica::{memory_limit::MemoryLimit, versions::Versions, write_gate::WriteGate};
 use mainstay_service::{
     Access, Identity, InFlightLimits, Priority, Protection, RequestContext, RequestCost, Service,
 };
@@ -121,7 +121,7 @@ async fn open(directory: &Path) -> Outcome<Service> {
         bootstrap: BootstrapMode::Bootstrap(vec![own]),
         settings: Settings::default(),
         storage: Default::default(),
-        memory: mainstay_consensus::MemoryLimit::default(),
+        memory: MemoryLimit::default(),
         archive_floor: ArchiveFloor::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),

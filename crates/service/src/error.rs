@@ -4,11 +4,10 @@ pub(crate) mod limit;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{
-    HandOverError, MembershipError, ProposeError, ReadIndexError, ReadOnlyReason, RequestRejection,
-    ValueError,
-};
+use mainstay_consensus::{ProposeError, ReadIndexError, ReadOnlyReason, RequestRejection};
 use mainstay_kv::{AuthRefusal, QueryError, Refusal};
+use mainstay_peer::message::{HandOverError, MembershipError};
+use mainstay_replica::values::load::ValueError;
 
 use self::limit::Limit;
 

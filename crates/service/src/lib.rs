@@ -69,7 +69,6 @@ pub use lock::{
     LockError, LockGrant, LockGuard, LockLease, LockName, LockRelease, LockRequest, LockState,
     LockWait, stats::LockStats,
 };
-pub use mainstay_consensus::{StageTimes, TraceSpan, WRITE_STAGES};
 pub use read::{
     PageBounds,
     history::HistoryReader,

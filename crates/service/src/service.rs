@@ -15,7 +15,8 @@ mod watch;
 
 use std::sync::Arc;
 
-use mainstay_consensus::{AppliedPosition, Consensus};
+use mainstay_consensus::Consensus;
+use mainstay_replica::shared_store::AppliedPosition;
 use mainstay_world::{Buggify, World};
 use tokio::sync::watch::Receiver;
 

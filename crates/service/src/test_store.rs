@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mainstay_consensus::{AppliedBatch, ApplyFeed, FeedSubscription};
 use mainstay_kv::{
     Applied, ClockStamp, Command, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, PartlyReadRevision,
     Proposal, Put, QueryError, Store, StoredChanges,
 };
+use mainstay_replica::feed::{AppliedBatch, ApplyFeed, FeedSubscription};
 use parking_lot::Mutex;
 
 use crate::{read::StoreReader, watch::change_reader::ChangeSource};

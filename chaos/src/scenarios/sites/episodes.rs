@@ -1,6 +1,6 @@
 //! The lists of episodes for two sites, and how a seed draws from them.
 
-use mainstay_consensus::Versions;
+use mainstay_replica::versions::Versions;
 
 use crate::{
     driver::WaitTimeout,

@@ -1,9 +1,9 @@
 //! The end of an episode: all faults end, and the sites must become a healthy pair again.
 
 use mainstay_client::{Client, SiteStatus};
-use mainstay_consensus::{ArchiveAck, Consensus};
+use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::RestoreTarget;
-use mainstay_kv::{Chain, SiteEventKind, SiteRole};
+use mainstay_kv::{ArchiveAck, Chain, SiteEventKind, SiteRole};
 
 use super::{Allowances, TwoSiteDriver};
 use crate::{

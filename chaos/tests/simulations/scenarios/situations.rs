@@ -13,7 +13,7 @@ use mainstay_chaos::{
     timeline::{FaultKind, Role},
     workload::{AdminOp, Workload},
 };
-use mainstay_consensus::ElectionCause;
+use mainstay_peer::message::ElectionCause;
 use mainstay_repair::RepairMode;
 use mainstay_scenario::Fault;
 

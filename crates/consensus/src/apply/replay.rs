@@ -160,8 +160,10 @@ mod tests {
         let storage = open(&disk).await;
         let committed = storage.committed().expect("it was noted").index;
         let reads_before = reads.0.load(Ordering::Relaxed);
-        let (store, failure) =
-            (SharedStore::new(crate::WriteGate::default()), watch::Sender::new(None));
+        let (store, failure) = (
+            SharedStore::new(mainstay_replica::write_gate::WriteGate::default()),
+            watch::Sender::new(None),
+        );
         let versions = Versions::default();
         let mut machine =
             StateMachine::new(1, store.clone(), storage, Buggify::none(), versions, failure);

@@ -1,6 +1,7 @@
 //! What callers are told about leadership transfers, and what a former leader still does.
 
-use mainstay_consensus::{HandOverError, Level};
+use mainstay_failure_detector::Level;
+use mainstay_peer::message::HandOverError;
 
 use crate::node::{Cluster, block_on, deadline, wait_for};
 

@@ -3,11 +3,12 @@
 
 use std::fs;
 
-use mainstay_consensus::{
-    EnterError, MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError,
-    StartError, Versions,
-};
+use mainstay_consensus::{EnterError, StartError};
 use mainstay_kv::{Proposal, Settings, command::Command};
+use mainstay_peer::message::{
+    MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError,
+};
+use mainstay_replica::versions::Versions;
 
 use crate::node::{Cluster, Node, block_on, deadline, steady, wait_for, wan_settings};
 

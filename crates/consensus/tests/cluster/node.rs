@@ -13,8 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_consensus::{
-    ArchiveFloor, BootstrapMode, BootstrapPeer, Consensus, Options, ProposeError, StartError,
-    Versions, WriteGate,
+    ArchiveFloor, BootstrapMode, Consensus, Options, ProposeError, StartError,
 };
 use mainstay_kv::{
     Proposal, Settings,
@@ -22,6 +21,8 @@ use mainstay_kv::{
     outcome::Applied,
     query::RangeQuery,
 };
+use mainstay_peer::message::BootstrapPeer;
+use mainstay_replica::{memory_limit::MemoryLimit, versions::Versions, write_gate::WriteGate};
 use mainstay_storage::StorageOptions;
 use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_world::{
@@ -74,7 +75,7 @@ impl Node {
             bootstrap: mode,
             settings: wan_settings(),
             storage: small_logs(),
-            memory: mainstay_consensus::MemoryLimit::default(),
+            memory: MemoryLimit::default(),
             archive_floor: ArchiveFloor::default(),
             gate: WriteGate::default(),
             versions,

@@ -4,9 +4,10 @@ use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::{
     ArchiveFloor, BootstrapMode, ClusterSeed, Consensus, NewCluster, OfflineState, Options,
-    PeerProbe, Versions, WriteGate, probe_peer,
 };
 use mainstay_kv::{EPOCH_JUMP, HighWaterMarks};
+use mainstay_peer::probe::{PeerProbe, probe_peer};
+use mainstay_replica::{memory_limit::MemoryLimit, versions::Versions, write_gate::WriteGate};
 use mainstay_storage::{OfflineReader, StorageOptions};
 use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_world::{Buggify, Disk, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
@@ -49,7 +50,7 @@ fn options(name: &str) -> Options {
         bootstrap: BootstrapMode::Resume,
         settings: wan_settings(),
         storage: StorageOptions::default(),
-        memory: mainstay_consensus::MemoryLimit::default(),
+        memory: MemoryLimit::default(),
         archive_floor: ArchiveFloor::default(),
         gate: WriteGate::default(),
         versions: Versions::default(),

@@ -3,11 +3,10 @@
 use std::{path::Path, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_consensus::{
-    MemberOperation, MemberRequest, MembershipError, OfflineState, OfflineStateError, StartError,
-    Versions,
-};
+use mainstay_consensus::{OfflineState, OfflineStateError, StartError};
 use mainstay_kv::{ClockStamp, Envelope, Proposal, command::Command};
+use mainstay_peer::message::{MemberOperation, MemberRequest, MembershipError};
+use mainstay_replica::versions::Versions;
 use mainstay_storage::{
     Identity, LogEntry, LogPosition, NodeRecord, OfflineReader, Storage, StorageOptions,
 };

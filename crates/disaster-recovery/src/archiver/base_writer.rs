@@ -5,8 +5,9 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{Consensus, PortableSnapshot};
+use mainstay_consensus::Consensus;
 use mainstay_kv::{RestoreError, SnapshotPosition, StoreRestorer};
+use mainstay_replica::values::snapshots::PortableSnapshot;
 use mainstay_resilience::Backoff;
 use mainstay_storage::{Identity, LogPosition, SnapshotReadError};
 use mainstay_world::{self as world, BoxFuture, Instant};

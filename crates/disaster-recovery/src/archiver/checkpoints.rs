@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 
-use mainstay_consensus::{AppliedBatch, FeedSubscription};
+use mainstay_replica::feed::{AppliedBatch, FeedSubscription};
 use mainstay_storage::LogPosition;
 
 use crate::archive::point::{RestorePoint, StoreFingerprint};
@@ -80,7 +80,7 @@ fn point(batch: &AppliedBatch) -> RestorePoint {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_consensus::ApplyFeed;
+    use mainstay_replica::feed::ApplyFeed;
 
     use super::*;
 

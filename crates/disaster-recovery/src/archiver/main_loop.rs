@@ -31,8 +31,9 @@ mod write_segment;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{AppliedLogError, Consensus, Role, UntrustedState, WriteGateState};
+use mainstay_consensus::{AppliedLogError, Consensus, Role};
 use mainstay_kv::Site;
+use mainstay_replica::{agreement::UntrustedState, write_gate::WriteGateState};
 use mainstay_resilience::Backoff;
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, Instant, with_causes};

@@ -65,8 +65,8 @@ pub(crate) fn are_only_ticks(entries: &[LogEntry]) -> bool {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use mainstay_consensus::{AppliedBatch, ApplyFeed};
     use mainstay_kv::{ClockStamp, Proposal};
+    use mainstay_replica::feed::{AppliedBatch, ApplyFeed};
     use mainstay_storage::LogPosition;
 
     use super::*;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mainstay_codec::{FileHeader, FileHeaderError, FileKind};
-use mainstay_consensus::WriteGate;
+use mainstay_replica::write_gate::WriteGate;
 use mainstay_world::{
     self as world, BoxFuture, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore,
 };

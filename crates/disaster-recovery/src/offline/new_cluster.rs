@@ -15,7 +15,8 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, NewClusterError, OfflineState};
+use mainstay_consensus::{ClusterSeed, NewCluster, NewClusterError, OfflineState};
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_storage::{NodeRecord, OfflineReader, StorageOptions, is_node_file};
 use mainstay_world::{
     Buggify, DataDirError, DataDirLock, DirectoryForOwner, Disk, Owner, ReadOnlyDisk, RealDisk,

@@ -8,8 +8,8 @@
 //!   default, and without any archive no rules are kept.
 //! - A change of roles never ends the encryption, nor do the options that a site had before it.
 
-use mainstay_consensus::VoterOptions;
 use mainstay_kv::{FailoverMode, PairOptions, PairRules, PairSite, PairWitness};
+use mainstay_replica::proposed_options::VoterOptions;
 
 use crate::{
     CLEAR_ENTRY,

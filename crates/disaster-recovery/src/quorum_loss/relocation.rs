@@ -13,7 +13,10 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use mainstay_consensus::{MemberRecord, PeerProbe, peer_address_of, probe_peer};
+use mainstay_peer::{
+    member_record::{MemberRecord, peer_address_of},
+    probe::{PeerProbe, probe_peer},
+};
 use mainstay_storage::{ADDRESS_CHANGES_FILE, AddressChange, Identity, NODE_RECORD_FILE};
 use mainstay_world::{Disk, Net, RealDisk};
 

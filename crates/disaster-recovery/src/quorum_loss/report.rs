@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
-use mainstay_consensus::MemberRecord;
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_storage::LogPosition;
 
 /// The result of a survey, for the operator to decide on.

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use chrono::DateTime;
-use mainstay_consensus::UnsupportedFormat;
 use mainstay_kv::{EnvelopeError, RestoreError};
+use mainstay_replica::versions::UnsupportedFormat;
 use mainstay_storage::LogPosition;
 
 use crate::{

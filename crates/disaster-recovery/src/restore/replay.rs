@@ -2,8 +2,8 @@
 
 use std::io;
 
-use mainstay_consensus::{Versions, apply_loading};
 use mainstay_kv::{Command, Envelope, Proposal};
+use mainstay_replica::{values::load::apply_loading, versions::Versions};
 use mainstay_world::planted;
 
 use crate::{

@@ -7,8 +7,10 @@
 use std::{io, path::Path, sync::Arc};
 
 use futures_util::future::join;
-use mainstay_consensus::{ClusterSeed, MemberRecord, NewCluster, load_pairs};
+use mainstay_consensus::{ClusterSeed, NewCluster};
 use mainstay_kv::{KeyRange, KeyValue, RangeQuery, Store};
+use mainstay_peer::member_record::MemberRecord;
+use mainstay_replica::values::load::load_pairs;
 use mainstay_storage::LogPosition;
 use mainstay_world::{BoxFuture, Scope, with_causes};
 use parking_lot::Mutex;

@@ -10,8 +10,8 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_consensus::{UnsupportedFormat, Versions};
 use mainstay_kv::{RestoreError, SnapshotPosition, Store, StoreRestorer};
+use mainstay_replica::versions::{UnsupportedFormat, Versions};
 use mainstay_storage::LogPosition;
 use mainstay_world as world;
 

@@ -10,7 +10,7 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_consensus::{MovableValues, ValueMover};
+use mainstay_replica::values::mover::{MovableValues, ValueMover};
 use mainstay_storage::{Identity, ValueFiles, ValueOptions};
 use mainstay_world::{self as world, RealDisk, Scope};
 use tokio::runtime::Handle;

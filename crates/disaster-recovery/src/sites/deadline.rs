@@ -94,8 +94,8 @@ fn validity(age_ms: Option<u64>, has_just_arrived: bool) -> Duration {
 mod tests {
     use std::sync::Arc;
 
-    use mainstay_consensus::WriteGate;
     use mainstay_kv::{Chain, Site, SiteEvent, SiteRole};
+    use mainstay_replica::write_gate::WriteGate;
     use mainstay_storage::Identity;
 
     use super::*;

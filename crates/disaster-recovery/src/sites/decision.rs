@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::ARCHIVE_LAG_MAX;
 use mainstay_kv::{Chain, Store};
+use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
 use mainstay_roles::{
     EndPut, Fact, Phase, Read, Readings, Rules, SiteFacts, Step, SuccessorChain, Tail, WitnessState,
 };

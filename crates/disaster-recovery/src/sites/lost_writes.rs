@@ -5,8 +5,7 @@
 
 use std::{fmt, fmt::Write as _};
 
-use mainstay_consensus::ArchiveAck;
-use mainstay_kv::Envelope;
+use mainstay_kv::{ArchiveAck, Envelope};
 
 use crate::{
     archive::point::RestorePoint,

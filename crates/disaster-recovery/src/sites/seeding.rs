@@ -2,11 +2,11 @@
 //! leader continues with the next piece.
 
 use bytes::{BufMut as _, BytesMut};
-use mainstay_consensus::UnsupportedFormat;
 use mainstay_kv::{
     Chain, PrimaryBaseSnapshot, SiteChange, SiteCommand, SiteEvent, SiteEventKind, SiteRole, Store,
     StoreRestorer,
 };
+use mainstay_replica::versions::UnsupportedFormat;
 use mainstay_world::Instant;
 
 use crate::{

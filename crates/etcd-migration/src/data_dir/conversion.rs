@@ -23,8 +23,9 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{Founding, MemberRecord};
+use mainstay_consensus::Founding;
 use mainstay_kv::{Settings, Store};
+use mainstay_peer::member_record::MemberRecord;
 use mainstay_world::{self as world, BoxFuture, Disk, Instant, Listener, Net};
 use tokio::sync::watch;
 use tracing::{info, warn};

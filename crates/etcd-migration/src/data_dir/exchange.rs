@@ -16,7 +16,10 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use mainstay_consensus::{MemberRecord, PeerProbe, probe_peer};
+use mainstay_peer::{
+    member_record::MemberRecord,
+    probe::{PeerProbe, probe_peer},
+};
 use mainstay_world::{self as world, Listener, Net, Stream, with_causes};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{

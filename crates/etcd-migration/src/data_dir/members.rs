@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use mainstay_consensus::peer_address_of;
+use mainstay_peer::member_record::peer_address_of;
 use prost::Message;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

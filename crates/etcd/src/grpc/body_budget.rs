@@ -160,7 +160,7 @@ mod tests {
         let begun = Ok(Bytes::from_static(b"\0\0\0\0\x09half"));
         let body =
             crate::grpc::frames::streamed(stream::iter([begun]).chain(stream::pending()).boxed());
-        let budget = BodyBudget::new(mainstay_consensus::MemoryLimit::default());
+        let budget = BodyBudget::new(mainstay_replica::memory_limit::MemoryLimit::default());
         let mut body = BudgetedRequestBody::new(body, &budget);
         assert!(body.frame().await.expect("comes").is_ok());
         assert_eq!(budget.used(), HEAD_BYTES + 9);

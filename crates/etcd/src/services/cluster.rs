@@ -6,14 +6,15 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::{
-    MemberChange, MemberChangeKind, MemberOperation, MemberRecord, MemberRequest, MemberStatus,
-    MembershipError, RequestRejection, peer_address_of,
-};
+use mainstay_consensus::{MemberStatus, RequestRejection};
 use mainstay_etcd_protocol::etcdserverpb::{
     Member, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest, MemberRemoveResponse,
     MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
+};
+use mainstay_peer::{
+    member_record::{MemberRecord, peer_address_of},
+    message::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError},
 };
 use mainstay_service::{Access, Authorized, RequestContext, ServiceError};
 use mainstay_world::{Instant, sleep};

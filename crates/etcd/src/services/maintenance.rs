@@ -6,7 +6,7 @@
 mod key_hash;
 pub(crate) mod snapshot;
 
-use mainstay_consensus::{HandOverError, RequestRejection, Role};
+use mainstay_consensus::{RequestRejection, Role};
 use mainstay_etcd_protocol::{
     convert::signed,
     etcdserverpb::{
@@ -17,6 +17,7 @@ use mainstay_etcd_protocol::{
     },
 };
 use mainstay_kv::{LEASE_TTL_MS_MAX, Refusal};
+use mainstay_peer::message::HandOverError;
 use mainstay_service::{Access, Authorized, RequestContext, ServiceError};
 use tonic::Status;
 

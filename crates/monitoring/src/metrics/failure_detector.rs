@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use mainstay_consensus::{Level, Reading};
+use mainstay_failure_detector::{Level, Reading};
 
 use crate::{
     member_names::MemberNames,
@@ -139,7 +139,7 @@ impl NodeMetricsCollector {
         let counters = self.consensus.counters();
         // Every cause is present from the start, because `rate()` needs the zero before the first
         // increment.
-        let by_cause = mainstay_consensus::ElectionCause::WORDS.map(|cause| {
+        let by_cause = mainstay_peer::message::ElectionCause::WORDS.map(|cause| {
             let count = counters.elections_by_cause.get(cause).copied().unwrap_or(0);
             ([("cause", cause.to_owned())], count)
         });

@@ -2,8 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-use mainstay_consensus::Damage;
 use mainstay_repair::ScrubPart;
+use mainstay_replica::damage::Damage;
 
 use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 

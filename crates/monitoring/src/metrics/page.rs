@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use mainstay_consensus::DurationCounts;
+use mainstay_replica::histogram::DurationCounts;
 use prometheus_client::{
     encoding::{DescriptorEncoder, EncodeMetric as _},
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},

@@ -1,9 +1,11 @@
 //! This node's view of its peers and the last elections, in the forms of the API.
 
 use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading, RoundTrip, Times};
-use mainstay_consensus::{
-    Consensus, DetectorStatus, Election, ElectionCause, ElectionPhases, IgnoredCounts,
-    ROUND_TRIP_MAX, Reading, Reason, SYNC_MAX, Status,
+use mainstay_consensus::{Consensus, DetectorStatus, Status};
+use mainstay_failure_detector::{IgnoredCounts, Reading, Reason};
+use mainstay_peer::{
+    message::{Election, ElectionCause, ElectionPhases},
+    timeouts::{ROUND_TRIP_MAX, SYNC_MAX},
 };
 
 use crate::{MemberNames, milliseconds};

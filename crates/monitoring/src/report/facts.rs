@@ -4,11 +4,12 @@
 use std::time::Duration;
 
 use mainstay_api::{CertificateReport, CircuitBreaker, Drill, ErrorBudget, Fact};
-use mainstay_consensus::{Consensus, Damage, LostWrites, Status};
+use mainstay_consensus::{Consensus, Status};
 use mainstay_diagnosis::{FactKind, NodeHealth, text::duration, thresholds::CERTIFICATE_ALERT_MS};
 use mainstay_disaster_recovery::Sites;
 use mainstay_kv::{RecordedLoss, Store};
 use mainstay_repair::{ONLY_COPY, Repairs};
+use mainstay_replica::damage::{Damage, LostWrites};
 use mainstay_world::{TaskReport, wall_clock_ms};
 
 use super::{archive_status, site_status};

@@ -1,8 +1,9 @@
 //! The results of comparison and scrub, in the forms of the API.
 
 use mainstay_api::{DamageReport, Integrity, MemberDamage, Scrubbed, VerifiedPart};
-use mainstay_consensus::{Consensus, Damage, MemberIntegrity};
+use mainstay_consensus::Consensus;
 use mainstay_repair::{Repairs, ScrubFailure, ScrubPart, ScrubPass};
+use mainstay_replica::{agreement::MemberIntegrity, damage::Damage};
 
 use crate::milliseconds;
 

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use mainstay_api::{Fact, OtherSite, SiteHistoryEvent, SiteStatus};
-use mainstay_consensus::ARCHIVE_LAG_MAX;
 use mainstay_diagnosis::{FactKind, alarms};
 use mainstay_disaster_recovery::{Phase, SiteObservations, Sites, unmet_protections};
 use mainstay_kv::{FailoverMode, SiteEvent, SiteEventKind, Store};
+use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
 use mainstay_world::{Instant, wall_clock_ms, whole_ms};
 
 /// The targets for the time without a primary, in milliseconds.

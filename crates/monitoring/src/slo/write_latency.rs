@@ -6,8 +6,8 @@
 use std::{mem, time::Duration};
 
 use mainstay_api::LatencyStage;
+use mainstay_consensus::WRITE_STAGES;
 use mainstay_resilience::{Counts, LatencyBudget, latency_budget::Stage};
-use mainstay_service::WRITE_STAGES;
 use mainstay_world::Instant;
 
 use crate::milliseconds;

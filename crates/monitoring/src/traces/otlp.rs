@@ -23,7 +23,7 @@ pub(super) struct SpanSource<'a> {
     pub(super) members: BTreeMap<u64, String>,
 }
 
-pub(super) fn encode(source: &SpanSource<'_>, spans: &[mainstay_service::TraceSpan]) -> Bytes {
+pub(super) fn encode(source: &SpanSource<'_>, spans: &[mainstay_consensus::TraceSpan]) -> Bytes {
     let cluster_id = source.cluster_id.to_string();
     let attributes = [
         attribute("service.name", "mainstay"),
@@ -138,7 +138,7 @@ mod tests {
 
     #[test]
     fn ids_are_hexadecimal_with_leading_zeros_and_times_are_strings() {
-        let span = mainstay_service::TraceSpan {
+        let span = mainstay_consensus::TraceSpan {
             trace_id: 0xab_u128.to_be_bytes(),
             span_id: 0x0102_u64.to_be_bytes(),
             parent_id: [0; 8],

@@ -1,8 +1,9 @@
 //! The options of this node that differ from the replicated rules, or from those of other voters.
 
 use mainstay_api::OptionDifference;
-use mainstay_consensus::{Consensus, LeadObstacle};
+use mainstay_consensus::Consensus;
 use mainstay_kv::{PairOptions, PairRules, Settings};
+use mainstay_replica::proposed_options::LeadObstacle;
 
 const BY_RESTART: &str =
     "To change the rule instead, restart all voters of the primary with the new value.";

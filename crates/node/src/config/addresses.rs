@@ -1,7 +1,7 @@
 //! Parses and validates the addresses in the configuration.
 
 use mainstay_client::Endpoint;
-use mainstay_consensus::BootstrapPeer;
+use mainstay_peer::message::BootstrapPeer;
 
 use super::{ConfigError, check_name};
 

@@ -1,7 +1,8 @@
 //! The options of a node that is added as etcd's installers do it: its peer URLs, and the peers
 //! through which it claims its member id.
 
-use mainstay_consensus::{BootstrapMode, peer_address_of};
+use mainstay_consensus::BootstrapMode;
+use mainstay_peer::member_record::peer_address_of;
 
 use super::{ConfigError, addresses::host_and_port};
 

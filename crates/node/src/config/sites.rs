@@ -3,9 +3,8 @@
 use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
 
 use mainstay_client::Endpoint;
-use mainstay_consensus::ArchiveAck;
 use mainstay_disaster_recovery::{BOUNDED_INTERVAL_MAX, FailoverMode};
-use mainstay_kv::PairRules;
+use mainstay_kv::{ArchiveAck, PairRules};
 
 use super::{
     ConfigError, Options,

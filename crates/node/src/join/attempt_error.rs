@@ -9,8 +9,8 @@
 use std::{io, sync::Arc, time::Duration};
 
 use mainstay_client::{CallError, Endpoint, Failure};
-use mainstay_consensus::{PeerProbe, probe_peer};
 use mainstay_monitoring::VERSION;
+use mainstay_peer::probe::{PeerProbe, probe_peer};
 use mainstay_world::{self as world, Net, with_causes};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

@@ -10,9 +10,8 @@
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
-use mainstay_consensus::{
-    BootstrapMode, Consensus, MemberOperation, MemberRequest, MemberStatus, Role,
-};
+use mainstay_consensus::{BootstrapMode, Consensus, MemberStatus, Role};
+use mainstay_peer::message::{MemberOperation, MemberRequest};
 use mainstay_world::{Instant, sleep_aligned};
 use tracing::{debug, info};
 
@@ -70,7 +69,7 @@ fn removable(members: &BTreeMap<u64, MemberStatus>, mode: &BootstrapMode) -> Vec
 
 #[cfg(test)]
 mod tests {
-    use mainstay_consensus::{BootstrapPeer, MemberRecord};
+    use mainstay_peer::{member_record::MemberRecord, message::BootstrapPeer};
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Collects the options that propose replicated rules, which the voters tell each other.
 
-use mainstay_consensus::ProposedOptions;
 use mainstay_disaster_recovery::RetentionRule;
 use mainstay_kv::PairOptions;
+use mainstay_replica::proposed_options::ProposedOptions;
 use mainstay_world::{World, whole_ms};
 
 use crate::config::{Config, MetricsAccess};

@@ -6,8 +6,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use mainstay_consensus::log_order_key;
-use mainstay_peer::message::PeerRequest;
+use mainstay_peer::{log_id::log_order_key, message::PeerRequest};
 use mainstay_storage::LogPosition;
 use mainstay_world as world;
 use tracing::error;

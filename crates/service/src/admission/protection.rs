@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive};
 
-use mainstay_consensus::MemoryLimit;
+use mainstay_replica::memory_limit::MemoryLimit;
 use mainstay_resilience::{
     Rollout,
     rollout::{Action, Step},

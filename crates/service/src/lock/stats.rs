@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::{DurationCounts, DurationHistogram};
 use mainstay_kv::{KeyRange, Store, lock_key};
+use mainstay_replica::histogram::{DurationCounts, DurationHistogram};
 
 use crate::lock::{LockError, LockGrant, queue::KEYS_MAX};
 

@@ -5,8 +5,9 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_consensus::{Consensus, PinnedKeyHistory};
+use mainstay_consensus::Consensus;
 use mainstay_kv::Refusal;
+use mainstay_replica::pinned_history::PinnedKeyHistory;
 
 use crate::{admission::limits::InFlightCounters, error::ServiceError};
 

@@ -1,7 +1,7 @@
 //! Loads the cold values of a read, outside the store's lock and within the request's deadline.
 
-use mainstay_consensus::{load_pairs, load_values};
 use mainstay_kv::{KeyValue, LoadedValues, MissingValues, Settings, Store, StoredPair};
+use mainstay_replica::values::load::{load_pairs, load_values};
 use mainstay_world::{self as world, Instant};
 
 use crate::{admission::limits::InFlightCounters, error::ServiceError, read::StoreReader};

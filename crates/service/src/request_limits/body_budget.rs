@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicUsize, Ordering},
 };
 
-use mainstay_consensus::MemoryLimit;
+use mainstay_replica::memory_limit::MemoryLimit;
 
 const MIB: usize = 1024 * 1024;
 

@@ -4,11 +4,11 @@
 
 use std::{fmt, io, sync::Arc};
 
-use mainstay_consensus::{
+use mainstay_kv::{Import, SettingValues, Settings, Store};
+use mainstay_peer::message::{
     CompletedLeaderTransfer, HandOverError, MemberChange, MemberOperation, MemberRequest,
     MembershipError,
 };
-use mainstay_kv::{Import, SettingValues, Settings, Store};
 
 use crate::{
     audit::{

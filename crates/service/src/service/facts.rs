@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::{Damage, LogFault, ReadOnlyReason, Role};
+use mainstay_consensus::{LogFault, ReadOnlyReason, Role};
 use mainstay_diagnosis::{Fact, FactKind};
 use mainstay_kv::{SiteRole, Store};
+use mainstay_replica::damage::Damage;
 use mainstay_world::{Instant, planted};
 
 use crate::service::Service;

@@ -5,8 +5,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use mainstay_consensus::{Damage, RequestRejection, StageTimes, Status, TraceSpan};
+use mainstay_consensus::{RequestRejection, StageTimes, Status, TraceSpan};
 use mainstay_kv::Settings;
+use mainstay_replica::damage::Damage;
 
 use crate::{
     admission::{

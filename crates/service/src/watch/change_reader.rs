@@ -5,8 +5,9 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::{AppliedBatch, Consensus, FeedSubscription};
+use mainstay_consensus::Consensus;
 use mainstay_kv::{KeyRange, PartlyReadRevision, QueryError, StoredChanges, StoredRevision};
+use mainstay_replica::feed::{AppliedBatch, FeedSubscription};
 use mainstay_world::{Buggify, planted};
 
 /// Bytes of changes that are read from the store at a time.

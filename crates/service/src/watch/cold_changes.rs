@@ -7,10 +7,10 @@
 use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_consensus::{ValueError, load_values};
 use mainstay_kv::{
     Changes, ColdValue, LoadedValues, MissingValues, RevisionChanges, StoredChanges, StoredRevision,
 };
+use mainstay_replica::values::load::{ValueError, load_values};
 
 /// The values of later revisions are loaded with those of the next one, up to this many bytes and
 /// revisions.

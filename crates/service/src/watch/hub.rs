@@ -22,10 +22,10 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{ValueError, load_values};
 use mainstay_kv::{
     Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges, StoredChanges,
 };
+use mainstay_replica::values::load::{ValueError, load_values};
 use mainstay_world::{Buggify, planted};
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -12,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{SpanContext, StageTimes, WriteRecorder, WriteStopwatch};
+use mainstay_consensus::{StageTimes, WriteRecorder, WriteStopwatch};
+use mainstay_peer::message::SpanContext;
 use mainstay_world::{Instant, random_bytes, random_u64};
 use parking_lot::Mutex;
 

@@ -6,12 +6,12 @@
 use std::{error::Error, time::Duration};
 
 use mainstay_api::{Job, JobState, SettingsChange};
-use mainstay_consensus::{MemberChange, MemberOperation, MemberRequest};
 use mainstay_http::{
     Problem, SharedState,
     jobs::{self, JobRequest, Reach},
 };
 use mainstay_monitoring::MemberNames;
+use mainstay_peer::message::{MemberChange, MemberOperation, MemberRequest};
 use mainstay_service::{Authorized, RequestContext, Service};
 use serde::Deserialize;
 

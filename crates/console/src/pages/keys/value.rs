@@ -4,8 +4,8 @@ use std::fmt::Write as _;
 
 use bytes::Bytes;
 use mainstay_client::diagnosis::Severity;
-use mainstay_consensus::load_pairs;
 use mainstay_kv::{KeyRange, KeyValue, RangeQuery};
+use mainstay_replica::values::load::load_pairs;
 use mainstay_service::{Access, Authorized};
 use maud::{Markup, html};
 use serde::de::IgnoredAny;

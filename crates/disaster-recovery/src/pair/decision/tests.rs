@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::ProposedOptions;
 use mainstay_kv::ArchiveAck;
+use mainstay_replica::proposed_options::ProposedOptions;
 
 use super::*;
 

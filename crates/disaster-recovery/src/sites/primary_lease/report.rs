@@ -6,8 +6,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{ARCHIVE_LAG_MAX, ArchiveAck};
-use mainstay_kv::Store;
+use mainstay_kv::{ArchiveAck, Store};
+use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
 use mainstay_roles::{
     PrimaryLease, PrimaryLeaseChange, SegmentAtWitness, SharedBucketProof, SiteReport, WitnessState,
 };

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, io, path::Path, sync::atomic::AtomicUsize};
 use futures_util::future::join_all;
 use mainstay_consensus::{BootstrapMode, Consensus, Options};
 use mainstay_kv::{RangeQuery, command::KeyRange};
-use mainstay_replica::values::load::load_values;
+use mainstay_replica::{memory_limit::MemoryLimit, values::load::load_values};
 use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_world::{
     Buggify, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk, MemoryHistory, RealDisk,
@@ -125,7 +125,7 @@ impl Node {
             bootstrap: BootstrapMode::Resume,
             settings: Settings::default(),
             storage: Default::default(),
-            memory: mainstay_consensus::MemoryLimit::default(),
+            memory: MemoryLimit::default(),
             archive_floor: Default::default(),
             gate: Default::default(),
             versions: Default::default(),

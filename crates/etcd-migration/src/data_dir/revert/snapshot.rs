@@ -2,8 +2,8 @@
 
 use std::io::{self, Write};
 
-use mainstay_consensus::load_values;
 use mainstay_kv::{HistoryIterator, HistoryVersion, LoadedValues, Store};
+use mainstay_replica::values::load::load_values;
 use sha2::{Digest as _, Sha256};
 
 use crate::db_file::writer::{DatabaseLayoutPlanner, DatabaseMetadata, DatabaseWriter};

@@ -4,11 +4,11 @@
 //! compaction revision have the same hash, even if one has not freed all compacted versions yet.
 //! The value differs from that of an etcd, which hashes the bytes of its database file.
 
-use mainstay_consensus::{ValueError, load_pairs, load_values};
 use mainstay_kv::{
     EventKind, KeyRange, KeyValue, PartlyReadRevision, RangeQuery, SortOrder, StoredPair,
     StoredRange,
 };
+use mainstay_replica::values::load::{ValueError, load_pairs, load_values};
 use mainstay_service::Authorized;
 use tonic::Status;
 

@@ -8,9 +8,9 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures_util::stream;
-use mainstay_consensus::HistoryError;
 use mainstay_etcd_migration::{DatabaseLayoutPlanner, DatabaseMetadata, DatabaseWriter};
 use mainstay_etcd_protocol::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use mainstay_replica::pinned_history::HistoryError;
 use mainstay_service::{HistoryReader, RequestContext, ServiceError};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::{mpsc, oneshot};

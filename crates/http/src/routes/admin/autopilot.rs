@@ -5,8 +5,8 @@
 
 use axum::extract::State;
 use mainstay_api::{Autopilot, AutopilotAdvice};
-use mainstay_consensus::{AutopilotDecision, AutopilotState, Recommendation};
 use mainstay_monitoring::MemberNames;
+use mainstay_peer::message::{AutopilotDecision, AutopilotState, Recommendation};
 use mainstay_service::Access;
 
 use crate::{
@@ -60,7 +60,7 @@ fn advice(advice: Recommendation) -> AutopilotAdvice {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_consensus::AutopilotAction;
+    use mainstay_peer::message::AutopilotAction;
 
     use super::*;
 

@@ -27,8 +27,8 @@ pub(super) async fn get(
 
 #[cfg(test)]
 mod tests {
-    use mainstay_consensus::{Election, ElectionCause, ElectionPhases};
     use mainstay_monitoring::MemberNames;
+    use mainstay_peer::message::{Election, ElectionCause, ElectionPhases};
 
     use super::*;
     use crate::json_writer;

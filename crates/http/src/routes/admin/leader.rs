@@ -8,8 +8,9 @@ use std::time::Duration;
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{LeaderChange, LeaderRequest, Member};
-use mainstay_consensus::{CompletedLeaderTransfer, HandOverError, RequestRejection};
+use mainstay_consensus::RequestRejection;
 use mainstay_monitoring::{MemberNames, report::cluster_status};
+use mainstay_peer::message::{CompletedLeaderTransfer, HandOverError};
 use mainstay_service::{Access, ServiceError};
 use mainstay_world::whole_ms;
 

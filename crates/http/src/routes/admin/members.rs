@@ -8,8 +8,8 @@ use std::time::Duration;
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{Member, Members, NewMember};
-use mainstay_consensus::{MemberChange, MemberOperation, MemberRequest, MembershipError};
 use mainstay_monitoring::MemberNames;
+use mainstay_peer::message::{MemberChange, MemberOperation, MemberRequest, MembershipError};
 use mainstay_service::{Access, RequestContext, ServiceError};
 use mainstay_world::whole_ms;
 use serde::Deserialize;
@@ -197,7 +197,7 @@ pub(super) fn membership_problem(error: &MembershipError) -> Problem {
 mod tests {
     use std::time::Duration;
 
-    use mainstay_consensus::MemberChangeKind;
+    use mainstay_peer::message::MemberChangeKind;
 
     use super::*;
 

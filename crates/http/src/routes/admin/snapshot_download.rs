@@ -13,8 +13,9 @@ use http::{
     HeaderName, Method, StatusCode,
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE},
 };
-use mainstay_consensus::{Consensus, MemorySnapshot, PortableSnapshot};
+use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{SnapshotFileHead, SnapshotFileWriter};
+use mainstay_replica::values::snapshots::{MemorySnapshot, PortableSnapshot};
 use mainstay_storage::{Identity, LogPosition};
 use tracing::warn;
 
