@@ -21,7 +21,8 @@ struct Samples {
 }
 
 impl ApplyLag {
-    /// Records the commit index and the applied index at the time `now`.
+    /// Takes a sample: at the time `now`, the log was `committed` and `applied` up to these
+    /// indexes. While an earlier sample still waits to be applied, that one is kept.
     pub(crate) fn record(&self, now: Instant, committed: u64, applied: u64) {
         let mut samples = self.advanced_to(applied);
         if committed <= applied {
@@ -31,11 +32,14 @@ impl ApplyLag {
         }
     }
 
-    /// A time at which nothing after the entry `applied` was committed.
+    /// The latest sampled time at which nothing after the index `applied` was committed. A store at
+    /// that index is at most that stale.
     pub(crate) fn complete_at(&self, applied: u64) -> Option<Instant> {
         self.advanced_to(applied).reached
     }
 
+    /// Locks the samples. If the awaited sample's commit index has been `applied`, it first becomes
+    /// the reached one.
     fn advanced_to(&self, applied: u64) -> MutexGuard<'_, Samples> {
         let mut samples = self.0.lock();
         if let Some((at, _index)) = samples.awaited.take_if(|(_at, index)| *index <= applied) {

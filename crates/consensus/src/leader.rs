@@ -43,19 +43,22 @@ impl KnownLeader {
         self.changed_at.is_none_or(|changed_at| changed_at.elapsed() <= time)
     }
 
-    /// Whether `node` is known to have been deposed since `seen`, when it was considered the
-    /// leader. It need not be the leader in `seen`: after a change of addresses, a node contacts
-    /// any member that claims to lead.
+    /// Whether `node`, which was taken for the leader when this node knew `seen`, is now known not
+    /// to lead: another node leads, or a later term has begun without a leader. `node` need not be
+    /// the leader in `seen`: after an address change, a node contacts any member that claims to
+    /// lead.
     fn is_deposed(&self, node: u64, seen: Self) -> bool {
         self.leader != Some(node) && (self.leader.is_some() || self.term > seen.term)
     }
 
+    /// The value of `changed_at` for an update that names `leader`: unchanged if the leader stays
+    /// the same, and otherwise now.
     pub(crate) fn changed_at_when_next_is(&self, leader: Option<u64>) -> Option<Instant> {
         self.changed_at.filter(|_changed_at| self.leader == leader).or_else(|| Some(Instant::now()))
     }
 }
 
-/// Returns once [`KnownLeader::is_deposed`] holds for `node`.
+/// Waits until `node`, which was taken for the leader in `seen`, is known not to lead any more.
 pub(crate) async fn deposed(
     mut leadership: watch::Receiver<KnownLeader>,
     node: u64,

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_leadership::LastEntry;
 use mainstay_peer::{
     membership::StoredMembership,
     peers::Peers,
@@ -13,7 +14,7 @@ use mainstay_world::Buggify;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 
-use crate::{apply::RaftHandle, leader::KnownLeader};
+use crate::{apply::RaftHandle, leader::KnownLeader, raft::type_config::LogId};
 
 /// A node that is in a cluster; cheap to clone.
 #[derive(Clone)]
@@ -28,50 +29,61 @@ pub(crate) struct NodeHandle {
 }
 
 impl NodeHandle {
-    /// The age of an unfinished sync from which on a disk with these `timeouts` counts as stalled.
+    /// For how long a sync may stay unfinished before a disk with these `timeouts` counts as
+    /// stalled. It grows with the recent sync times of this node.
     pub(crate) fn stall_budget(&self, timeouts: Timeouts) -> Duration {
         timeouts.stall_budget(self.storage.sync_stats().recent_p99)
     }
 
-    /// Whether a sync of this age has taken half of that budget.
+    /// Whether a sync that has been unfinished for `age` has used up half of the stall budget of a
+    /// disk with these `timeouts`.
     pub(crate) fn is_stalled(&self, age: Duration, timeouts: impl FnOnce() -> Timeouts) -> bool {
         // The minimum comes first, since the budget itself is costly to compute.
         age >= STALL_BUDGET_MIN / 2 && age >= self.stall_budget(timeouts()) / 2
     }
 
-    /// The last entry of this node's log, synced or not; 0 if it is empty.
-    pub(crate) fn log_end(&self) -> u64 {
-        self.last_entry().1
+    /// The members, as far as this node knows. The returned value holds no lock.
+    pub(crate) fn membership(&self) -> Arc<StoredMembership> {
+        Arc::clone(&self.peers.membership.borrow())
     }
 
-    /// The term and the index of that entry; zeros if there is none.
-    pub(crate) fn last_entry(&self) -> (u64, u64) {
-        let last = self.raft.data_metrics().borrow_watched().last_log;
-        last.map_or((0, 0), |last| (last.leader_id.term, last.index))
+    /// The index of the last entry that this node's store has applied.
+    pub(crate) fn applied_index(&self) -> u64 {
+        *self.store.applied_index().borrow()
     }
 
-    /// The number of entries of this leader's log that a member may lack.
+    /// The index of the last entry that this node knows to be committed; 0 if there is none.
+    pub(crate) fn committed_index(&self) -> u64 {
+        self.raft.data_metrics().borrow_watched().cluster_committed.map_or(0, |last| last.index)
+    }
+
+    /// The last entry of this node's log, synced or not.
+    pub(crate) fn last_entry(&self) -> LastEntry {
+        self.raft.data_metrics().borrow_watched().last_log.map(last_entry).unwrap_or_default()
+    }
+
+    /// The number of entries in this leader's log that the member `id` has not acknowledged.
     pub(crate) fn behind(&self, id: u64) -> u64 {
         // The log begins at index 0, so a member that has acknowledged nothing lacks one more.
         let acknowledged = self.matched(id).map_or(0, |index| index + 1);
-        (self.log_end() + 1).saturating_sub(acknowledged)
+        (self.last_entry().index + 1).saturating_sub(acknowledged)
     }
 
+    /// Whether a write or sync has failed. The node then neither votes nor appends until it
+    /// restarts.
     pub(crate) fn has_failed_storage(&self) -> bool {
         self.storage.failure().borrow().is_some()
     }
 
-    /// The last entry that a member has acknowledged to this node as its leader.
+    /// The index of the last entry that the member `id` has acknowledged to this leader.
     pub(crate) fn matched(&self, id: u64) -> Option<u64> {
-        self.matched_entry(id).map(|(_term, index)| index)
+        self.matched_entry(id).map(|entry| entry.index)
     }
 
-    /// The term and the index of that entry.
-    pub(crate) fn matched_entry(&self, id: u64) -> Option<(u64, u64)> {
-        let metrics = self.raft.data_metrics();
-        let metrics = metrics.borrow_watched();
-        let matched = metrics.replication.as_ref()?.get(&id)?.as_ref()?;
-        Some((matched.leader_id.term, matched.index))
+    /// The last entry that the member `id` has acknowledged to this leader. `None` if it has
+    /// acknowledged none, or this node does not lead.
+    pub(crate) fn matched_entry(&self, id: u64) -> Option<LastEntry> {
+        self.raft.data_metrics().borrow_watched().replication.as_ref()?.get(&id)?.map(last_entry)
     }
 
     /// The time since a quorum last acknowledged this leader, if that is too long for it to lead.
@@ -79,6 +91,10 @@ impl NodeHandle {
         let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked?;
         Some(acked.0.elapsed()).filter(|age| *age >= self.peers.timeouts().leader_progress())
     }
+}
+
+fn last_entry(id: LogId) -> LastEntry {
+    LastEntry { term: id.leader_id.term, index: id.index }
 }
 
 /// What the periodic tasks of consensus wait for while they have nothing to do.

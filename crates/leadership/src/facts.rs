@@ -2,6 +2,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use serde::{Deserialize, Serialize};
+
 use crate::{Defect, Defects, ElectionCause};
 
 /// Everything that a decision depends on.
@@ -110,6 +112,16 @@ pub enum LinkState {
     OneWay,
 }
 
+/// The last entry of a log; zeros for an empty log. The order is Raft's: a log that ends with a
+/// greater entry is more up to date. Heartbeats carry it, so the order of the fields is fixed.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LastEntry {
+    /// The term of the leader that wrote the entry.
+    pub term: u64,
+    /// The index of the entry.
+    pub index: u64,
+}
+
 /// A voter, as far as this node knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Voter {
@@ -121,8 +133,8 @@ pub struct Voter {
     pub liveness: Liveness,
     /// What speaks against it as a leader.
     pub defects: Defects,
-    /// The term and the index of the last entry in its log.
-    pub last_entry: (u64, u64),
+    /// The last entry in its log.
+    pub last_entry: LastEntry,
     /// Its link to this node as its leader.
     pub link: LinkState,
     /// The number of entries that it has not acknowledged to this node as its leader.
@@ -144,7 +156,7 @@ impl Voter {
             incarnation: 0,
             liveness: Liveness::Alive,
             defects,
-            last_entry: (0, 0),
+            last_entry: LastEntry { term: 0, index: 0 },
             link: LinkState::Works,
             behind: 0,
             usual_sync: Duration::ZERO,

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 pub use cause::ElectionCause;
 pub use defects::{Defect, Defects};
-pub use facts::{Facts, Following, Leading, LinkState, Liveness, Role, Times, Voter};
+pub use facts::{Facts, Following, LastEntry, Leading, LinkState, Liveness, Role, Times, Voter};
 pub use successor::{BEHIND_MAX, objection, successors};
 
 /// What a node does next. Times count from any fixed moment, such as the node's start.

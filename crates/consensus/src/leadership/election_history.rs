@@ -39,7 +39,7 @@ struct ElectionHistoryState {
     /// report.
     open: VecDeque<PendingElection>,
     /// The newest term in the history.
-    kept_term: u64,
+    stored_term: u64,
     /// The newest election that this node won since its start.
     won: Option<Election>,
     /// Why the leader of a term hands over, until a later leader is known.
@@ -61,15 +61,16 @@ impl PendingElection {
 }
 
 impl ElectionHistory {
-    /// Continues from the content of the history.
+    /// Opens the elections that are stored in `history`. Later ones are appended to it.
     pub(crate) fn new(history: Arc<dyn History>) -> Self {
         let elections = Self { history, state: Arc::default() };
         let newest = elections.newest(1).pop();
-        elections.state.lock().kept_term = newest.map_or(0, |newest| newest.term);
+        elections.state.lock().stored_term = newest.map_or(0, |newest| newest.term);
         elections
     }
 
-    /// The newest election, and older ones from the history, newest first.
+    /// Up to `limit` elections, newest first: those still in memory, then those from the stored
+    /// history.
     pub(crate) fn newest(&self, limit: usize) -> Vec<Election> {
         let mut elections: Vec<Election> =
             self.state.lock().open.iter().rev().map(|open| open.election.clone()).collect();
@@ -86,7 +87,8 @@ impl ElectionHistory {
         self.state.lock().won.clone()
     }
 
-    /// Records a leader that this node sees; a report of the winner replaces this.
+    /// Records an election as this node has observed it. A later report of its winner replaces the
+    /// record.
     pub(crate) fn seen(&self, election: Election) {
         self.note(election, false);
     }
@@ -96,30 +98,34 @@ impl ElectionHistory {
         self.note(election, true);
     }
 
-    /// Records an election that this node won.
+    /// Records an election that this node has won, so that its heartbeats can report it.
     pub(crate) fn won(&self, election: Election) {
         self.state.lock().won = Some(election.clone());
         self.reported(election);
     }
 
+    /// Adds an election to those in memory, in term order. It replaces an earlier record of the
+    /// same term, except that an observation never replaces the winner's report. Elections that are
+    /// complete, or exceed [`OPEN_MAX`], move to the stored history.
     fn note(&self, election: Election, from_winner: bool) {
         let mut state = self.state.lock();
-        state.announced.take_if(|(term, _cause)| *term < election.term);
-        if election.term <= state.kept_term {
+        let term = election.term;
+        state.announced.take_if(|(announced_in, _cause)| *announced_in < term);
+        if term <= state.stored_term {
             return;
         }
-        let open = PendingElection { election, from_winner };
-        let at = state.open.partition_point(|known| known.election.term < open.election.term);
-        match state.open.get_mut(at).filter(|known| known.election.term == open.election.term) {
+        let new = PendingElection { election, from_winner };
+        let position = state.open.partition_point(|known| known.election.term < term);
+        match state.open.get_mut(position).filter(|known| known.election.term == term) {
             Some(known) if known.from_winner && !from_winner => {}
-            Some(known) => *known = open,
-            None => state.open.insert(at, open),
+            Some(known) => *known = new,
+            None => state.open.insert(position, new),
         }
         // Leaders may change twice within moments, and their reports arrive in any order.
         while state.open.len() > OPEN_MAX
             || state.open.front().is_some_and(PendingElection::is_final)
         {
-            self.keep_oldest(&mut state);
+            self.store_oldest(&mut state);
         }
     }
 
@@ -127,28 +133,30 @@ impl ElectionHistory {
     pub(crate) fn flush(&self) {
         let mut state = self.state.lock();
         while !state.open.is_empty() {
-            self.keep_oldest(&mut state);
+            self.store_oldest(&mut state);
         }
     }
 
-    /// As [`Self::flush`], before the node ends, but without the newest elections that no winner
-    /// has reported: they will be observed again after the next start.
+    /// Writes the elections to the history, up to the newest one that its winner has reported.
+    /// Called before the node exits; later elections will be observed again after the next start.
     pub(crate) fn flush_reported(&self) {
         let mut state = self.state.lock();
         while state.open.iter().any(|open| open.from_winner) {
-            self.keep_oldest(&mut state);
+            self.store_oldest(&mut state);
         }
     }
 
-    /// Records why the leader of `term` hands over to this node.
+    /// Records the cause that the leader of `term` gave when it announced a leadership transfer.
     pub(crate) fn announce(&self, term: u64, cause: ElectionCause) {
         self.state.lock().announced = Some((term, cause));
     }
 
-    /// Why the last leader before `term` handed over, if it did.
+    /// The cause of the announced leadership transfer that led to the election in `term`, if there
+    /// was one. It counts for a few terms, because the target may need several campaigns.
     pub(crate) fn announced_cause(&self, term: u64) -> Option<ElectionCause> {
-        let (before, cause) = self.state.lock().announced?;
-        (1..=HAND_OVER_TERMS_MAX).contains(&term.saturating_sub(before)).then_some(cause)
+        let (announced_in, cause) = self.state.lock().announced?;
+        let terms_since = term.saturating_sub(announced_in);
+        (1..=HAND_OVER_TERMS_MAX).contains(&terms_since).then_some(cause)
     }
 
     /// Elections since the start, by cause.
@@ -156,9 +164,11 @@ impl ElectionHistory {
         self.state.lock().counts.clone()
     }
 
-    fn keep_oldest(&self, state: &mut ElectionHistoryState) {
+    /// Moves the oldest election from memory to the stored history, and counts its cause.
+    fn store_oldest(&self, state: &mut ElectionHistoryState) {
         let Some(PendingElection { election, .. }) = state.open.pop_front() else { return };
-        state.kept_term = election.term;
+        assert!(election.term > state.stored_term, "each term is stored once, in order");
+        state.stored_term = election.term;
         *state.counts.entry(election.cause.as_str()).or_default() += 1;
         if let Ok(bytes) = mainstay_codec::encode(&election) {
             self.history.append(KIND, Bytes::from(bytes), KEPT);

@@ -66,8 +66,9 @@ impl ElectionRecorder {
         self.campaign.is_some_and(|campaign| campaign.times.won_term().is_some())
     }
 
-    /// Records a request for a pre-vote.
-    pub(crate) fn requested(&mut self, silence: Duration) {
+    /// Records that this node requests a pre-vote after it has not heard a leader for `silence`.
+    /// The first such request begins a campaign.
+    pub(crate) fn on_pre_vote(&mut self, silence: Duration) {
         let new = self.new_campaign(Some(silence));
         let campaign = self.campaign.get_or_insert_with(|| {
             info!(term = self.seen.term, cause = %new.cause, silence_ms = silence.as_millis(),
@@ -77,32 +78,36 @@ impl ElectionRecorder {
         campaign.times.requested(Instant::now());
     }
 
-    /// Follows changes of leadership, and reports elections that have ended.
+    /// Takes the current view of leadership, `next`, and compares it with the previous one. It
+    /// advances or ends this node's campaign, and records an election when this node or another has
+    /// won.
     pub(crate) fn follow(&mut self, next: KnownLeader) {
-        let (now, before) = (Instant::now(), self.seen);
+        let now = Instant::now();
+        let before = self.seen;
         let is_elected = next.leads && (!before.leads || next.term != before.term);
+        let is_new_leadership = next.leader != before.leader || next.term != before.term;
         if self.campaign.is_none() && (is_elected || next.role == Role::Candidate) {
-            // openraft has begun it by itself, by its timer or after a transfer.
+            // openraft has begun a campaign by itself, by its timer or after a transfer.
             self.campaign = Some(self.new_campaign(None));
         }
-        (self.seen, self.last_leader) = (next, next.leader.or(self.last_leader));
+        self.seen = next;
+        self.last_leader = next.leader.or(self.last_leader);
         match (self.campaign.as_mut(), next.leader) {
             (Some(campaign), _) if is_elected => {
                 campaign.cause =
                     self.elections.announced_cause(next.term).unwrap_or(campaign.cause);
                 campaign.times.elected(next.term, now);
-                (self.elected_for, self.unsettled_since) = (campaign.cause, Some(now));
+                self.elected_for = campaign.cause;
+                self.unsettled_since = Some(now);
                 self.elections.won(campaign.election(self.node.peers.node_id, next.term, None));
             }
             (Some(campaign), _) if next.role == Role::Candidate => {
                 campaign.times.candidate(next.term, now);
             }
-            (_, Some(leader))
-                if !next.leads && (next.leader, next.term) != (before.leader, before.term) =>
-            {
-                self.heard_of(leader, before.leader);
+            (_, Some(leader)) if !next.leads && is_new_leadership => {
+                self.record_other_leader(leader, before.leader);
             }
-            // The leader is heard again, so this was a false alarm.
+            // The leader is heard again, so the campaign was a false alarm.
             (Some(campaign), Some(_leader))
                 if !next.leads
                     && campaign.times.was_requested_before(self.detector.last_append()) =>
@@ -111,14 +116,16 @@ impl ElectionRecorder {
             }
             _ => {}
         }
-        self.begin_term();
+        self.finish_won_campaign();
         if self.unsettled_since.take_if(|since| now.since(*since) >= SETTLED_AFTER).is_some() {
             self.elections.flush();
         }
     }
 
-    /// The term of this leader has begun once its first entry is applied.
-    fn begin_term(&mut self) {
+    /// Ends a campaign that this node has won. Once the first entry of its term is applied, the
+    /// election is recorded with the times of all phases. If leadership was lost before that, the
+    /// campaign is dropped.
+    fn finish_won_campaign(&mut self) {
         let Some(campaign) = self.campaign else { return };
         let Some(term) = campaign.times.won_term() else { return };
         if !self.seen.leads || self.seen.term != term {
@@ -133,9 +140,11 @@ impl ElectionRecorder {
         }
     }
 
-    /// Another node leads, and has not reported its election yet.
-    fn heard_of(&mut self, leader: u64, previous: Option<u64>) {
-        (self.campaign, self.unsettled_since) = (None, Some(Instant::now()));
+    /// Ends this node's campaign, and records that another node has been elected. The cause stays
+    /// unknown until that `leader` reports it.
+    fn record_other_leader(&mut self, leader: u64, previous: Option<u64>) {
+        self.campaign = None;
+        self.unsettled_since = Some(Instant::now());
         self.elections.seen(Election {
             wall_ms: world::wall_clock_ms(),
             term: self.seen.term,
@@ -146,28 +155,41 @@ impl ElectionRecorder {
         });
     }
 
+    /// A campaign that begins now, against the last other node that was seen leading. `silence` is
+    /// for how long no leader was heard, if that is known.
     fn new_campaign(&self, silence: Option<Duration>) -> Campaign {
         let previous = self.last_leader.filter(|leader| *leader != self.node.peers.node_id);
         let cause = previous.map_or(ElectionCause::NoLeader, |leader| self.cause_against(leader));
         Campaign { cause, previous, times: CampaignPhaseTimes::new(silence, Instant::now()) }
     }
 
-    /// The cause of a campaign that begins now, and would replace `leader`.
+    /// Why this node campaigns against `leader`: the first that applies of a crash, a suspicious
+    /// silence, the leader being gone or having stepped down, and an expired lease.
     fn cause_against(&self, leader: u64) -> ElectionCause {
-        let reading = self.detector.reading(leader);
-        let has_denied = self.detector.denied_at(leader, self.seen.term).is_some();
-        match reading.and_then(|reading| Some((reading.phi?, reading.suspect_threshold))) {
-            _ if self.node.peers.links.has_crashed(leader) => ElectionCause::Crash,
-            Some((phi, threshold)) if phi >= threshold => ElectionCause::Silence { phi, threshold },
-            _ if self.seen.leader.is_none() || has_denied => ElectionCause::NoLeader,
-            _ => ElectionCause::LeaseExpired,
+        if self.node.peers.links.has_crashed(leader) {
+            return ElectionCause::Crash;
         }
+        // `phi` is the suspicion level of the accrual failure detector.
+        if let Some(reading) = self.detector.reading(leader)
+            && let Some(phi) = reading.phi
+            && phi >= reading.suspect_threshold
+        {
+            return ElectionCause::Silence { phi, threshold: reading.suspect_threshold };
+        }
+        let has_stepped_down = self.detector.denied_at(leader, self.seen.term).is_some();
+        if self.seen.leader.is_none() || has_stepped_down {
+            return ElectionCause::NoLeader;
+        }
+        ElectionCause::LeaseExpired
     }
 }
 
 impl Campaign {
+    /// The record of this campaign, which `leader` has won in `term`. `ready` is when the first
+    /// entry of that term was applied, if it has been.
     fn election(&self, leader: u64, term: u64, ready: Option<Instant>) -> Election {
-        let (previous, cause, phases) = (self.previous, self.cause, self.times.phases(ready));
+        let Self { previous, cause, times } = *self;
+        let phases = times.phases(ready);
         Election { wall_ms: world::wall_clock_ms(), term, leader, previous, cause, phases }
     }
 }

@@ -26,24 +26,26 @@ impl CampaignPhaseTimes {
         Self { silence, began: now, requested: None, candidate: None, elected: None }
     }
 
-    /// This node requests a pre-vote.
+    /// Records that this node has requested a pre-vote at `now`.
     pub(crate) const fn requested(&mut self, now: Instant) {
         self.requested = Some(now);
     }
 
-    /// Whether the latest request for a pre-vote came before `time`.
+    /// Whether a pre-vote has been requested, and the latest request came before `time`. `false` if
+    /// `time` is `None`.
     pub(crate) fn was_requested_before(&self, time: Option<Instant>) -> bool {
         self.requested.is_some() && self.requested < time
     }
 
-    /// This node is a candidate in `term`. After a split vote it is one again in the next term.
+    /// Records that this node is a candidate in `term`. The first time in each term is kept; after
+    /// a split vote, that of the next term replaces it.
     pub(crate) fn candidate(&mut self, term: u64, now: Instant) {
         if self.candidate.is_none_or(|(known, _since)| known != term) {
             self.candidate = Some((term, now));
         }
     }
 
-    /// A quorum has voted for this node in `term`.
+    /// Records that a quorum has voted for this node in `term`.
     pub(crate) fn elected(&mut self, term: u64, now: Instant) {
         // A candidacy can begin and end between two observations. It then counts from the request
         // that started it.
@@ -59,7 +61,8 @@ impl CampaignPhaseTimes {
         self.elected.map(|(term, _at)| term)
     }
 
-    /// The durations so far; `ready` is when the first entry of the term was applied.
+    /// How long each phase of the campaign took; `None` for one whose start or end was not
+    /// observed. `ready` is when the first entry of the term was applied.
     pub(crate) fn phases(&self, ready: Option<Instant>) -> ElectionPhases {
         let candidate = self.candidate.map(|(_term, since)| since);
         let elected = self.elected.map(|(_term, at)| at);

@@ -45,7 +45,9 @@ pub(crate) struct FactSource {
 }
 
 impl FactSource {
-    /// The arguments after `seen` matter only for a leader; see [`Leading`].
+    /// Collects everything on which this node decides about elections and leadership transfers.
+    /// `seen` is its current view of leadership. `elected_for` and `is_transferring` matter only if
+    /// it leads: they say why it was elected, and whether a transfer is in progress.
     pub(crate) fn facts(
         &self,
         seen: KnownLeader,
@@ -82,25 +84,32 @@ impl FactSource {
         !seen.alone && self.node.peers.membership.borrow().is_voter(self.node.peers.node_id)
     }
 
+    /// Whether this node may start an election: it is one of several voters, is not stopping, and
+    /// its log has neither failed nor forked.
     fn may_campaign(&self, seen: KnownLeader) -> bool {
         let is_log_usable =
             !self.node.has_failed_storage() && !self.node.store.damage().is_forked();
         is_log_usable && self.has_other_voters(seen) && !*self.leaving.borrow()
     }
 
+    /// The facts that only a leader has, such as its own faults and the voters that it needs for a
+    /// quorum.
     fn leading(
         &self,
         seen: KnownLeader,
         elected_for: ElectionCause,
         is_transferring: bool,
     ) -> Leading {
-        let (faults, peers) = (self.local_health.faults(seen.alone), &self.node.peers);
+        let peers = &self.node.peers;
+        let faults = self.local_health.faults(seen.alone);
         let voter_sets = peers.membership.borrow().voter_sets().to_vec();
         let mut silent_lossy_links = peers.silent_lossy_links();
         planted!(self.node.buggify, IgnorePacketLoss, silent_lossy_links = 0);
         Leading { elected_for, faults, voter_sets, silent_lossy_links, is_transferring }
     }
 
+    /// The facts that only a follower or candidate has: what it last heard from the leader and,
+    /// while the term has no leader, whom it has voted for.
     fn following(&self, seen: KnownLeader) -> Following {
         let denied_at = seen.leader.and_then(|leader| self.detector.denied_at(leader, seen.term));
         let vote = seen.leader.is_none().then(|| self.node.storage.vote()).flatten();
@@ -114,18 +123,23 @@ impl FactSource {
         }
     }
 
+    /// What this node knows about each voter other than `except`.
     pub(crate) fn voters_except(&self, except: u64, seen: KnownLeader) -> Vec<Voter> {
-        let membership = Arc::clone(&self.node.peers.membership.borrow());
+        let membership = self.node.membership();
         membership.voter_ids().filter(|id| *id != except).map(|id| self.voter(id, seen)).collect()
     }
 
+    /// What this node knows about the voter `id`, which may be itself.
     pub(crate) fn voter(&self, id: u64, seen: KnownLeader) -> Voter {
         if id == self.node.peers.node_id { self.own() } else { self.other(id, seen) }
     }
 
+    /// This node as a voter: the end of its log, and the defects that speak against it as a leader.
     fn own(&self) -> Voter {
-        let (node, health) = (&self.node, self.detector.own_health());
-        let (id, peers) = (node.peers.node_id, &node.peers);
+        let node = &self.node;
+        let peers = &node.peers;
+        let id = peers.node_id;
+        let health = self.detector.own_health();
         let is_damaged = node.has_failed_storage() || node.store.damage().of_store().is_some();
         let is_stalled =
             node.is_stalled(health.oldest_sync_age, || peers.links.own_times.timeouts());
@@ -141,6 +155,8 @@ impl FactSource {
         Voter { last_entry: node.last_entry(), ..Voter::new(id, defects) }
     }
 
+    /// Another voter, as its newest heartbeat describes it: the end of its log, and the defects
+    /// that speak against it as a leader. A leader adds what it knows from replication.
     fn other(&self, id: u64, seen: KnownLeader) -> Voter {
         let health = self.detector.peer_health(id);
         let recent = health.filter(PeerHealth::is_recent);
@@ -153,7 +169,8 @@ impl FactSource {
             .with(Defect::StalledDisk, is_stalled);
         let mut voter = Voter { liveness: self.liveness(id), ..Voter::new(id, defects) };
         if let Some(health) = health {
-            (voter.incarnation, voter.last_entry) = (health.incarnation, health.last);
+            voter.incarnation = health.incarnation;
+            voter.last_entry = health.last;
             voter.has_seen_crash = health.links.has_seen_crash && health.term == seen.term;
             voter.defects = defects
                 .with(Defect::FullDisk, health.faults.disk_pressure.is_nearly_full)
@@ -164,7 +181,9 @@ impl FactSource {
         if seen.leads { self.as_successor(voter, seen.term) } else { voter }
     }
 
-    /// Adds what only the leader of `term` knows of a voter.
+    /// Adds to `voter` what only the leader of `term` knows, and needs for choosing a successor:
+    /// the state of the link, how far the voter's log is behind, and whether it is in the preferred
+    /// zone.
     fn as_successor(&self, voter: Voter, term: u64) -> Voter {
         let link = self.node.peers.links.find(voter.id);
         let state =
@@ -182,13 +201,15 @@ impl FactSource {
         }
     }
 
-    /// The defects that every voter learns in the same way, whether of itself or of another.
+    /// The defects of the voter `id` that all voters learn from its reports: its options do not
+    /// allow it to lead, or it is much slower than its peers.
     fn known_defects(&self, id: u64) -> Defects {
         Defects::default()
             .with(Defect::Options, self.options.obstacle(id).is_some())
             .with(Defect::Slow, self.detector.placement_reports().slow_part(id).is_some())
     }
 
+    /// Whether the peer `id` is alive, by the failure detector. Evidence of a crash overrides that.
     fn liveness(&self, id: u64) -> Liveness {
         match self.detector.level(id) {
             _ if self.node.peers.links.has_crashed(id) => Liveness::Crashed,
@@ -198,14 +219,16 @@ impl FactSource {
         }
     }
 
-    /// A release that does not report whom it hears counts as no better than this node.
+    /// The number of voters that the peer `id` does not hear. An older release does not report
+    /// that, and is assumed to miss as many as this node.
     fn unheard_by(&self, id: u64, health: &PeerHealth) -> u64 {
         let peers = &self.node.peers;
         let reports = peers.links.peer_versions().speaks(id, FAULT_REPORTS_SINCE);
         if reports { health.faults.unheard } else { peers.unheard_voters() }
     }
 
-    /// `None` without a preferred zone, and while a founder does not have the members yet.
+    /// Whether the member `id` is in the zone in which this node prefers the leader. `None` if
+    /// there is no such zone, or the member is not known yet.
     fn is_in_zone(&self, id: u64) -> Option<bool> {
         if self.preferred_zone.is_empty() {
             return None;
@@ -213,7 +236,8 @@ impl FactSource {
         Some(self.node.peers.membership.borrow().record(id)?.zone == *self.preferred_zone)
     }
 
-    /// Whether leadership would not stay in the preferred zone if the voter had it.
+    /// Whether leadership would end up outside the preferred zone if the voter `id` got it: the
+    /// voter is in another zone, or would pass leadership on. `false` without a preferred zone.
     fn would_leave_zone(&self, id: u64) -> bool {
         self.is_in_zone(id).is_some_and(|is_in_zone| {
             !is_in_zone || !self.detector.placement_reports().would_stay(id, &self.preferred_zone)

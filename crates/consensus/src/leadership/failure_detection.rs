@@ -19,6 +19,7 @@ use mainstay_failure_detector::{
     FailureDetector, Heartbeat, Ignored, IgnoredCounts, Level, OwnHealth, OwnReading, Reading,
     Settings,
 };
+use mainstay_leadership::LastEntry;
 use mainstay_peer::{
     message::{FaultReport, HeartbeatRequest, LinkReport},
     sample_buffer::SampleBuffer,
@@ -57,7 +58,7 @@ pub(crate) struct PeerHealth {
     pub(crate) incarnation: u64,
     pub(crate) term: u64,
     pub(crate) leads: bool,
-    pub(crate) last: (u64, u64),
+    pub(crate) last: LastEntry,
     pub(crate) oldest_sync: Duration,
     pub(crate) lag: Duration,
     pub(crate) faults: FaultReport,
@@ -65,7 +66,7 @@ pub(crate) struct PeerHealth {
 }
 
 impl PeerHealth {
-    /// Whether it is recent enough to judge the peer's disk and links.
+    /// Whether this heartbeat is recent enough to judge the peer's disk and links by it.
     pub(crate) fn is_recent(&self) -> bool {
         self.at.elapsed() < HEALTH_AGE_MAX
     }
@@ -104,6 +105,8 @@ struct PeerMonitorState {
 }
 
 impl PeerMonitor {
+    /// A monitor that watches no peer yet. The wall clock supplies this process's incarnation
+    /// number.
     pub(crate) fn new() -> Self {
         let settings = Settings { tick: world::ALIGNMENT, ..Settings::default() };
         let detector = FailureDetector::new(settings, Duration::ZERO)
@@ -127,7 +130,7 @@ impl PeerMonitor {
         }))
     }
 
-    /// Watches exactly these peers.
+    /// Makes the failure detector watch exactly these `peers`, and forgets all others.
     pub(crate) fn watch_only(&self, peers: impl Iterator<Item = u64>) {
         let now = self.now();
         let peers: Vec<u64> = peers.collect();
@@ -145,8 +148,9 @@ impl PeerMonitor {
         }
     }
 
-    /// Processes a heartbeat of `peer` that has just arrived. Returns whether the peer is new, has
-    /// restarted, is heard again, or has just seen its leader crash.
+    /// Feeds a heartbeat of `peer` to the failure detector, and keeps what it reports about the
+    /// peer's health. Returns whether other tasks should be woken: the peer is new, has restarted,
+    /// is heard again, or has just seen its leader crash.
     pub(crate) fn on_heartbeat(
         &self,
         peer: u64,
@@ -165,42 +169,41 @@ impl PeerMonitor {
         let mut state = self.0.state.lock();
         let mut heard = state.detector.heartbeat(peer, &heartbeat, now);
         if matches!(heard, Err(Ignored::OldIncarnation { .. })) {
-            let times = state.old_incarnations.entry(peer).or_default();
-            *times += 1;
-            if *times >= OLD_INCARNATIONS_MAX {
+            let in_a_row = state.old_incarnations.entry(peer).or_default();
+            *in_a_row += 1;
+            // The peer has restarted with its wall clock set back, so it is watched anew.
+            if *in_a_row >= OLD_INCARNATIONS_MAX {
                 state.detector.forget(peer);
-                let _permit = state.detector.watch(peer, now);
+                let _watched = state.detector.watch(peer, now);
                 heard = state.detector.heartbeat(peer, &heartbeat, now);
             }
         }
-        let had_seen_crash = state.peer_health.get(&peer).is_some_and(|it| it.links.has_seen_crash);
-        if let Ok(heard) = heard {
-            state.old_incarnations.remove(&peer);
-            let peer_health = PeerHealth {
-                at: Instant::now(),
-                incarnation: beat.incarnation,
-                term: beat.term,
-                leads: beat.leads,
-                last: beat.last,
-                oldest_sync: heartbeat.oldest_sync_age,
-                lag: heartbeat.scheduling_lag,
-                faults,
-                links,
-            };
-            state.peer_health.insert(peer, peer_health);
-            if beat.leads {
-                self.note_claim(LeaderClaim { term: beat.term, leader: peer });
-            }
-            if heard.was > Level::Alive {
-                let silence_ms = heard.silence.as_millis();
-                info!(peer, silence_ms, "a peer is heard again");
-            }
+        let Ok(heard) = heard else { return false };
+        state.old_incarnations.remove(&peer);
+        let health = PeerHealth {
+            at: Instant::now(),
+            incarnation: beat.incarnation,
+            term: beat.term,
+            leads: beat.leads,
+            last: beat.last,
+            oldest_sync: heartbeat.oldest_sync_age,
+            lag: heartbeat.scheduling_lag,
+            faults,
+            links,
+        };
+        let before = state.peer_health.insert(peer, health);
+        if beat.leads {
+            self.note_claim(LeaderClaim { term: beat.term, leader: peer });
         }
-        let is_news = links.has_seen_crash && !had_seen_crash;
-        heard.is_ok_and(|heard| is_news || heard.new_incarnation || heard.was != Level::Alive)
+        if heard.was > Level::Alive {
+            info!(peer, silence_ms = heard.silence.as_millis(), "a peer is heard again");
+        }
+        let had_seen_crash = before.is_some_and(|before| before.links.has_seen_crash);
+        let reports_new_crash = links.has_seen_crash && !had_seen_crash;
+        reports_new_crash || heard.new_incarnation || heard.was != Level::Alive
     }
 
-    /// Records that a peer says that it leads, in a heartbeat or in the response to one.
+    /// Records that a peer claims to lead, unless a claim for the same or a later term is known.
     pub(crate) fn note_claim(&self, claim: LeaderClaim) {
         self.0.claims.send_if_modified(|newest| {
             let is_newer = claim.term > newest.term;
@@ -211,7 +214,7 @@ impl PeerMonitor {
         });
     }
 
-    /// The newest leader that has claimed leadership itself, of any term.
+    /// A receiver of the claim to leadership with the highest term that a peer has made.
     pub(crate) fn claims(&self) -> watch::Receiver<LeaderClaim> {
         self.0.claims.subscribe()
     }
@@ -221,12 +224,12 @@ impl PeerMonitor {
         self.0.ended_lease.send_replace(Some(term));
     }
 
-    /// The newest term for which [`Self::lease_ended`] was called.
+    /// A receiver of the newest term in which this node has ended the leader's lease early.
     pub(crate) fn ended_lease(&self) -> watch::Receiver<Option<u64>> {
         self.0.ended_lease.subscribe()
     }
 
-    /// Records an append of `peer`, the leader of `term`.
+    /// Records an append from `peer`, the leader of `term`, as a sign that it is alive.
     pub(crate) fn append_arrived(&self, peer: u64, term: u64) {
         let now = self.now();
         let mut state = self.0.state.lock();
@@ -245,8 +248,8 @@ impl PeerMonitor {
         self.0.state.lock().last_append_term
     }
 
-    /// Updates this node's own health and logs changes of the others' state; returns the time until
-    /// the next call.
+    /// Gives the failure detector this node's `own` health, and logs each peer of which it has
+    /// changed its judgement. Returns how soon this should be called again.
     pub(crate) fn check(&self, own: OwnHealth) -> Duration {
         let now = self.now();
         let mut state = self.0.state.lock();
@@ -269,12 +272,12 @@ impl PeerMonitor {
         }
     }
 
-    /// The state of a peer; `None` if it is not watched.
+    /// How strongly `peer` is suspected to have failed; `None` if it is not watched.
     pub(crate) fn level(&self, peer: u64) -> Option<Level> {
         self.0.state.lock().detector.level(peer, self.now())
     }
 
-    /// All facts about a peer.
+    /// The failure detector's figures about `peer`; `None` if it is not watched.
     pub(crate) fn reading(&self, peer: u64) -> Option<Reading> {
         self.0.state.lock().detector.reading(peer, self.now())
     }
@@ -284,7 +287,8 @@ impl PeerMonitor {
         self.0.state.lock().peer_health.get(&peer).copied()
     }
 
-    /// When the newest heartbeat of `leader` arrived, if it says that it no longer leads `term`.
+    /// When `leader` last said in a heartbeat that it does not lead, in `term` or a later one.
+    /// `None` unless its newest heartbeat says so.
     pub(crate) fn denied_at(&self, leader: u64, term: u64) -> Option<Instant> {
         let health = self.peer_health(leader)?;
         (!health.leads && health.term >= term).then_some(health.at)
@@ -332,10 +336,12 @@ impl PeerMonitor {
         &self.0.lag_samples
     }
 
+    /// The number by which peers tell this run of the process from earlier ones.
     pub(crate) fn incarnation(&self) -> u64 {
         self.0.incarnation
     }
 
+    /// The time on the failure detector's clock, which starts when this monitor is created.
     fn now(&self) -> Duration {
         self.0.origin.elapsed()
     }
@@ -354,7 +360,7 @@ mod tests {
             lag_ms: 0,
             term: 3,
             leads: true,
-            last: (3, 9),
+            last: LastEntry { term: 3, index: 9 },
             election: None,
         }
     }
@@ -369,7 +375,10 @@ mod tests {
         assert_eq!(detector.level(3), Some(Level::Unheard));
         assert_eq!(detector.level(9), None);
         let peer_health = detector.peer_health(2).expect("it was heard");
-        assert_eq!((peer_health.term, peer_health.leads, peer_health.last), (3, true, (3, 9)));
+        assert_eq!(
+            (peer_health.term, peer_health.leads, peer_health.last),
+            (3, true, LastEntry { term: 3, index: 9 })
+        );
         detector.watch_only([3].into_iter());
         assert!(detector.peer_health(2).is_none() && detector.level(2).is_none());
     }

@@ -44,12 +44,14 @@ pub(crate) struct DueHeartbeat {
 }
 
 impl HeartbeatSchedule {
-    /// With the configured `period`.
+    /// A schedule for the configured heartbeat `period`.
     pub(crate) const fn new(period: Duration) -> Self {
         Self { period, calm_since: None, is_slowed: false, sent: BTreeMap::new() }
     }
 
-    /// Begins a round of heartbeats, and returns the time until the next round.
+    /// Begins a round of heartbeats, and returns the time until the next round. A follower that has
+    /// had nothing to report for [`CALM_FOR`] slows down; any other node uses the configured
+    /// period.
     pub(crate) fn begin_round(&mut self, now: Instant, is_calm_follower: bool) -> Duration {
         self.calm_since = is_calm_follower.then(|| self.calm_since.unwrap_or(now));
         self.is_slowed = self.period <= CALM_PERIOD_TO_LEADER
@@ -62,18 +64,28 @@ impl HeartbeatSchedule {
         self.is_slowed
     }
 
-    /// The heartbeat that `peer` gets in this round, if any.
-    pub(crate) fn take(&mut self, now: Instant, peer: u64, leads: bool) -> Option<DueHeartbeat> {
+    /// The heartbeat that `peer` gets in this round, which is then counted as sent. `None` if the
+    /// peer is skipped: a follower that has slowed down sends to other followers less often than to
+    /// the leader.
+    pub(crate) fn take(
+        &mut self,
+        now: Instant,
+        peer: u64,
+        is_leader: bool,
+    ) -> Option<DueHeartbeat> {
         let round = self.round();
-        let period = if self.is_slowed && !leads { CALM_PERIOD_TO_OTHERS } else { round };
+        let period = if self.is_slowed && !is_leader { CALM_PERIOD_TO_OTHERS } else { round };
         let sent = self.sent.entry(peer).or_insert(SentHeartbeat { sequence: 0, next_at: now });
-        if period > round && now + round / 2 < sent.next_at {
+        // Rounds are not exactly on time, so one that is up to half a round early counts.
+        let is_due = now + round / 2 >= sent.next_at;
+        if period > round && !is_due {
             return None;
         }
         *sent = SentHeartbeat { sequence: sent.sequence + 1, next_at: now + period };
         Some(DueHeartbeat { sequence: sent.sequence, period })
     }
 
+    /// The time between two rounds of heartbeats.
     const fn round(&self) -> Duration {
         if self.is_slowed { CALM_PERIOD_TO_LEADER } else { self.period }
     }

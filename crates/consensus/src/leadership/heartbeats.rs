@@ -9,7 +9,7 @@
 //! On a leader this task also triggers openraft's heartbeats, which renew the leader lease. So both
 //! kinds leave in one write, and openraft's timer, which fires five times a period, can be off.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use mainstay_failure_detector::Level;
@@ -19,7 +19,6 @@ use mainstay_peer::{
         DiskPressure, Election, FaultReport, HeartbeatRequest, LinkReport, PeerRequest,
         PeerResponse, cause_for_peer,
     },
-    peers::Peers,
     quorum::has_quorum,
 };
 use mainstay_replica::versions::{FAULT_REPORTS_SINCE, LINK_REPORTS_SINCE};
@@ -52,70 +51,80 @@ pub(crate) struct HeartbeatTask {
     pub(crate) period: Duration,
 }
 
+/// The term of the election that heartbeats report, and since when they do.
+struct Reporting {
+    term: u64,
+    since: Instant,
+}
+
 impl HeartbeatTask {
-    /// Sends heartbeats for as long as the node can vote.
+    /// Sends a round of heartbeats in each period, until this node's storage fails. Each round also
+    /// updates the timeouts and samples the progress of the log. On a leader it triggers Raft's own
+    /// heartbeats, too.
     pub(crate) async fn run(self) {
-        let failure = self.node.storage.failure();
-        let server = self.node.raft.server_metrics();
-        let mut changes = self.node.leadership.clone();
+        let NodeHandle { raft, storage, peers, .. } = &self.node;
+        let storage_failure = storage.failure();
+        let server = raft.server_metrics();
+        let mut leader_changes = self.node.leadership.clone();
         let mut ended_lease = self.detector.ended_lease();
         let mut schedule = HeartbeatSchedule::new(self.period);
-        let mut won: Option<(u64, Instant)> = None;
-        let mut next = Instant::now();
-        while failure.borrow().is_none() {
-            let leadership = *changes.borrow_and_update();
-            // Reported by the winner even if it has lost leadership since: no other node knows the
-            // cause.
-            let newest = self.elections.newest_won();
-            let reported = newest.filter(|newest| {
-                let since = match won {
-                    Some((term, since)) if term == newest.term => since,
-                    _ => Instant::now(),
-                };
-                won = Some((newest.term, since));
-                since.elapsed() < REPORT_FOR
-            });
-
+        let mut reporting = None;
+        let mut next_round = Instant::now();
+        while storage_failure.borrow().is_none() {
+            let leadership = *leader_changes.borrow_and_update();
+            let election = self.election_to_report(&mut reporting);
             let faults = FaultReport {
                 disk_pressure: self.disk_pressure(leadership),
-                unheard: self.node.peers.unheard_voters(),
+                unheard: peers.unheard_voters(),
             };
             let has_ended_lease = *ended_lease.borrow_and_update() == Some(leadership.term);
             let links = LinkReport {
-                lossy: self.node.peers.lossy_links(),
+                lossy: peers.lossy_links(),
                 has_seen_crash: has_ended_lease
-                    && leadership.leader.is_some_and(|id| self.node.peers.links.has_crashed(id)),
+                    && leadership.leader.is_some_and(|leader| peers.links.has_crashed(leader)),
             };
-            let beat = self.heartbeat(leadership, reported);
-            let peers = &self.node.peers;
-            peers
-                .links
-                .own_times
-                .observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
+            let beat = self.heartbeat(leadership, election);
+            let oldest_sync = Duration::from_millis(beat.oldest_sync_ms);
+            peers.links.own_times.observe_disk(oldest_sync, beat.last.index);
             peers.update_timeouts(leadership.leader, |link| self.open_round_trip(leadership, link));
-            self.sample_commit();
+            // Also on a follower: if it is elected, this bounds its staleness until the next round.
+            let committed = self.node.committed_index();
+            self.apply_lag.record(Instant::now(), committed, self.node.applied_index());
             self.log_health.sample();
-            // Before the tasks of `beat` start, so that its calls are queued together with theirs.
+            // Before `send_round`, so that both kinds of heartbeat leave in one write.
             if server.borrow_watched().state == ServerState::Leader {
                 // Skipped if openraft's queue is full: the other heartbeats must not wait for it.
-                let _queued = self.node.raft.trigger().heartbeat().now_or_never();
+                let _queued = raft.trigger().heartbeat().now_or_never();
             }
             let is_calm = !links.has_seen_crash && self.is_calm_follower(leadership, &beat, faults);
             let round = schedule.begin_round(Instant::now(), is_calm);
-            self.beat(&mut schedule, leadership, &beat, (faults, links));
+            self.send_round(&mut schedule, leadership, &beat, faults, links);
             // Keeps the period on average, without catching up after a pause.
-            next = world::aligned((next + round).max(Instant::now()), round);
+            next_round = world::aligned((next_round + round).max(Instant::now()), round);
             tokio::select! {
                 biased;
-                () = world::sleep_until(next) => {}
-                Ok(()) = changes.changed(), if schedule.is_slowed() => next = Instant::now(),
-                Ok(()) = ended_lease.changed() => next = Instant::now(),
+                () = world::sleep_until(next_round) => {}
+                Ok(()) = leader_changes.changed(), if schedule.is_slowed() => {
+                    next_round = Instant::now();
+                }
+                Ok(()) = ended_lease.changed() => next_round = Instant::now(),
             }
         }
     }
 
-    /// Whether this node hears a leader on time and has nothing to report. The others measure a
-    /// slow disk by its heartbeats, so they need all of them.
+    /// The newest election that this node has won, for [`REPORT_FOR`] after it was first reported.
+    /// It is reported even if leadership has been lost since, because no other node knows its
+    /// cause.
+    fn election_to_report(&self, reporting: &mut Option<Reporting>) -> Option<Election> {
+        let election = self.elections.newest_won()?;
+        reporting.take_if(|reporting| reporting.term != election.term);
+        let first = Reporting { term: election.term, since: Instant::now() };
+        (reporting.get_or_insert(first).since.elapsed() < REPORT_FOR).then_some(election)
+    }
+
+    /// Whether this node may send fewer heartbeats: it hears a leader on time, has no faults to
+    /// report, and its disk is fast. The others measure a slow disk by its heartbeats, so they need
+    /// all of them then.
     fn is_calm_follower(
         &self,
         leadership: KnownLeader,
@@ -123,20 +132,23 @@ impl HeartbeatTask {
         faults: FaultReport,
     ) -> bool {
         let leader = leadership.leader.and_then(|leader| self.detector.peer_health(leader));
+        let hears_leader =
+            leader.is_some_and(|leader| leader.leads && leader.at.elapsed() < self.period * 5 / 2);
         let usual_sync = self.node.peers.links.own_times.sync().unwrap_or_default();
-        leader.is_some_and(|leader| leader.leads && leader.at.elapsed() < self.period * 5 / 2)
-            && faults == FaultReport::default()
-            && usual_sync.max(Duration::from_millis(beat.oldest_sync_ms)) < self.period / 2
+        let slowest_sync = usual_sync.max(Duration::from_millis(beat.oldest_sync_ms));
+        hears_leader && faults == FaultReport::default() && slowest_sync < self.period / 2
     }
 
-    /// For how long a leader's heartbeat has been under way to a peer whose own heartbeats still
-    /// arrive. When the round trip leaps, that shows it before the first response does, and so the
-    /// leader does not reject writes in between.
+    /// For how long this leader's oldest unanswered heartbeat has been under way on `link`. Zero
+    /// unless that exceeds a period while the peer's own heartbeats still arrive. This shows a
+    /// sudden rise of the round trip before the first slow response does, so that the timeouts grow
+    /// before the leader rejects writes.
     fn open_round_trip(&self, leadership: KnownLeader, link: &PeerLink) -> Duration {
         if !leadership.leads {
             return Duration::ZERO;
         }
         let Some(answered) = link.last_heartbeat().sent_at else { return Duration::ZERO };
+        // The first unanswered heartbeat left one period after the last answered one.
         let open_for = answered.elapsed().saturating_sub(self.period);
         let is_heard = || {
             let reported = self.detector.peer_health(link.node_id);
@@ -149,14 +161,8 @@ impl HeartbeatTask {
         }
     }
 
-    fn sample_commit(&self) {
-        let metrics = self.node.raft.data_metrics();
-        let committed = metrics.borrow_watched().cluster_committed.map_or(0, |last| last.index);
-        let applied = *self.node.store.applied_index().borrow();
-        self.apply_lag.record(Instant::now(), committed, applied);
-    }
-
-    /// The state of this node; the sequence and the period are set for each peer.
+    /// A heartbeat with the current state of this node. Its sequence and period are filled in
+    /// later, for each peer.
     fn heartbeat(&self, leadership: KnownLeader, election: Option<Election>) -> HeartbeatRequest {
         HeartbeatRequest {
             incarnation: self.detector.incarnation(),
@@ -171,43 +177,46 @@ impl HeartbeatTask {
         }
     }
 
-    /// Checks the space on this node's disk, and on those of the others as they report it.
+    /// Finds out whether a quorum of the voters has free disk space, by this node's disk and the
+    /// heartbeats of the others, and updates which writes this node accepts. Returns the shortage
+    /// to report in its own heartbeats.
     fn disk_pressure(&self, leadership: KnownLeader) -> DiskPressure {
         let Self { node, disk_space, detector, .. } = self;
-        let Peers { node_id, membership, .. } = &node.peers;
+        let own_id = node.peers.node_id;
         let is_own_nearly_full = disk_space.is_nearly_full();
         let is_nearly_full = |id| {
-            if id == *node_id {
-                is_own_nearly_full
-            } else {
-                detector
-                    .peer_health(id)
-                    .is_some_and(|peer_health| peer_health.faults.disk_pressure.is_nearly_full)
+            if id == own_id {
+                return is_own_nearly_full;
             }
+            let health = detector.peer_health(id);
+            health.is_some_and(|health| health.faults.disk_pressure.is_nearly_full)
         };
-        let responds = |id| id == *node_id || detector.level(id) == Some(Level::Alive);
-        let membership = Arc::clone(&membership.borrow());
-        let voters = membership.voter_sets();
+        let responds = |id| id == own_id || detector.level(id) == Some(Level::Alive);
+        let membership = node.membership();
         // Without a shortage of disk space, a missing quorum has another cause.
-        let has_space = !membership.voter_ids().any(is_nearly_full)
-            || has_quorum(voters, |id| !is_nearly_full(id) && responds(id));
-        disk_space.check(leadership.leads, has_space)
+        let has_quorum_with_space = !membership.voter_ids().any(is_nearly_full)
+            || has_quorum(membership.voter_sets(), |id| !is_nearly_full(id) && responds(id));
+        disk_space.check(leadership.leads, has_quorum_with_space)
     }
 
-    fn beat(
+    /// Sends `beat` to each peer for which a heartbeat is due, and records the responses in the
+    /// background. `faults` and `links` are attached if they report something and the peer's
+    /// protocol version knows them.
+    fn send_round(
         &self,
         schedule: &mut HeartbeatSchedule,
         leadership: KnownLeader,
         beat: &HeartbeatRequest,
-        (faults, links): (FaultReport, LinkReport),
+        faults: FaultReport,
+        links: LinkReport,
     ) {
         let now = Instant::now();
         for link in self.node.peers.links.all() {
-            let leads = leadership.leader == Some(link.node_id);
-            let Some(due) = schedule.take(now, link.node_id, leads) else { continue };
+            let is_leader = leadership.leader == Some(link.node_id);
+            let Some(due) = schedule.take(now, link.node_id, is_leader) else { continue };
             self.detector.count_sent();
-            let (sequence, period_ms) = (due.sequence, whole_ms(due.period));
-            let mut beat = HeartbeatRequest { sequence, period_ms, ..beat.clone() };
+            let period_ms = whole_ms(due.period);
+            let mut beat = HeartbeatRequest { sequence: due.sequence, period_ms, ..beat.clone() };
             let protocol = self.node.peers.links.peer_versions().protocol(link.node_id);
             if let Some(election) = &mut beat.election {
                 election.cause = cause_for_peer(election.cause, protocol);

@@ -31,13 +31,13 @@ impl LocalHealth {
         Self { node, detector, lag: Arc::default() }
     }
 
-    /// Records the delay of a timer.
+    /// Records that a timer of this node has fired `late` after its time.
     pub(crate) fn timer_fired(&self, late: Duration) {
         self.lag.lock().record(late);
         self.detector.lag_samples().record(late);
     }
 
-    /// The health of this node, for the detector.
+    /// How late this node's timers are, and for how long its oldest sync has been unfinished.
     pub(crate) fn own_health(&self) -> OwnHealth {
         OwnHealth { scheduling_lag: self.lag.lock().recent, oldest_sync_age: self.oldest_sync() }
     }
@@ -48,7 +48,9 @@ impl LocalHealth {
             && self.node.storage.progress().oldest_unfinished.is_none()
     }
 
-    /// The reasons why this leader cannot write, or only slowly.
+    /// The faults for which this leader should transfer leadership, each as the cause of the
+    /// election that would follow. `is_alone` says that it is the only voter, and so needs no
+    /// acknowledgements.
     pub(crate) fn faults(&self, is_alone: bool) -> Vec<ElectionCause> {
         let node = &self.node;
         let is_damaged = node.store.damage().of_store().is_some() || self.prolongs_dispute();
@@ -71,30 +73,33 @@ impl LocalHealth {
         faults.into_iter().flatten().collect()
     }
 
+    /// The fault of a stalled disk, if this node's oldest unfinished sync has exceeded its budget.
     fn stall(&self) -> Option<ElectionCause> {
         // The minimum comes first, since the budget itself is costly to compute.
         let oldest = Some(self.oldest_sync()).filter(|oldest| *oldest >= STALL_BUDGET_MIN)?;
         let budget = self.node.stall_budget(self.node.peers.links.own_times.timeouts());
-        let (oldest_sync_ms, budget_ms) = (whole_ms(oldest), whole_ms(budget));
+        let oldest_sync_ms = whole_ms(oldest);
+        let budget_ms = whole_ms(budget);
         (oldest >= budget).then_some(ElectionCause::Stall { oldest_sync_ms, budget_ms })
     }
 
-    /// Whether a voter that could settle a dispute needs a snapshot, which no disputing node sends.
-    /// Another leader may still have the entries that it lacks.
+    /// Whether this leader keeps a dispute over the store's hash from being settled. That is so if
+    /// a living voter, whose hash could decide it, needs entries that this node has purged: a node
+    /// in a dispute sends no snapshot, while another leader may still have those entries.
     fn prolongs_dispute(&self) -> bool {
-        let (node, detector) = (&self.node, &self.detector);
+        let Self { node, detector, .. } = self;
         planted!(node.buggify, SnapshotFromDamagedLeader, return false);
         if !node.store.agreement().is_disputed() {
             return false;
         }
         let purged = node.storage.purged().map_or(0, |purged| purged.index);
-        let membership = Arc::clone(&node.peers.membership.borrow());
-        membership.voter_ids().any(|id| {
+        node.membership().voter_ids().any(|id| {
             detector.level(id) == Some(Level::Alive)
-                && detector.peer_health(id).is_some_and(|health| health.last.1 < purged)
+                && detector.peer_health(id).is_some_and(|health| health.last.index < purged)
         })
     }
 
+    /// For how long this node's oldest unfinished sync has been running; zero if there is none.
     fn oldest_sync(&self) -> Duration {
         self.node.storage.progress().oldest_unfinished.unwrap_or_default()
     }
@@ -110,6 +115,8 @@ struct TimerLag {
 }
 
 impl TimerLag {
+    /// Adds the delay of one timer. The recent value jumps up immediately and decays slowly; the
+    /// mean is a moving average.
     fn record(&mut self, late: Duration) {
         self.recent = late.max(self.recent * 7 / 8);
         self.mean = (self.mean * 31 + late) / 32;

@@ -44,8 +44,9 @@ struct Shared {
 struct State {
     next_sample: Instant,
     ends: LogEnds,
-    /// The applied index, and since when it has not changed.
-    applied: (u64, Instant),
+    /// The applied index at the last sample, and since when it has not changed.
+    applied: u64,
+    applied_since: Instant,
     recovery: Recovery,
     logged_fault: Option<LogFault>,
     /// The term in which this node leads; `replication` is empty if there is none.
@@ -59,7 +60,8 @@ impl LogHealth {
         let state = Mutex::new(State {
             next_sample: now,
             ends: LogEnds::default(),
-            applied: (0, now),
+            applied: 0,
+            applied_since: now,
             recovery: Recovery::default(),
             logged_fault: None,
             leads_in: None,
@@ -68,9 +70,13 @@ impl LogHealth {
         Self(Arc::new(Shared { node, detector, started_at: now, state }))
     }
 
-    /// Takes a sample if one is due, and logs what has changed.
+    /// Samples the progress of the log, at most once in [`SAMPLE_INTERVAL`]: where the leader's log
+    /// ends, what this node has applied and, on a leader, how replication to each member goes. It
+    /// also has suspect links tested, and logs when this node stops or resumes keeping up.
     pub(crate) fn sample(&self) {
-        let (shared, now, mut state) = (&self.0, Instant::now(), self.0.state.lock());
+        let shared = &self.0;
+        let now = Instant::now();
+        let mut state = shared.state.lock();
         if now < state.next_sample {
             return;
         }
@@ -80,14 +86,17 @@ impl LogHealth {
             state.ends.observe(now, end, shared.lag_max());
             state.recovery.limit_to(end);
         }
-        if shared.applied() != state.applied.0 {
-            state.applied = (shared.applied(), now);
+        let applied = shared.node.applied_index();
+        if applied != state.applied {
+            state.applied = applied;
+            state.applied_since = now;
         }
         if !shared.has_contact(leadership) {
             state.recovery.restart();
         }
         let leads_in = leadership.leads.then_some(leadership.term);
-        if std::mem::replace(&mut state.leads_in, leads_in) != leads_in {
+        if state.leads_in != leads_in {
+            state.leads_in = leads_in;
             state.replication = ReplicationWatch::default();
         }
         if leadership.leads {
@@ -95,48 +104,51 @@ impl LogHealth {
         }
         shared.test_forwarding(leadership);
         shared.test_links_after_silence();
-        let responds = leadership.leads
+        let has_leader = leadership.leads
             || shared.leader_link(leadership).is_some_and(|link| link.claims_to_lead());
-        if responds {
+        if has_leader {
             let fault = shared.fault(&mut state, leadership);
             log_fault(&mut state.logged_fault, fault);
         }
     }
 
-    /// Why requests to this node would wait for long, provided that it knows a leader with a quorum.
+    /// Why requests to this node would wait for long although it knows a leader with a quorum;
+    /// `None` if the log reaches it in time.
     pub(crate) fn fault(&self, leadership: KnownLeader) -> Option<LogFault> {
         self.0.fault(&mut self.0.state.lock(), leadership)
     }
 
-    /// Whether this node gets appends from a leader that it cannot connect to.
+    /// Whether this node gets appends from a leader that it cannot connect to itself.
     pub(crate) fn cannot_dial(&self, leadership: KnownLeader) -> bool {
         let lease = self.0.node.peers.timeouts().lease();
-        self.0.detector.last_append().is_some_and(|at| at.elapsed() < lease)
-            && self
-                .0
-                .leader_link(leadership)
-                .is_some_and(|link| keeps_failing(&link, &link.control))
+        let gets_appends = self.0.detector.last_append().is_some_and(|at| at.elapsed() < lease);
+        let link = self.0.leader_link(leadership);
+        gets_appends && link.is_some_and(|link| keeps_failing(&link, &link.control))
     }
 
-    /// Whether the log of a member reaches as far as it should, so that it could help to commit.
+    /// Whether the member `id`, which may be this node, could help to commit: its log has every
+    /// entry that it should have by now, its disk is not stuck, and replication to it works.
     pub(crate) fn keeps_up(&self, id: u64, leadership: KnownLeader) -> bool {
-        let (shared, mut state) = (&self.0, self.0.state.lock());
-        planted!(shared.node.buggify, ToleranceIgnoresLog, return true);
+        let shared = &self.0;
+        let node = &shared.node;
+        let mut state = shared.state.lock();
+        planted!(node.buggify, ToleranceIgnoresLog, return true);
         shared.advance_recovery(&mut state, leadership);
-        let (last, oldest_sync) = if id == shared.node.peers.node_id {
+        let last_index;
+        let oldest_sync;
+        if id == node.peers.node_id {
             if shared.gets_no_appends(leadership) || shared.loses_large_messages(leadership) {
                 return false;
             }
-            let oldest_sync = shared.node.storage.progress().oldest_unfinished;
-            (shared.node.log_end().max(shared.applied()), oldest_sync.unwrap_or_default())
+            last_index = node.last_entry().index.max(node.applied_index());
+            oldest_sync = node.storage.progress().oldest_unfinished;
         } else {
-            let reported = shared.detector.peer_health(id);
-            let (last, oldest_sync) =
-                reported.map(|health| (health.last.1, health.oldest_sync)).unwrap_or_default();
-            (last.max(shared.node.matched(id).unwrap_or(0)), oldest_sync)
-        };
-        last >= state.ends.overdue().max(state.recovery.required())
-            && oldest_sync < shared.lag_max()
+            let health = shared.detector.peer_health(id);
+            last_index = health.map(|health| health.last.index).max(node.matched(id)).unwrap_or(0);
+            oldest_sync = health.map(|health| health.oldest_sync);
+        }
+        last_index >= state.ends.overdue().max(state.recovery.required())
+            && oldest_sync.unwrap_or_default() < shared.lag_max()
             && state.replication.failures.iter().all(|failure| failure.member != id)
     }
 
@@ -145,7 +157,8 @@ impl LogHealth {
         self.0.state.lock().replication.failures.clone()
     }
 
-    /// The state of the link between this node, as the leader of `term`, and a member.
+    /// The state of `link` from this node, as the leader of `term`, to a member. A link that
+    /// responds counts as working until a sample of that term shows otherwise.
     pub(crate) fn link_state(&self, link: &PeerLink, term: u64) -> LinkState {
         if !link.is_healthy() {
             return LinkState::Silent;
@@ -157,6 +170,9 @@ impl LogHealth {
 }
 
 impl Shared {
+    /// The first fault on the path of a write through this node: it gets no appends, large messages
+    /// are lost, it cannot forward to the leader, it is behind with applying, or it is still
+    /// catching up after a start or an outage. `None` if there is none.
     fn fault(&self, state: &mut State, leadership: KnownLeader) -> Option<LogFault> {
         if self.gets_no_appends(leadership) {
             return Some(LogFault::NoAppends);
@@ -171,11 +187,11 @@ impl Shared {
         if self.leader_link(leadership).is_some_and(|link| keeps_failing(&link, &link.forward)) {
             return Some(LogFault::CannotForward);
         }
-        let (applied, committed) = (self.applied(), self.committed(leadership));
+        let applied = self.node.applied_index();
         if applied < state.ends.overdue() {
-            let (sampled, unchanged_since) = state.applied;
-            let is_stuck = applied == sampled && unchanged_since.elapsed() >= self.lag_max();
-            return Some(match committed {
+            let is_stuck =
+                applied == state.applied && state.applied_since.elapsed() >= self.lag_max();
+            return Some(match self.leader_commit(leadership) {
                 Some(committed) if committed <= applied => LogFault::NotCommitting,
                 _ if is_stuck => LogFault::Stuck,
                 _ => LogFault::Behind,
@@ -185,6 +201,7 @@ impl Shared {
         (!state.recovery.is_done()).then_some(LogFault::CatchingUp)
     }
 
+    /// While this node is catching up after a start or an outage, checks how far it has come.
     fn advance_recovery(&self, state: &mut State, leadership: KnownLeader) {
         if state.recovery.is_done() {
             return;
@@ -194,14 +211,17 @@ impl Shared {
             known_term: leadership.term,
             append_term: self.detector.last_append_term(),
             leader_end: self.leader_end(leadership),
-            // A leader that has not responded to this node yet has said it with its appends.
-            committed_index: self.committed(leadership).unwrap_or_else(|| self.own_commit()),
-            applied_index: self.applied(),
+            // Until the leader responds to a heartbeat, the index from its appends is used.
+            committed_index: self
+                .leader_commit(leadership)
+                .unwrap_or_else(|| self.node.committed_index()),
+            applied_index: self.node.applied_index(),
             applied_term: self.node.store.applied_term(),
         });
     }
 
-    /// Pings a leader to which forwarding has failed, because no client may try again.
+    /// Pings the leader on the forwarding connection if that has failed. Otherwise, without a
+    /// client's request, this node would never learn that the connection works again.
     fn test_forwarding(&self, leadership: KnownLeader) {
         let Some(link) = self.leader_link(leadership).filter(|link| link.is_healthy()) else {
             return;
@@ -211,8 +231,9 @@ impl Shared {
         }
     }
 
-    /// Has all members test their links if a connection of this node has fallen silent. Their
-    /// results show whether another leader would do better.
+    /// If a connection of this node has fallen silent for no known reason, has this node and all
+    /// members test whether their links carry large messages. The results show whether another
+    /// leader would do better.
     fn test_links_after_silence(&self) {
         let links = &self.node.peers.links;
         let silent = links.all().into_iter().filter(|link| link.take_unexplained_silence());
@@ -225,7 +246,8 @@ impl Shared {
         }
     }
 
-    /// Whether large writes through this node fail on the way to its leader, or to its quorum.
+    /// Whether large writes through this node fail because links lose large messages: on a follower
+    /// its link to the leader, and on a leader so many links that no quorum is left.
     fn loses_large_messages(&self, leadership: KnownLeader) -> bool {
         let peers = &self.node.peers;
         let loses =
@@ -233,20 +255,23 @@ impl Shared {
         if !leadership.leads {
             return leadership.leader.is_some_and(loses);
         }
-        let membership = Arc::clone(&peers.membership.borrow());
-        let works = |id| id == peers.node_id || peers.links.is_healthy(id) && !loses(id);
+        let membership = self.node.membership();
+        let works = |id| id == peers.node_id || (peers.links.is_healthy(id) && !loses(id));
         membership.voter_ids().any(loses) && !has_quorum(membership.voter_sets(), works)
     }
 
+    /// How long a healthy node may take to apply an entry that the leader has.
     fn lag_max(&self) -> Duration {
         self.node.peers.timeouts().for_health().log_lag()
     }
 
+    /// The link to the leader; `None` if there is no leader, or this node leads.
     fn leader_link(&self, leadership: KnownLeader) -> Option<PeerLink> {
         self.node.peers.links.find(leadership.leader?)
     }
 
-    /// Whether a leader that responds, and is not new, has sent this node nothing for long.
+    /// Whether this follower has had no append for too long, although its leader responds to
+    /// heartbeats and was not just elected.
     fn gets_no_appends(&self, leadership: KnownLeader) -> bool {
         let since = self.detector.last_append().unwrap_or(self.started_at);
         since.elapsed() >= self.lag_max()
@@ -254,45 +279,35 @@ impl Shared {
             && self.leader_link(leadership).is_some_and(|link| link.claims_to_lead())
     }
 
-    /// Whether this node and its leader, or its quorum, have been in contact within an election's time.
+    /// Whether this node has recently had an append from a leader or, as the leader, an
+    /// acknowledgement from a quorum. A leader that is the only voter always has contact.
     fn has_contact(&self, leadership: KnownLeader) -> bool {
         let acked = self.node.raft.data_metrics().borrow_watched().last_quorum_acked;
         let last = acked.map(|acked| acked.0).max(self.detector.last_append());
         let limit = self.node.peers.timeouts().for_health().leader_progress();
-        leadership.leads && leadership.alone || last.is_some_and(|at| at.elapsed() < limit)
+        (leadership.leads && leadership.alone) || last.is_some_and(|at| at.elapsed() < limit)
     }
 
-    /// The last entry of the leader's log; `None` if no leader has said so.
+    /// The index at which the leader's log ends. A follower takes it from the leader's heartbeats,
+    /// or from its commit index if that is higher; `None` if it has heard neither in this term.
     fn leader_end(&self, leadership: KnownLeader) -> Option<u64> {
         if leadership.leads {
-            return Some(self.node.log_end());
+            return Some(self.node.last_entry().index);
         }
         let reported = self.detector.peer_health(leadership.leader?);
         let reported = reported.filter(|health| health.leads && health.term == leadership.term);
-        reported.map(|health| health.last.1).max(self.committed(leadership))
+        reported.map(|health| health.last.index).max(self.leader_commit(leadership))
     }
 
-    /// The leader's commit index; `None` if it has not said so.
-    fn committed(&self, leadership: KnownLeader) -> Option<u64> {
+    /// The leader's commit index. A follower takes it from the response to its last heartbeat;
+    /// `None` if the leader of this term has not responded.
+    fn leader_commit(&self, leadership: KnownLeader) -> Option<u64> {
         if leadership.leads {
-            return Some(self.own_commit());
+            return Some(self.node.committed_index());
         }
         let pong = self.leader_link(leadership)?.last_heartbeat().pong;
         pong.filter(|pong| pong.leads && pong.term == leadership.term)
             .map(|pong| pong.committed_index)
-    }
-
-    fn own_commit(&self) -> u64 {
-        self.node
-            .raft
-            .data_metrics()
-            .borrow_watched()
-            .cluster_committed
-            .map_or(0, |last| last.index)
-    }
-
-    fn applied(&self) -> u64 {
-        *self.node.store.applied_index().borrow()
     }
 }
 
@@ -302,8 +317,9 @@ fn keeps_failing(link: &PeerLink, channel: &RpcChannel) -> bool {
     since.is_some_and(|since| since.elapsed() >= link.times().timeouts().append())
 }
 
+/// Logs when `fault` differs from the one that was `logged` last, and remembers it.
 fn log_fault(logged: &mut Option<LogFault>, fault: Option<LogFault>) {
-    // Every start and every failover has a moment of that.
+    // Catching up is normal after every start and every failover.
     let fault = fault.filter(|fault| *fault != LogFault::CatchingUp);
     match (std::mem::replace(logged, fault), fault) {
         // A slow node is behind and stuck in turns.

@@ -15,7 +15,8 @@ pub(crate) struct LogEnds {
 }
 
 impl LogEnds {
-    /// Records that the leader's log ends at `end`. Entries become overdue after `lag_max`.
+    /// Records that the leader's log ends at the index `end`. Entries that the leader has had for
+    /// `lag_max` become overdue: every healthy node should have applied them by then.
     pub(crate) fn observe(&mut self, now: Instant, end: u64, lag_max: Duration) {
         // A new leader may lack entries that its predecessor has not committed.
         self.overdue = self.overdue.min(end);
@@ -61,6 +62,9 @@ pub(crate) struct FollowerProgress {
 }
 
 impl FollowerProgress {
+    /// Updates from a new sample since when the follower has been stalled and since when it has
+    /// been responding, and when its disk last had a fault. It is stalled while the leader waits
+    /// for it and nothing moves.
     pub(crate) fn observe(&mut self, now: Instant, sample: FollowerSample) {
         let has_moved = sample.matched > self.last.matched
             || sample.progress_reports != self.last.progress_reports;
@@ -73,17 +77,18 @@ impl FollowerProgress {
         self.last = sample;
     }
 
-    /// Since when it has been waited for without any progress, if that is `limit` or longer.
+    /// Since when the leader has waited for this follower without any progress; `None` unless that
+    /// has lasted for `limit`.
     pub(crate) fn stalled_since(&self, now: Instant, limit: Duration) -> Option<Instant> {
         self.stalled_since.filter(|since| now.since(*since) >= limit)
     }
 
-    /// Whether its disk has had a fault within the last `time`.
+    /// Whether the follower's disk has been stalled or nearly full within the last `time`.
     pub(crate) fn has_had_disk_fault(&self, now: Instant, time: Duration) -> bool {
         self.last_disk_fault.is_some_and(|at| now.since(at) < time)
     }
 
-    /// Whether it has responded to heartbeats for all of `time`.
+    /// Whether the follower has responded to heartbeats throughout the last `time`.
     pub(crate) fn has_responded_for(&self, now: Instant, time: Duration) -> bool {
         self.responding_since.is_some_and(|since| now.since(since) >= time)
     }

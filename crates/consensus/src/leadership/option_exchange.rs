@@ -35,11 +35,14 @@ pub(crate) struct KnownOptions {
 }
 
 impl KnownOptions {
+    /// The startup options of each voter, as far as they are known.
     pub(crate) fn of_voters(&self) -> VoterOptions {
         let membership = Arc::clone(&self.peers.membership.borrow());
         VoterOptions(membership.voter_ids().map(|id| (id, self.of(id))).collect())
     }
 
+    /// The options with which the member `id` was started; `None` if they have not been fetched
+    /// since its last restart.
     pub(crate) fn of(&self, id: u64) -> Option<Arc<ProposedOptions>> {
         if id == self.peers.node_id {
             return Some(Arc::clone(&self.own));
@@ -47,8 +50,9 @@ impl KnownOptions {
         self.of_peers.of(id, self.detector.peer_health(id)?.incarnation)
     }
 
-    /// Why a voter is known not to be able to follow the rules. Until they are stored, an archive
-    /// that most voters have counts.
+    /// Why the options of the voter `id` do not allow it to lead; `None` if they do, or are
+    /// unknown. They must fit the stored rules between this site and its standby. Until such rules
+    /// are stored, a voter only needs an archive if most voters have one.
     pub(crate) fn obstacle(&self, id: u64) -> Option<LeadObstacle> {
         let options = self.of(id)?;
         match self.store.gate().stored_pair() {
@@ -58,7 +62,8 @@ impl KnownOptions {
         }
     }
 
-    /// Asks each peer whose options are unknown, until the node stops.
+    /// Fetches the options of each peer whose options are unknown, until the node stops. While all
+    /// are known, it sleeps until something in the cluster changes.
     pub(crate) async fn learn(
         self,
         mut leadership: watch::Receiver<KnownLeader>,
@@ -77,6 +82,8 @@ impl KnownOptions {
         }
     }
 
+    /// Asks each responding peer whose options are unknown for them, unless its version is too old.
+    /// Also forgets the options of former members.
     async fn fetch_unknown(&self) {
         let Self { of_peers, peers, .. } = self;
         let mut links = peers.links.all();

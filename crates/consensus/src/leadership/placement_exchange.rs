@@ -1,7 +1,5 @@
 //! Once per interval, passes this node's measurements to `slowness` and sends the result to all members.
 
-use std::sync::Arc;
-
 use mainstay_peer::message::{PeerRequest, PlacementReport, Slowness};
 use mainstay_replica::versions::PLACEMENT_SINCE;
 use mainstay_world as world;
@@ -15,10 +13,13 @@ use crate::{
     node_handle::NodeHandle,
 };
 
-/// Runs until the node stops. `preferred_zone` is where this node wants the leader, or empty.
+/// Once in each interval, judges whether this node is much slower than its peers, and sends all
+/// members a report with that verdict. Runs until the node stops. `preferred_zone` is where this
+/// node wants the leader, or empty.
 pub(crate) async fn run(node: NodeHandle, detector: PeerMonitor, preferred_zone: String) {
-    let (links, mut slowness, mut slow) =
-        (&node.peers.links, SlownessDetector::default(), Vec::new());
+    let links = &node.peers.links;
+    let mut slowness = SlownessDetector::default();
+    let mut slow_before = Vec::new();
     loop {
         world::sleep(INTERVAL).await;
         let report = PlacementReport {
@@ -26,8 +27,8 @@ pub(crate) async fn run(node: NodeHandle, detector: PeerMonitor, preferred_zone:
             preferred_zone: preferred_zone.clone(),
             ..end_interval(&node, &detector, &mut slowness)
         };
-        log_changes(&slow, &report.slow);
-        slow.clone_from(&report.slow);
+        log_changes(&slow_before, &report.slow);
+        slow_before.clone_from(&report.slow);
         // The next report replaces one that is lost.
         for link in links.all() {
             if links.peer_versions().speaks(link.node_id, PLACEMENT_SINCE) {
@@ -38,29 +39,32 @@ pub(crate) async fn run(node: NodeHandle, detector: PeerMonitor, preferred_zone:
     }
 }
 
+/// Passes the sync times, round trips and timer delays of the past interval to `slowness`, with the
+/// other voters' reports to compare them to. Returns this node's own report.
 fn end_interval(
     node: &NodeHandle,
     detector: &PeerMonitor,
     slowness: &mut SlownessDetector,
 ) -> PlacementReport {
-    let membership = Arc::clone(&node.peers.membership.borrow());
-    let is_voter = |id| membership.voter_ids().any(|voter| voter == id);
-    let links = node.peers.links.all().into_iter().filter(|link| is_voter(link.node_id));
+    let own = node.peers.node_id;
+    let membership = node.membership();
+    let links = node.peers.links.all().into_iter().filter(|link| membership.is_voter(link.node_id));
     let samples = IntervalSamples {
         syncs: node.storage.take_sync_times(),
         round_trips: links.map(|link| (link.node_id, link.round_trip_samples.take())).collect(),
         lags: detector.lag_samples().take(),
     };
-    let (own, reports) = (node.peers.node_id, detector.placement_reports());
+    let reports = detector.placement_reports();
     reports.age();
-    // A learner only learns its past: without peers to compare with, there is no verdict.
-    let others = reports.of(membership.voter_ids().filter(|id| *id != own && is_voter(own)));
-    slowness.end_interval(own, &samples, &others)
+    // A learner only collects measurements: without peers to compare with, there is no verdict.
+    let peers = membership.voter_ids().filter(|id| *id != own && membership.is_voter(own));
+    slowness.end_interval(own, &samples, &reports.of(peers))
 }
 
+/// Logs each part of this node, disk or links, that has become slow or has ceased to be.
 fn log_changes(before: &[Slowness], now: &[Slowness]) {
-    let lacks = |all: &[Slowness], one: &Slowness| all.iter().all(|it| it.part != one.part);
-    for new in now.iter().filter(|it| lacks(before, it)) {
+    let lacks = |all: &[Slowness], one: &Slowness| all.iter().all(|slow| slow.part != one.part);
+    for new in now.iter().filter(|slow| lacks(before, slow)) {
         warn!(
             part = new.part.as_str(),
             recent_us = new.recent_us,
@@ -69,7 +73,7 @@ fn log_changes(before: &[Slowness], now: &[Slowness]) {
             "this node is much slower than its peers and than it was, and avoids leading"
         );
     }
-    for old in before.iter().filter(|it| lacks(now, it)) {
+    for old in before.iter().filter(|slow| lacks(now, slow)) {
         info!(part = old.part.as_str(), "this node no longer counts as slow");
     }
 }

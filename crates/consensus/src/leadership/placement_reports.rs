@@ -12,16 +12,24 @@ const AGE_MAX: u32 = 3;
 
 /// The reports by member, with their age.
 #[derive(Debug, Default)]
-pub(crate) struct PlacementReports(Mutex<BTreeMap<u64, (u32, PlacementReport)>>);
+pub(crate) struct PlacementReports(Mutex<BTreeMap<u64, AgedReport>>);
+
+#[derive(Debug)]
+struct AgedReport {
+    /// The number of intervals since it arrived.
+    age: u32,
+    report: PlacementReport,
+}
 
 impl PlacementReports {
+    /// Stores the newest report of the member `id`.
     pub(crate) fn insert(&self, id: u64, report: PlacementReport) {
-        self.0.lock().insert(id, (0, report));
+        self.0.lock().insert(id, AgedReport { age: 0, report });
     }
 
     /// Counts an interval, and drops the reports that are too old.
     pub(crate) fn age(&self) {
-        self.0.lock().retain(|_id, (age, _report)| {
+        self.0.lock().retain(|_id, AgedReport { age, .. }| {
             *age += 1;
             *age <= AGE_MAX
         });
@@ -30,17 +38,18 @@ impl PlacementReports {
     /// The reports of those of `ids` that have one.
     pub(crate) fn of(&self, ids: impl Iterator<Item = u64>) -> BTreeMap<u64, PlacementReport> {
         let reports = self.0.lock();
-        ids.filter_map(|id| Some((id, reports.get(&id)?.1.clone()))).collect()
+        ids.filter_map(|id| Some((id, reports.get(&id)?.report.clone()))).collect()
     }
 
-    /// What the member has found slow about itself, if anything.
+    /// The part, disk or links, that the member `id` has reported as much slower than its peers'.
     pub(crate) fn slow_part(&self, id: u64) -> Option<SlowPart> {
-        Some(self.0.lock().get(&id)?.1.slow.first()?.part)
+        Some(self.0.lock().get(&id)?.report.slow.first()?.part)
     }
 
-    /// Whether the member would keep leadership in `zone`: it prefers that zone, and is not damaged.
+    /// Whether the member `id` would keep leadership in `zone` if it were elected: it prefers that
+    /// zone, and has no damage for which it would transfer leadership.
     pub(crate) fn would_stay(&self, id: u64, zone: &str) -> bool {
         let stays = |report: &PlacementReport| report.preferred_zone == zone && !report.is_damaged;
-        self.0.lock().get(&id).is_some_and(|(_age, report)| stays(report))
+        self.0.lock().get(&id).is_some_and(|aged| stays(&aged.report))
     }
 }

@@ -26,11 +26,8 @@ struct ObservedState {
     members: Arc<type_config::StoredMembership>,
 }
 
-/// Follows openraft's metrics for as long as it runs.
-///
-/// openraft reports a new leader only once its vote is written. A node whose disk hangs would keep
-/// naming the old leader, or itself; so a peer's own claim to lead counts as soon as its term is
-/// later, or is one whose leader is not known yet. Safety does not depend on it: a node that is wrongly asked refuses.
+/// Publishes the leader and the members whenever openraft's metrics change them, for as long as
+/// openraft runs. It also keeps the links and the failure detector in line with the members.
 pub(crate) async fn follow(
     raft: RaftHandle,
     node_id: u64,
@@ -41,10 +38,10 @@ pub(crate) async fn follow(
 ) {
     let mut metrics = raft.server_metrics();
     let mut claims = detector.claims();
-    let mut seen = None;
+    let mut last_observed = None;
     loop {
         let claim = *claims.borrow_and_update();
-        let now = {
+        let observed = {
             let metrics = metrics.borrow_watched();
             ObservedState {
                 claim,
@@ -54,36 +51,19 @@ pub(crate) async fn follow(
                 members: Arc::clone(&metrics.membership_config),
             }
         };
-        if seen.as_ref() != Some(&now) {
-            let ObservedState { mut term, mut leader, state, members, .. } =
-                seen.insert(now).clone();
-            let members = Arc::new((*members).clone().into_message());
-            let mut role = role(state, &members, node_id);
-            let is_news = claim.term > term || claim.term == term && leader.is_none();
-            if is_news && members.record(claim.leader).is_some() {
-                (term, leader) = (claim.term, Some(claim.leader));
-                if matches!(role, Role::Leader | Role::Candidate) {
-                    role = Role::Follower;
-                }
-            }
+        if last_observed.as_ref() != Some(&observed) {
+            let members = Arc::new((*observed.members).clone().into_message());
             let before = *leadership.borrow();
-            let next = KnownLeader {
-                term,
-                leader,
-                changed_at: before.changed_at_when_next_is(leader),
-                leads: role == Role::Leader,
-                alone: members.voter_ids().all(|id| id == node_id),
-                role,
-                changes: before.changes + u64::from(leader != before.leader && leader.is_some()),
-            };
+            let next = next_leadership(before, &observed, &members, node_id);
             if **membership.borrow() != *members {
                 follow_members(&members, node_id, &links, &detector);
                 membership.send_replace(members);
             }
             leadership.send_replace(next);
             if before.leader != next.leader {
-                note_change(next);
+                log_leader_change(next);
             }
+            last_observed = Some(observed);
         }
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { return },
@@ -93,7 +73,41 @@ pub(crate) async fn follow(
     }
 }
 
-/// Links to and watches exactly the other `members`.
+/// The view of leadership that follows `before`, once the node `node_id` has `observed` a change.
+///
+/// openraft reports a new leader only once its vote is written, so a node whose disk hangs would
+/// keep naming the old leader, or itself. A member's own claim to lead therefore counts if its term
+/// is later, or has no known leader yet. Safety does not depend on that: a node that is wrongly
+/// taken for the leader rejects requests.
+fn next_leadership(
+    before: KnownLeader,
+    observed: &ObservedState,
+    members: &StoredMembership,
+    node_id: u64,
+) -> KnownLeader {
+    let ObservedState { claim, mut term, mut leader, state, .. } = *observed;
+    let mut role = role(state, members, node_id);
+    let is_claim_newer = claim.term > term || (claim.term == term && leader.is_none());
+    if is_claim_newer && members.record(claim.leader).is_some() {
+        term = claim.term;
+        leader = Some(claim.leader);
+        if matches!(role, Role::Leader | Role::Candidate) {
+            role = Role::Follower;
+        }
+    }
+    KnownLeader {
+        term,
+        leader,
+        changed_at: before.changed_at_when_next_is(leader),
+        leads: role == Role::Leader,
+        alone: members.voter_ids().all(|id| id == node_id),
+        role,
+        changes: before.changes + u64::from(leader != before.leader && leader.is_some()),
+    }
+}
+
+/// After a membership change, creates links to the other `members` and has the failure detector
+/// watch them. Former members lose their links and are forgotten.
 fn follow_members(
     members: &StoredMembership,
     node_id: u64,
@@ -113,7 +127,8 @@ fn follow_members(
     detector.watch_only(peers.filter(|id| *id != node_id));
 }
 
-/// openraft has ended although nobody stopped it: the node must report that.
+/// Called when openraft has ended although the node is not stopping. Publishes its fatal error as
+/// the node's `failure`, unless one is set already.
 pub(crate) fn note_end(raft: &RaftHandle, failure: &watch::Sender<Option<String>>) {
     let metrics = raft.metrics();
     let Err(fatal) = &metrics.borrow_watched().running_state else { return };
@@ -127,7 +142,7 @@ pub(crate) fn note_end(raft: &RaftHandle, failure: &watch::Sender<Option<String>
     });
 }
 
-fn note_change(now: KnownLeader) {
+fn log_leader_change(now: KnownLeader) {
     match now.leader {
         Some(leader) => {
             info!(term = now.term, leader, "there is a leader");
@@ -136,13 +151,14 @@ fn note_change(now: KnownLeader) {
     }
 }
 
+/// The role of the node `node_id`, from openraft's `state` and the members.
 fn role(state: ServerState, members: &StoredMembership, node_id: u64) -> Role {
     match state {
         ServerState::Leader => Role::Leader,
         ServerState::Candidate => Role::Candidate,
         ServerState::Follower => Role::Follower,
         // A node whose storage has failed is still a member, and serves stale reads.
-        ServerState::Shutdown if members.voter_ids().any(|id| id == node_id) => Role::Follower,
+        ServerState::Shutdown if members.is_voter(node_id) => Role::Follower,
         ServerState::Learner | ServerState::Shutdown if members.record(node_id).is_some() => {
             Role::Learner
         }

@@ -38,21 +38,24 @@ impl Recovery {
         self.stage = Stage::AwaitsTerm;
     }
 
-    /// Records that the leader's log ends at `end`. A new leader overstates its commit index, and
-    /// may lose those entries.
+    /// Lowers the index that this node must reach to `end`, where the leader's log ends. A new
+    /// leader overstates its commit index, and may lose those entries.
     pub(crate) fn limit_to(&mut self, end: u64) {
         self.required = self.required.min(end);
     }
 
+    /// Moves through the stages of catching up. First the node must be in contact with a leader and
+    /// have applied an entry of its term; the commit index at that moment becomes the target. It is
+    /// done when it has applied that index.
     pub(crate) fn advance(&mut self, sample: RecoverySample) {
         if self.stage == Stage::AwaitsTerm {
             // Until an entry of its term is applied, not even the leader knows what is committed.
-            let has_term = sample.applied_term == sample.known_term;
-            let bound = sample.leader_end.filter(|_end| !has_term);
-            self.required = bound.unwrap_or(sample.committed_index);
+            let has_applied_term = sample.applied_term == sample.known_term;
+            let upper_bound = sample.leader_end.filter(|_end| !has_applied_term);
+            self.required = upper_bound.unwrap_or(sample.committed_index);
             // An append may arrive before the node knows that its sender leads. The node's entries
             // of an earlier term would then pass for those of the present leader.
-            if has_term && sample.has_contact && sample.append_term <= sample.known_term {
+            if has_applied_term && sample.has_contact && sample.append_term <= sample.known_term {
                 self.stage = Stage::AwaitsEntries;
             }
         }
@@ -61,11 +64,13 @@ impl Recovery {
         }
     }
 
+    /// Whether the node has caught up with the leader's log.
     pub(crate) fn is_done(&self) -> bool {
         self.stage == Stage::Done
     }
 
-    /// The commit index when the contact began. Entries up to it may have been overdue for long.
+    /// The index that the node must apply to have caught up: the commit index when its contact with
+    /// the leader began.
     pub(crate) const fn required(&self) -> u64 {
         self.required
     }

@@ -69,15 +69,18 @@ pub(crate) struct SlownessDetector {
 }
 
 impl SlownessDetector {
-    /// Ends an interval on the node `own`; `peers` are the current reports of the other voters.
-    /// Returns the measurements and verdicts for its own report.
+    /// Adds the `samples` of one interval, and judges whether the disk or the links of this node,
+    /// whose id is `own`, are slow. `peers` are the current reports of the other voters. Returns
+    /// the measurements and verdicts for this node's own report.
     pub(crate) fn end_interval(
         &mut self,
         own: u64,
         samples: &IntervalSamples,
         peers: &BTreeMap<u64, PlacementReport>,
     ) -> PlacementReport {
-        let (is_disk_calm, are_links_calm) = (self.disk.is_calm(), self.links.is_calm());
+        // Times under suspicion must not become the usual ones.
+        let is_disk_calm = self.disk.is_calm();
+        let are_links_calm = self.links.is_calm();
         self.syncs.record(&samples.syncs, is_disk_calm);
         self.lags.record(&samples.lags, is_disk_calm && are_links_calm);
         self.round_trips.retain(|peer, _series| samples.round_trips.contains_key(peer));
@@ -92,13 +95,17 @@ impl SlownessDetector {
         let round_trips = self.round_trips.iter();
         PlacementReport {
             sync_us: self.syncs.recent,
-            round_trips_us: round_trips.filter_map(|(id, it)| Some((*id, it.recent?))).collect(),
+            round_trips_us: round_trips
+                .filter_map(|(id, series)| Some((*id, series.recent?)))
+                .collect(),
             slow: self.disk.named.into_iter().chain(self.links.named).collect(),
             ..PlacementReport::default()
         }
     }
 
-    /// The disk must be slower than those of most peers, so a majority is never named.
+    /// The evidence of a slow disk, if this node's recent syncs take far longer than both its usual
+    /// ones and those of most `peers`. `busy_us` is the part of each time that a busy event loop
+    /// explains.
     fn slow_disk(&self, peers: &BTreeMap<u64, PlacementReport>, busy_us: u64) -> Option<Slowness> {
         let (recent_us, usual_us) = self.syncs.recent.zip(self.syncs.usual)?;
         let peers_us = upper_median(peers.values().filter_map(|peer| peer.sync_us))?;
@@ -107,8 +114,10 @@ impl SlownessDetector {
             .then_some(Slowness { part: SlowPart::Disk, recent_us, usual_us, peers_us })
     }
 
-    /// Every link of this node must be slower than it used to be, and the voter at its other end
-    /// must find it slower than its other links. So it takes three voters to tell who is slow.
+    /// The evidence of slow links, if this node, whose id is `own`, is to blame for them. Every
+    /// link must be far slower than it used to be, and the voter at its other end must find it far
+    /// slower than its other links. That takes at least two peers. The fastest link is returned as
+    /// evidence. `busy_us` is the delay that a busy event loop explains.
     fn slow_links(
         &self,
         own: u64,
@@ -139,8 +148,7 @@ impl SlownessDetector {
 /// One measurement over time, in microseconds.
 #[derive(Debug, Default)]
 struct Series {
-    /// The median of each recent interval, and the number of its samples.
-    window: VecDeque<(Option<u64>, usize)>,
+    window: VecDeque<IntervalSummary>,
     past: VecDeque<u64>,
     /// The number of intervals since the last one that was added to the past.
     skipped: usize,
@@ -148,23 +156,34 @@ struct Series {
     usual: Option<u64>,
 }
 
+#[derive(Debug)]
+struct IntervalSummary {
+    /// `None` if the interval had no samples.
+    median: Option<u64>,
+    samples: usize,
+}
+
 impl Series {
-    /// Adds an interval. The one that leaves the window becomes part of the past if `learns`.
+    /// Adds the samples of one interval to the window, and updates the recent value. If `learns`,
+    /// the interval that leaves the window counts towards the usual value.
     fn record(&mut self, samples: &[Duration], learns: bool) {
         let micros = |sample: &Duration| u64::try_from(sample.as_micros()).unwrap_or(u64::MAX);
-        self.window.push_back((lower_median(samples.iter().map(micros)), samples.len()));
-        if self.window.len() > WINDOW
-            && let Some((Some(oldest), _count)) = self.window.pop_front()
-            && learns
-        {
-            self.learn(oldest);
+        let median = lower_median(samples.iter().map(micros));
+        self.window.push_back(IntervalSummary { median, samples: samples.len() });
+        if self.window.len() > WINDOW {
+            let oldest = self.window.pop_front().and_then(|interval| interval.median);
+            if learns && let Some(oldest) = oldest {
+                self.learn(oldest);
+            }
         }
-        let medians = || self.window.iter().filter_map(|(median, _count)| *median);
-        let count: usize = self.window.iter().map(|(_median, count)| count).sum();
-        let is_enough = count >= SAMPLES_MIN && medians().count() >= WINDOW / 2;
+        let medians = || self.window.iter().filter_map(|interval| interval.median);
+        let sample_count: usize = self.window.iter().map(|interval| interval.samples).sum();
+        let is_enough = sample_count >= SAMPLES_MIN && medians().count() >= WINDOW / 2;
         self.recent = lower_median(medians()).filter(|_median| is_enough);
     }
 
+    /// Adds the `median` of an old interval to the past, and updates the usual value. Once the past
+    /// has [`PAST_STRIDE`] values, only one interval in that many is added, so that it spans hours.
     fn learn(&mut self, median: u64) {
         self.skipped += 1;
         if self.past.len() >= PAST_STRIDE && self.skipped < PAST_STRIDE {
@@ -191,37 +210,45 @@ struct Verdict {
 }
 
 impl Verdict {
-    /// Whether the part is neither named nor about to be.
+    /// Whether the part is neither reported as slow nor under suspicion.
     const fn is_calm(&self) -> bool {
         self.named.is_none() && self.contrary == 0
     }
 
-    /// Whether `us` is far enough above `reference_us` to reach, or to keep, the verdict.
+    /// Whether the time `us` counts as slow: it is [`RATIO`] times `reference_us`, and at least
+    /// `floor_us` more. While the part is reported as slow, half of that margin is enough, so that
+    /// the verdict does not flap.
     fn exceeds(&self, us: u64, reference_us: u64, floor_us: u64) -> bool {
         let threshold =
             reference_us.saturating_mul(RATIO).max(reference_us.saturating_add(floor_us));
-        let margin = threshold - reference_us;
-        us >= threshold - if self.named.is_some() { margin / 2 } else { 0 }
+        let hysteresis = if self.named.is_some() { (threshold - reference_us) / 2 } else { 0 };
+        us >= threshold - hysteresis
     }
 
+    /// Takes the evidence of one interval; `None` if the part was not slow in it. The verdict
+    /// changes only after several intervals in a row have contradicted it.
     fn update(&mut self, evidence: Option<Slowness>) {
         self.contrary += 1;
-        let needed = if self.named.is_some() { CLEARED_AFTER } else { NAMED_AFTER };
-        if evidence.is_some() == self.named.is_some() || self.contrary >= needed {
+        let agrees = evidence.is_some() == self.named.is_some();
+        let contrary_max = if self.named.is_some() { CLEARED_AFTER } else { NAMED_AFTER };
+        if agrees || self.contrary >= contrary_max {
             *self = Self { named: evidence, contrary: 0 };
         }
     }
 }
 
-/// The median; of two middle values the lower one, which speaks for the node that is judged.
+/// The median; of two middle values, the lower one. Used for a node's own times, so that doubt is
+/// in its favour.
 fn lower_median(values: impl Iterator<Item = u64>) -> Option<u64> {
     let mut values: Vec<u64> = values.collect();
     let middle = values.len().checked_sub(1)? / 2;
     Some(*values.select_nth_unstable(middle).1)
 }
 
-/// The median of its peers; there the higher one speaks for it.
+/// The median; of two middle values, the higher one. Used for the times of a node's peers, so that
+/// doubt is in the node's favour.
 fn upper_median(values: impl Iterator<Item = u64>) -> Option<u64> {
+    // Subtracting from the maximum reverses the order.
     lower_median(values.map(|value| u64::MAX - value)).map(|value| u64::MAX - value)
 }
 

@@ -45,6 +45,7 @@ struct ElectionTimer {
 }
 
 impl ElectionTimer {
+    /// Switches openraft's own election timer on or off, unless it is in that state already.
     fn set(&mut self, is_on: bool) {
         if self.is_on.replace(is_on) != Some(is_on) {
             self.raft.runtime_config().elect(is_on);
@@ -60,14 +61,18 @@ impl Drop for ElectionTimer {
 }
 
 impl LeadershipTask {
-    /// Runs until the node stops.
+    /// Until the node stops: gathers the facts about this node and the other voters, asks the pure
+    /// decision function for the next step, and performs it. A step ends the leader's lease,
+    /// requests a pre-vote, starts a leadership transfer, or waits until the facts may have
+    /// changed.
     pub(crate) async fn run(mut self) {
         let mut timer = ElectionTimer { raft: self.node.raft.clone(), is_on: None };
         let mut leadership = self.node.leadership.clone();
         let mut applied = self.node.store.applied_index();
         let mut failure = self.node.storage.failure();
         let mut peers = self.node.peers.links.peer_changes();
-        let (origin, mut memory) = (self.source.origin, Memory::default());
+        let origin = self.source.origin;
+        let mut memory = Memory::default();
         let mut transfer: Option<world::JoinHandle<()>> = None;
         loop {
             let seen = *leadership.borrow_and_update();
@@ -93,7 +98,8 @@ impl LeadershipTask {
                     continue;
                 }
             };
-            let wait = (until - now.since(origin)).min(detector_due_in).min(self.tick(seen, now));
+            let step_due_in = until - now.since(origin);
+            let wait = step_due_in.min(detector_due_in).min(self.wait_max(seen, now));
             let planned = now + wait.max(Duration::from_millis(1));
             let changed = tokio::select! {
                 biased;
@@ -112,8 +118,9 @@ impl LeadershipTask {
         }
     }
 
-    /// A sole voter elects itself by that timer. A leader needs it for Raft's heartbeats once its
-    /// storage has failed, because until then `heartbeats` triggers them.
+    /// Whether openraft's own timer must run. A sole voter elects itself by that timer, unless its
+    /// log has forked. A leader needs it for Raft's heartbeats once its storage has failed, because
+    /// the task that otherwise triggers them ends then.
     fn needs_election_timer(&self, seen: KnownLeader) -> bool {
         if seen.leads {
             return self.node.has_failed_storage();
@@ -121,31 +128,37 @@ impl LeadershipTask {
         !self.source.has_other_voters(seen) && !self.node.store.damage().is_forked()
     }
 
-    /// A node at rest decides when it wakes for its heartbeats anyway.
-    fn tick(&self, seen: KnownLeader, now: Instant) -> Duration {
+    /// The longest wait until the next decision. An idle node that knows a leader waits until it
+    /// wakes up for its heartbeats anyway, which saves a timer.
+    fn wait_max(&self, seen: KnownLeader, now: Instant) -> Duration {
         let is_at_rest = seen.leader.is_some() && self.source.local_health.is_at_rest();
         if is_at_rest { aligned(now + ALIGNMENT / 2, ALIGNMENT).since(now) } else { TICK }
     }
 
-    /// openraft ends the lease of a follower that is told of a transfer to another node.
+    /// Makes openraft end the lease of the leader in `seen`, so that this follower may vote for
+    /// another node immediately. openraft does that when it is told of a leadership transfer, so it
+    /// is told of one from that leader to itself.
     async fn end_lease(&self, seen: KnownLeader) {
         let Some(leader) = seen.leader else { return };
         let notice =
             TransferLeaderRequest::new(Vote::new_committed(seen.term, leader), leader, None);
         // If openraft has stopped, that is reported elsewhere.
         let _ = self.node.raft.handle_transfer_leader(notice).await;
-        // The report of the crash then has the end of the log after the leader's last append.
+        // Waits for openraft's queue, so that the next heartbeat reports the log with the leader's
+        // last append.
         self.openraft_term().await;
         self.source.detector.lease_ended(seen.term);
     }
 
+    /// Makes openraft start a pre-vote, unless it has moved on to a later term than `seen`.
+    /// `silence` is for how long no leader was heard.
     async fn request_pre_vote(&mut self, seen: KnownLeader, silence: Duration) {
         // `seen` shows a vote only once it is saved. Before that, a pre-vote would be for the next
         // term, and could depose the candidate that this node has just voted for.
         if self.openraft_term().await.is_none_or(|term| term > seen.term) {
             return;
         }
-        self.recorder.requested(silence);
+        self.recorder.on_pre_vote(silence);
         self.campaigns.fetch_add(1, Ordering::Relaxed);
         let _ = self.node.raft.trigger().elect(true).await;
     }
@@ -160,6 +173,7 @@ impl LeadershipTask {
         world::timeout(TICK, async { request.await.ok().and(term.await.ok()) }).await.ok()?
     }
 
+    /// Spawns the task that performs a leadership transfer, and returns its handle.
     fn start_transfer(&self, wanted: Transfer) -> Option<world::JoinHandle<()>> {
         planted!(self.node.buggify, KeepTitle, return None);
         if wanted.cause == ElectionCause::PreferredZone {

@@ -52,11 +52,13 @@ impl LeaderTransfer {
         proposals: ProposalQueue,
         notice: SharedTransferNotice,
     ) -> Arc<Self> {
-        let (node, lock, refused) = (source.node.clone(), AsyncMutex::default(), AtomicU64::new(0));
-        Arc::new(Self { node, source, proposals, notice, lock, refused })
+        let node = source.node.clone();
+        let lock = AsyncMutex::default();
+        Arc::new(Self { node, source, proposals, notice, lock, refused: AtomicU64::new(0) })
     }
 
-    /// Hands over from this node to `to`, or to the most suitable voter.
+    /// Transfers leadership from this node to the voter `to`, or to the most suitable one. Waits
+    /// for the new leader for as long as a transfer usually takes on these links.
     pub(crate) async fn run(
         &self,
         to: Option<u64>,
@@ -65,7 +67,8 @@ impl LeaderTransfer {
         self.run_until(to, cause, Instant::now() + self.time_limit(to, Timeouts::hand_over)).await
     }
 
-    /// The same for a caller that waits until `deadline`.
+    /// Transfers leadership from this node to the voter `to`, or to the most suitable one. Waits
+    /// for the new leader until `deadline`.
     pub(crate) async fn run_until(
         &self,
         to: Option<u64>,
@@ -76,11 +79,12 @@ impl LeaderTransfer {
         self.log(cause, self.hand_over(target, cause, false, deadline).await)
     }
 
-    /// Performs a transfer that this leader has decided on, unless its cause passes meanwhile.
+    /// Performs a transfer that this leader has decided on by itself, to the first of the listed
+    /// voters that responds. It is dropped if its cause has passed by the time that voter responds.
     pub(crate) async fn perform(self: Arc<Self>, transfer: Transfer) {
         let Transfer { cause, is_resignation, ref to } = transfer;
         let target = self.first_responsive(to).await;
-        // The hold has ended already, so the cause of this leader's own election does not matter.
+        // Why this leader was elected only delays the decision to transfer, which has been made.
         let facts = self.source.facts(self.seen(), ElectionCause::Untold, true);
         if target.as_ref().is_ok_and(|id| !transfer.is_still_wanted(*id, &facts)) {
             return info!(%cause, "the leadership transfer is no longer needed");
@@ -95,13 +99,14 @@ impl LeaderTransfer {
         }
     }
 
-    /// The number of refused hand-overs.
+    /// The number of leadership transfers that this node has refused.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// The voter that would take over from `leader` now: `to`, or else the most suitable one.
-    /// A follower can ask, too, but only the leader knows how far the voters lag.
+    /// Selects the voter that would take over from `leader`: `to`, or else the most suitable one.
+    /// Fails if that node is no voter, is unhealthy, lags, or does not respond to a ping. A
+    /// follower can call this too, but only the leader knows how far the voters lag.
     pub(crate) async fn choose(
         &self,
         to: Option<u64>,
@@ -110,7 +115,7 @@ impl LeaderTransfer {
     ) -> Result<u64, HandOverError> {
         let mut voters = self.source.voters_except(leader, self.seen());
         let Some(id) = to else {
-            // An operator gets no successor that would give way again.
+            // An operator gets no successor whose options would make it transfer leadership again.
             voters.retain(|voter| {
                 cause != ElectionCause::Operator || voter.defects[Defect::Options] == 0
             });
@@ -133,7 +138,10 @@ impl LeaderTransfer {
         self.ping(id).await.map(|()| id)
     }
 
-    /// Hands over to the voter that `target` returns. It need not have the whole log if it `may_lag`.
+    /// Transfers leadership to the voter that `target` resolves to. It pauses proposals, waits
+    /// until the target has the whole log, triggers the transfer in openraft, and waits until
+    /// `deadline` for a new leader. With `may_lag`, the transfer is triggered even if the target
+    /// has not caught up in time.
     async fn hand_over(
         &self,
         target: impl Future<Output = Result<u64, HandOverError>>,
@@ -142,21 +150,28 @@ impl LeaderTransfer {
         deadline: Instant,
     ) -> Result<CompletedLeaderTransfer, HandOverError> {
         let _guard = self.lock.try_lock().map_err(|_taken| HandOverError::Busy)?;
-        let (start, before) = (Instant::now(), self.seen());
+        let start = Instant::now();
+        let before = self.seen();
         if !before.leads {
             return Err(HandOverError::NoLeader);
         }
         let wanted = target.await?;
+        assert_ne!(wanted, self.node.peers.node_id, "a leader is not its own successor");
         let lagging = || HandOverError::Lagging { id: wanted, behind: self.node.behind(wanted) };
-        // From here on no proposal is in flight; dropping `held` releases them.
+        // Waits for the proposals in flight, and keeps new ones queued until `held` is dropped.
+        // Without a quorum, those in flight never end, and the wait times out.
         let held_max = self.time_limit(Some(wanted), Timeouts::catch_up);
         let held_until = Instant::now() + held_max;
         let held = world::timeout(held_max, self.proposals.hold()).await;
         if held.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
             return Err(lagging());
         }
-        let caught_up = world::timeout(held_until.since(Instant::now()), self.caught_up(wanted));
-        let has_caught_up = caught_up.await.ok().transpose()?.is_some();
+        let time_left = held_until.since(Instant::now());
+        let has_caught_up = match world::timeout(time_left, self.caught_up(wanted)).await {
+            Ok(Ok(())) => true,
+            Ok(Err(error)) => return Err(error),
+            Err(_elapsed) => false,
+        };
         if !has_caught_up && !may_lag {
             return Err(lagging());
         }
@@ -178,7 +193,7 @@ impl LeaderTransfer {
         })
     }
 
-    /// Logs and counts an outcome, and returns it.
+    /// Logs the outcome of a transfer, counts it if it was refused, and returns it.
     fn log(
         &self,
         cause: ElectionCause,
@@ -200,23 +215,27 @@ impl LeaderTransfer {
         outcome
     }
 
-    /// Whether the writes under way can be committed only by the target. They need not be held then:
-    /// without a quorum, openraft takes no new ones.
+    /// Whether this leader hears no quorum, while the voter `id` is fit to lead and hears more
+    /// voters. Only that voter can then commit the writes in flight, so the transfer need not wait
+    /// for them. Without a quorum, openraft takes no new ones.
     fn has_no_quorum_but_target_hears_more(&self, id: u64) -> bool {
-        let (peers, target) = (&self.node.peers, self.source.voter(id, self.seen()));
+        let peers = &self.node.peers;
+        let target = self.source.voter(id, self.seen());
         !peers.hears_quorum()
             && !successors(&[target]).is_empty()
             && u64::from(target.defects[Defect::UnheardVoters]) < peers.unheard_voters()
     }
 
-    /// The time for a step that needs both a quorum and the target.
+    /// The time limit for a `step` of a transfer: the longer of what the links to a quorum and the
+    /// link to the `target` need.
     fn time_limit(&self, target: Option<u64>, step: fn(&Timeouts) -> Duration) -> Duration {
         let peers = &self.node.peers;
         let of_target = target.map_or(Duration::ZERO, |id| step(&peers.timeouts_with(id)));
         step(&peers.timeouts()).max(of_target)
     }
 
-    /// The first of the voters that responds now; one that is stopping does not.
+    /// Pings the `voters` one after the other, and returns the first that responds. A node that is
+    /// stopping does not.
     async fn first_responsive(&self, voters: &[u64]) -> Result<u64, HandOverError> {
         for id in voters {
             if self.ping(*id).await.is_ok() {
@@ -226,7 +245,8 @@ impl LeaderTransfer {
         Err(HandOverError::NoCandidate)
     }
 
-    /// Checks that the target responds now: its last heartbeat may be 200 ms old.
+    /// Checks that the voter `id` responds now. Its last heartbeat does not show that: it may be
+    /// 200 ms old.
     async fn ping(&self, id: u64) -> Result<(), HandOverError> {
         planted!(self.node.buggify, TransferUnchecked, return Ok(()));
         if id == self.node.peers.node_id {
@@ -242,7 +262,7 @@ impl LeaderTransfer {
         }
     }
 
-    /// Waits until the target has the whole log.
+    /// Waits until the member `id` has acknowledged this leader's whole log.
     async fn caught_up(&self, id: u64) -> Result<(), HandOverError> {
         planted!(self.node.buggify, TransferUnchecked, return Ok(()));
         let mut metrics = self.node.raft.data_metrics();
@@ -252,6 +272,7 @@ impl LeaderTransfer {
         Ok(())
     }
 
+    /// This node's current view of leadership.
     fn seen(&self) -> KnownLeader {
         *self.node.leadership.borrow()
     }

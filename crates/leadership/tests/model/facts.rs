@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mainstay_leadership::{
-    Defect, Defects, ElectionCause, Facts, Following, Leading, LinkState, Liveness, Role, Times,
-    Voter,
+    Defect, Defects, ElectionCause, Facts, Following, LastEntry, Leading, LinkState, Liveness,
+    Role, Times, Voter,
 };
 
 use crate::{
@@ -132,7 +132,7 @@ impl Cluster {
             .with(Defect::OutsideZone, self.is_outside_zone(node));
         Voter {
             liveness: self.liveness(observer, node),
-            last_entry: (self.nodes[node].log_term, 0),
+            last_entry: LastEntry { term: self.nodes[node].log_term, index: 0 },
             link: self.link(observer, node, bug),
             has_known_options: true,
             has_seen_crash: self.nodes[node].has_ended_lease,

@@ -50,7 +50,8 @@ fn a_crashed_leader_is_replaced_as_soon_as_the_others_have_seen_the_crash() {
 #[test]
 fn the_report_of_a_crash_may_show_that_another_voter_has_the_longer_log() {
     let mut node = loses_leader(2, 3, Liveness::Crashed);
-    (node.voter(3).has_seen_crash, node.voter(3).last_entry) = (true, (1, 11));
+    node.voter(3).has_seen_crash = true;
+    node.voter(3).last_entry.index = 11;
     assert_eq!(node.until(1_050), "1000: end the lease, 1050: pre-vote");
 }
 
@@ -130,7 +131,7 @@ fn a_voter_waits_for_its_candidate_unless_that_one_is_dead_or_has_a_shorter_log(
     };
     assert!(waits(|_node| ()));
     assert!(!waits(|node| node.voter(3).liveness = Liveness::Crashed));
-    assert!(!waits(|node| node.voter(3).last_entry = (1, 9)));
+    assert!(!waits(|node| node.voter(3).last_entry.index = 9));
 }
 
 #[test]

@@ -7,8 +7,8 @@ mod transfers;
 use std::time::Duration;
 
 use mainstay_leadership::{
-    Defect, Defects, ElectionCause, Facts, Following, Leading, Liveness, Memory, Role, Step, Times,
-    Voter, next,
+    Defect, Defects, ElectionCause, Facts, Following, LastEntry, Leading, Liveness, Memory, Role,
+    Step, Times, Voter, next,
 };
 
 const fn ms(ms: u64) -> Duration {
@@ -25,7 +25,7 @@ struct Node {
 impl Node {
     fn new(id: u64, voters: u64, role: Role) -> Self {
         let voter = |id| Voter {
-            last_entry: (1, 10),
+            last_entry: LastEntry { term: 1, index: 10 },
             has_known_options: true,
             ..Voter::new(id, Defects::default())
         };

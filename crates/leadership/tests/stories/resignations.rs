@@ -23,7 +23,7 @@ fn leader_of(others: &str) -> Node {
     };
     for (id, state) in (2..).zip(others.chars()) {
         let voter = node.voter(id);
-        voter.last_entry = (1, id);
+        voter.last_entry.index = id;
         voter.link = match state {
             '.' => LinkState::Works,
             'x' | 'c' => LinkState::Silent,

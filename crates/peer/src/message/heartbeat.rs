@@ -1,5 +1,6 @@
 //! The state that a node reports with each heartbeat.
 
+use mainstay_leadership::LastEntry;
 use serde::{Deserialize, Serialize};
 
 use crate::message::leader_change::Election;
@@ -21,8 +22,8 @@ pub struct HeartbeatRequest {
     pub term: u64,
     /// Whether it leads in it.
     pub leads: bool,
-    /// Term and index of the last entry in its log, zeros for an empty one.
-    pub last: (u64, u64),
+    /// The last entry in its log.
+    pub last: LastEntry,
     /// The election that made it leader, for a while after it.
     pub election: Option<Election>,
 }

@@ -149,7 +149,7 @@ fn the_other_calls_have_golden_bytes() {
         lag_ms: 0,
         term: 3,
         leads: true,
-        last: (3, 8),
+        last: mainstay_leadership::LastEntry { term: 3, index: 8 },
         election: None,
     };
     let disk_pressure = DiskPressure { is_nearly_full: true, rejects_writes: false };

@@ -72,7 +72,7 @@ impl Cluster {
             self.reports.insert(id, self.detectors[at].end_interval(id, &samples, &peers));
         }
         let reports = self.reports.iter();
-        reports.flat_map(|(id, report)| report.slow.iter().map(|it| (*id, it.part))).collect()
+        reports.flat_map(|(id, report)| report.slow.iter().map(|slow| (*id, slow.part))).collect()
     }
 
     #[track_caller]

@@ -164,7 +164,7 @@ impl RaftNode {
             self.peers.links.note_peer_change();
         }
         if let Some(link) = self.peers.links.find(peer) {
-            link.times().observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.1);
+            link.times().observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.index);
         }
         if let Some(election) = beat.election {
             self.elections.reported(election);
