@@ -27,8 +27,9 @@ pub(crate) struct BatchLinger {
 }
 
 impl BatchLinger {
-    /// Starts a batch with `first`. The wait ends with a request for which `may_wait` is false. The
-    /// caller adds what is left in `queue`.
+    /// Starts a batch with `first`. Soon after a large batch, it waits up to [`LINGER_MAX`] for
+    /// half as many requests from `queue`; a request for which `may_wait` is false ends that wait.
+    /// The caller adds the requests that are left in `queue`.
     pub(crate) async fn start<T>(
         &mut self,
         first: T,
@@ -37,7 +38,8 @@ impl BatchLinger {
     ) -> Vec<T> {
         self.largest.take_if(|(_size, at)| at.elapsed() > REMEMBERED_FOR);
         let largest = self.largest.map_or(0, |(size, _at)| size);
-        let (mut batch, wanted) = (vec![first], WANTED_MAX.min(largest / 2));
+        let wanted = WANTED_MAX.min(largest / 2);
+        let mut batch = vec![first];
         if 1 + queue.len() < wanted {
             let filling = async {
                 while batch.len() < wanted

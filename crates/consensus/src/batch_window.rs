@@ -35,27 +35,30 @@ impl BatchWindow {
         Self { permits: Arc::new(Semaphore::new(BATCHES_MAX as usize)), usual, timeouts }
     }
 
-    /// Waits until the next batch may leave. The batch before it had `previous_bytes`.
+    /// Waits until the next batch may be sent. Up to the usual number of batches are admitted
+    /// immediately. Beyond that, where commits take long, one more is admitted every [`PACE`],
+    /// provided that the previous batch, of `previous_bytes`, was small.
     pub(crate) async fn admit(&self, previous_bytes: usize) -> OwnedSemaphorePermit {
         loop {
-            if let Some(permit) = self.below_within(self.usual, PACE).await {
+            if let Some(permit) = self.admit_below_within(self.usual, PACE).await {
                 return permit;
             }
             if previous_bytes <= SMALL_BYTES_MAX
-                && let Some(permit) = self.below(self.widest())
+                && let Some(permit) = self.try_admit_below(self.in_flight_max())
             {
                 return permit;
             }
         }
     }
 
-    /// Like [`Self::admit`], but first gives all earlier batches up to `wait` to end.
+    /// Admits the next batch as soon as no other is in flight. If that takes longer than `wait`, it
+    /// is admitted beside the others, by the rules of [`Self::admit`].
     pub(crate) async fn admit_after_earlier(
         &self,
         wait: Duration,
         previous_bytes: usize,
     ) -> OwnedSemaphorePermit {
-        match self.below_within(1, wait).await {
+        match self.admit_below_within(1, wait).await {
             Some(permit) => permit,
             None => self.admit(previous_bytes).await,
         }
@@ -67,22 +70,27 @@ impl BatchWindow {
         all.expect("the semaphore is never closed")
     }
 
-    /// The number of batches that leave at the pace while one is committed, plus the usual ones.
-    fn widest(&self) -> u32 {
+    /// The most batches that may be in flight: the usual number, plus one for each [`PACE`] that a
+    /// commit takes.
+    fn in_flight_max(&self) -> u32 {
         let paced = self.timeouts.get().commit().as_millis() / PACE.as_millis();
         u32::try_from(paced).unwrap_or(u32::MAX).saturating_add(self.usual).min(BATCHES_MAX)
     }
 
-    /// A permit, if fewer than `limit` batches are in flight.
-    fn below(&self, limit: u32) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.permits).try_acquire_many_owned(BATCHES_MAX + 1 - limit).ok()?.split(1)
+    /// A permit for one batch, if fewer than `limit` batches are in flight.
+    fn try_admit_below(&self, limit: u32) -> Option<OwnedSemaphorePermit> {
+        // This many permits are free only then. All but one are given back.
+        let free = Arc::clone(&self.permits).try_acquire_many_owned(BATCHES_MAX + 1 - limit);
+        free.ok()?.split(1)
     }
 
-    /// Like [`Self::below`], but waits up to `wait` for that.
-    async fn below_within(&self, limit: u32, wait: Duration) -> Option<OwnedSemaphorePermit> {
-        if let Some(permit) = self.below(limit) {
+    /// Waits until fewer than `limit` batches are in flight, and returns a permit for one more.
+    /// `None` if that takes longer than `wait`.
+    async fn admit_below_within(&self, limit: u32, wait: Duration) -> Option<OwnedSemaphorePermit> {
+        if let Some(permit) = self.try_admit_below(limit) {
             return Some(permit);
         }
+        // This many permits are free only then. All but one are given back.
         let free = Arc::clone(&self.permits).acquire_many_owned(BATCHES_MAX + 1 - limit);
         world::timeout(wait, free).await.ok()?.ok()?.split(1)
     }

@@ -248,7 +248,9 @@ impl Consensus {
     #[must_use]
     pub fn format_of_members(&self) -> u64 {
         let (newest, present) = (self.versions().formats.1, self.core.store.format().now());
-        self.core.running().map_or(present, |it| format_of_members(&it.peers, newest, present).0)
+        self.core
+            .running()
+            .map_or(present, |it| format_of_members(&it.peers, newest, present).format)
     }
 
     /// Says what the other site can follow, while [`Self::held_up_format`] waits for that.

@@ -2,10 +2,11 @@
 //!
 //! On a follower, [`forwarding`] sends proposals to the leader. There [`batcher`] stamps them with
 //! the [`replicated_clock`] and hands them to openraft, and [`acknowledger`] returns the outcomes
-//! when the [`WriteGate`](crate::WriteGate) allows it. Both queues have [`priority_lanes`] and support
-//! [`cancellation`]. [`auto_compaction`] and [`format_upgrade`] propose entries of their own.
+//! when the [`WriteGate`](mainstay_replica::write_gate::WriteGate) allows it. Both queues have
+//! [`priority_lanes`] and support [`cancellation`]. [`auto_compaction`] and [`format_upgrade`]
+//! propose entries of their own.
 //!
-//! It does not decide who leads; it follows [`KnownLeader`](crate::leader::Leadership).
+//! It does not decide who leads; it follows [`KnownLeader`](crate::leader::KnownLeader).
 
 mod acknowledger;
 pub(crate) mod auto_compaction;

@@ -1,4 +1,7 @@
 //! Hands out the outcomes of a batch, each as soon as the write gate allows it.
+//!
+//! The write gate holds the rules between a primary site and its standby. They may demand that a
+//! write is in the archive before its client is told that it has succeeded.
 
 use std::time::Duration;
 
@@ -9,27 +12,41 @@ use mainstay_replica::{
     write_gate::{PendingWriteAck, WriteGate},
 };
 use mainstay_world::{self as world, Buggify, Instant, planted};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
-use crate::propose::batcher::OutcomeSender;
-
-/// How long an outcome waits for the chain before it counts as unknown.
+/// How long an outcome waits for the archive before it is reported as unknown.
 const HOLD_MAX: Duration = Duration::from_secs(6);
 
-/// The outcomes of one batch that wait. Each keeps its share of the proposal queue.
+/// Takes the outcome of one proposal to its caller.
+pub(crate) type OutcomeSender = oneshot::Sender<Result<Applied, ProposalFailure>>;
+
+/// The write gate of a site that accepts writes, and the epoch in which it does.
+#[derive(Clone)]
+pub(crate) struct OpenGate {
+    pub(crate) gate: WriteGate,
+    pub(crate) epoch: u64,
+}
+
+/// The outcomes of one batch that the write gate holds back.
 pub(crate) struct PendingBatchAcks {
-    /// The gate and the epoch; `None` if the gate was closed, so that the batch has no client
-    /// proposals.
-    gate: Option<(WriteGate, u64)>,
+    /// `None` if the gate was closed, so that the batch has no client proposals.
+    gate: Option<OpenGate>,
     term: u64,
     damage: DamageReports,
     buggify: Buggify,
-    held: Vec<(OutcomeSender, Applied, OwnedSemaphorePermit)>,
+    held: Vec<HeldOutcome>,
+}
+
+struct HeldOutcome {
+    reply: OutcomeSender,
+    applied: Applied,
+    /// A held outcome still counts against the size of the proposal queue.
+    queue_share: OwnedSemaphorePermit,
 }
 
 impl PendingBatchAcks {
     pub(crate) const fn new(
-        gate: Option<(WriteGate, u64)>,
+        gate: Option<OpenGate>,
         term: u64,
         damage: DamageReports,
         buggify: Buggify,
@@ -37,51 +54,58 @@ impl PendingBatchAcks {
         Self { gate, term, damage, buggify, held: Vec::new() }
     }
 
-    /// Sends an outcome, or holds it for [`Self::finish`].
+    /// Sends the outcome of a proposal to its caller. If the write gate does not allow that yet,
+    /// the outcome is held until [`Self::finish`] sends it.
     pub(crate) fn offer(
         &mut self,
         reply: OutcomeSender,
         outcome: Result<Applied, ProposalFailure>,
-        permit: OwnedSemaphorePermit,
+        queue_share: OwnedSemaphorePermit,
     ) {
         match outcome {
-            // The entry is committed, but what this store made of it may be wrong.
+            // The entry is committed, but a damaged store may have computed a wrong outcome.
             Ok(_applied) if self.damage.of_store().is_some() => {
                 drop(reply.send(Err(ProposalFailure::Unknown)));
             }
-            Ok(applied) if !self.allows(&applied) => self.held.push((reply, applied, permit)),
+            Ok(applied) if !self.may_acknowledge(&applied) => {
+                self.held.push(HeldOutcome { reply, applied, queue_share });
+            }
             // The caller may have given up.
             outcome => drop(reply.send(outcome)),
         }
     }
 
-    /// Asks for the held entries to be archived at once, and sends their outcomes when they are.
+    /// Asks for the held entries to be archived immediately, and sends each outcome once the write
+    /// gate allows it. Those that are still held after [`HOLD_MAX`], or when the site's epoch ends,
+    /// fail as unarchived.
     pub(crate) async fn finish(mut self) {
-        let newest = self.held.iter().map(|(_reply, applied, _permit)| applied.sequence).max();
-        let (Some(newest), Some((gate, epoch))) = (newest, self.gate.clone()) else { return };
+        let Some(newest) = self.held.iter().map(|held| held.applied.sequence).max() else { return };
+        let OpenGate { gate, epoch } = self.gate.clone().expect("only an open gate holds outcomes");
         gate.note(epoch, |facts| facts.awaited = facts.awaited.max(newest));
-        let mut changes = gate.changes();
+        let mut gate_changes = gate.changes();
         let deadline = Instant::now() + HOLD_MAX;
         loop {
-            let has_ended = gate.facts(epoch).has_ended;
-            for (reply, applied, permit) in std::mem::take(&mut self.held) {
-                self.offer(reply, Ok(applied), permit);
+            let has_epoch_ended = gate.facts(epoch).has_ended;
+            for held in std::mem::take(&mut self.held) {
+                self.offer(held.reply, Ok(held.applied), held.queue_share);
             }
-            let left = deadline.since(Instant::now());
+            let time_left = deadline.since(Instant::now());
             if self.held.is_empty()
-                || has_ended
-                || world::timeout(left, changes.changed()).await.is_err()
+                || has_epoch_ended
+                || world::timeout(time_left, gate_changes.changed()).await.is_err()
             {
                 break;
             }
         }
-        for (reply, _applied, _permit) in self.held {
-            let _ = reply.send(Err(ProposalFailure::Unarchived));
+        for held in self.held {
+            let _ = held.reply.send(Err(ProposalFailure::Unarchived));
         }
     }
 
-    fn allows(&self, applied: &Applied) -> bool {
-        let Some((gate, epoch)) = &self.gate else {
+    /// Whether the write gate allows the caller to be told of `applied` now. The gate may demand
+    /// that the entry is archived first. A batch that passed a closed gate waits for nothing.
+    fn may_acknowledge(&self, applied: &Applied) -> bool {
+        let Some(OpenGate { gate, epoch }) = &self.gate else {
             let is_write = matches!(
                 applied.result,
                 Ok(Outcome::Put(_) | Outcome::Deleted(_) | Outcome::Txn(_) | Outcome::Barrier)
@@ -91,7 +115,8 @@ impl PendingBatchAcks {
         };
         let is_barrier = matches!(applied.result, Ok(Outcome::Barrier));
         let mut entry = PendingWriteAck { term: self.term, sequence: applied.sequence, is_barrier };
-        let (mut rules, mut facts) = (gate.rules(), gate.facts(*epoch));
+        let mut rules = gate.rules();
+        let mut facts = gate.facts(*epoch);
         planted!(self.buggify, AckBeforeArchive, rules.ack = mainstay_kv::ArchiveAck::Before);
         planted!(
             self.buggify,

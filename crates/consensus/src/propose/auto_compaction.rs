@@ -35,33 +35,36 @@ pub(crate) struct AutoCompaction {
 }
 
 impl AutoCompaction {
-    /// Runs the periodic checks until the node stops.
+    /// Records the newest revision once a second until the node stops. On the leader, it also
+    /// proposes a compaction when the settings keep fewer or younger revisions than the store has.
     pub(crate) async fn run(self) {
         let mut ages = RevisionsByTime::default();
         let mut pace = Pace::default();
         loop {
             world::sleep_aligned(INTERVAL).await;
-            let (mut settings, revision, compacted, importing) = self.node.store.read(|store| {
-                let importing = store.import_source().is_some();
-                (store.settings().clone(), store.revision(), store.compact_revision(), importing)
+            let (mut settings, revision, compacted, is_importing) = self.node.store.read(|store| {
+                let is_importing = store.import_source().is_some();
+                (store.settings().clone(), store.revision(), store.compact_revision(), is_importing)
             });
             if !pace.is_due(self.revision_interval) {
+                // Switches the limit by number off for this check.
                 settings.compaction_revisions = 0;
             }
-            let age = Duration::from_millis(settings.compaction_age_ms);
+            let age_max = Duration::from_millis(settings.compaction_age_ms);
             let now = Instant::now();
-            ages.note(now, revision, age);
+            ages.note(now, revision, age_max);
             // A cluster that an operator made read-only keeps its history as well.
-            if !self.node.leadership.borrow().leads || settings.read_only || importing {
+            if !self.node.leadership.borrow().leads || settings.read_only || is_importing {
                 continue;
             }
-            let aged = ages.older_than(now, age);
+            let aged = ages.older_than(now, age_max);
             if let Some(target) = target(&settings, revision, compacted, aged) {
                 self.compact(target).await;
             }
         }
     }
 
+    /// Proposes to compact the history below `revision`, waits for the outcome, and logs it.
     async fn compact(&self, revision: u64) {
         let proposal = Proposal::by_system(Command::Compact { revision });
         let body = proposal.to_bytes().expect("a number fits into an entry");
@@ -76,14 +79,15 @@ impl AutoCompaction {
     }
 }
 
-/// The revision to compact to, if compaction is worth an entry. `aged` is the newest revision that
-/// has reached the maximum age.
+/// The revision to compact to: the higher of what the limit by number and the limit by age ask for.
+/// `None` if neither is above `compacted`, the last compaction. `revision` is the newest revision,
+/// and `aged` the newest one that has reached the maximum age.
 fn target(settings: &Settings, revision: u64, compacted: u64, aged: Option<u64>) -> Option<u64> {
     let kept = settings.compaction_revisions;
-    // Rounded to full tenths, so that the next compaction is as far away.
-    let surplus = if kept > 0 { revision.saturating_sub(kept) } else { 0 };
-    let surplus = Some(surplus).filter(|upto| *upto >= compacted.saturating_add(kept.div_ceil(10)));
-    surplus.max(aged).filter(|upto| *upto > compacted)
+    let by_number = if kept > 0 { revision.saturating_sub(kept) } else { 0 };
+    // It must free a tenth of what is kept, or every write would cause a compaction.
+    let is_worthwhile = by_number >= compacted.saturating_add(kept.div_ceil(10));
+    is_worthwhile.then_some(by_number).max(aged).filter(|target| *target > compacted)
 }
 
 /// Picks one check in each interval. It counts checks, so that an early wake-up skips none.
@@ -93,6 +97,8 @@ struct Pace {
 }
 
 impl Pace {
+    /// Counts one periodic check. Returns `true` once for each `interval` that the checks add up
+    /// to.
     fn is_due(&mut self, interval: Duration) -> bool {
         self.waited += INTERVAL;
         let is_due = self.waited >= interval;
@@ -127,11 +133,11 @@ impl RevisionsByTime {
         self.notes.push_back((now, revision));
     }
 
-    /// The newest revision that is at least `age` old; drops records that are no longer needed.
+    /// The newest revision that is known to be at least `age` old. Drops the records before it.
     fn older_than(&mut self, now: Instant, age: Duration) -> Option<u64> {
-        let past = self.notes.partition_point(|(noted, _revision)| now.since(*noted) >= age);
-        self.notes.drain(..past.saturating_sub(1));
-        if past == 0 { None } else { self.notes.front().map(|(_noted, revision)| *revision) }
+        let old_notes = self.notes.partition_point(|(noted, _revision)| now.since(*noted) >= age);
+        self.notes.drain(..old_notes.checked_sub(1)?);
+        self.notes.front().map(|(_noted, revision)| *revision)
     }
 }
 

@@ -35,7 +35,7 @@ use crate::{
     log::disk_space::{LowDiskWritePolicy, is_allowed_on_full_disk},
     node_handle::NodeHandle,
     propose::{
-        acknowledger::PendingBatchAcks,
+        acknowledger::{OpenGate, OutcomeSender, PendingBatchAcks},
         cancellation::CancelToken,
         priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
         replicated_clock::ReplicatedClock,
@@ -72,16 +72,13 @@ const CLOCK_INTERVAL: Duration = Duration::from_millis(50);
 /// new leader continues from the store's clock, so an election can prolong a lease by this much.
 const CLOCK_LAG_MAX: Duration = Duration::from_secs(1);
 
-/// The sender for the outcome of one proposal.
-pub(crate) type OutcomeSender = oneshot::Sender<Result<Applied, ProposalFailure>>;
-
 /// The receiver for the outcome of one proposal.
-type Outcome = oneshot::Receiver<Result<Applied, ProposalFailure>>;
+type OutcomeReceiver = oneshot::Receiver<Result<Applied, ProposalFailure>>;
 
 /// A proposal that was queued.
 pub(crate) struct QueuedProposal {
     /// Its outcome.
-    pub(crate) outcome: Outcome,
+    pub(crate) outcome: OutcomeReceiver,
     /// Lets the caller revoke the proposal before it is sent.
     pub(crate) cancel_token: CancelToken,
 }
@@ -93,10 +90,37 @@ struct PendingProposal {
     cancel_token: CancelToken,
     handling: ProposeOptions,
     queued: Instant,
-    _bytes: OwnedSemaphorePermit,
+    /// Counts the body against [`BYTES_KIB_MAX`] until the outcome is sent.
+    queue_share: OwnedSemaphorePermit,
 }
 
-/// A handle to the task.
+impl PendingProposal {
+    /// A proposal that is queued now, and the receiver of its outcome.
+    fn new(
+        body: Bytes,
+        handling: ProposeOptions,
+        queue_share: OwnedSemaphorePermit,
+    ) -> (Self, OutcomeReceiver) {
+        let (reply, outcome) = oneshot::channel();
+        let cancel_token = CancelToken::new();
+        (Self { body, reply, cancel_token, handling, queued: Instant::now(), queue_share }, outcome)
+    }
+
+    /// Tells the caller that the proposal was not appended.
+    fn reject(self, failure: ProposalFailure) {
+        // The caller may have given up.
+        let _ = self.reply.send(Err(failure));
+    }
+}
+
+/// The caller of a proposal that has been handed to openraft.
+struct WaitingCaller {
+    reply: OutcomeSender,
+    handling: ProposeOptions,
+    queue_share: OwnedSemaphorePermit,
+}
+
+/// The leader's queue of proposals: the handle of the task that batches them.
 #[derive(Clone)]
 pub(crate) struct ProposalQueue {
     queues: PriorityLanes<mpsc::Sender<PendingProposal>>,
@@ -112,7 +136,8 @@ impl ProposalQueue {
         self.submit_as(body, ProposeOptions { is_urgent: true, stopwatch: None })
     }
 
-    /// Queues an encoded proposal; its outcome comes through the receiver.
+    /// Queues an encoded proposal in the lane that `handling` selects. Rejects it if the disks are
+    /// too full for it, or if the lane has too many proposals or bytes.
     pub(crate) fn submit_as(
         &self,
         body: Bytes,
@@ -128,23 +153,13 @@ impl ProposalQueue {
             LowDiskWritePolicy::AwaitTransfer => return Err(ProposalFailure::NotLeader),
         }
         let kib = u32::try_from(body.len() / 1024 + 1).unwrap_or(u32::MAX);
-        let permit = Arc::clone(self.bytes.of(&handling))
+        let queue_share = Arc::clone(self.bytes.of(&handling))
             .try_acquire_many_owned(kib)
-            .map_err(|_| ProposalFailure::OVERLOADED)?;
-        let (reply, outcome) = oneshot::channel();
-        let cancel_token = CancelToken::new();
-        let queued = Instant::now();
-        self.queues
-            .of(&handling)
-            .try_send(PendingProposal {
-                body,
-                reply,
-                cancel_token: cancel_token.clone(),
-                handling,
-                queued,
-                _bytes: permit,
-            })
             .map_err(|_full| ProposalFailure::OVERLOADED)?;
+        let lane = self.queues.of(&handling);
+        let (proposal, outcome) = PendingProposal::new(body, handling, queue_share);
+        let cancel_token = proposal.cancel_token.clone();
+        lane.try_send(proposal).map_err(|_full| ProposalFailure::OVERLOADED)?;
         Ok(QueuedProposal { outcome, cancel_token })
     }
 
@@ -163,17 +178,19 @@ pub(crate) struct BatchCounters {
 }
 
 impl BatchCounters {
+    /// Counts one batch with this many entries.
     pub(crate) fn record(&self, entries: usize) {
         self.batches.fetch_add(1, Ordering::Relaxed);
         self.entries.fetch_add(entries as u64, Ordering::Relaxed);
     }
 
-    /// Batches, and entries in them.
+    /// The number of batches so far, and the number of entries in them.
     pub(crate) fn totals(&self) -> (u64, u64) {
         (self.batches.load(Ordering::Relaxed), self.entries.load(Ordering::Relaxed))
     }
 }
 
+/// What the batching task is started with.
 pub(crate) struct BatchingTask {
     pub(crate) node: NodeHandle,
     pub(crate) epoch: u64,
@@ -183,8 +200,9 @@ pub(crate) struct BatchingTask {
 }
 
 impl BatchingTask {
-    /// Starts the task; it ends with the last handle. `write_policy` says which proposals are
-    /// accepted.
+    /// Spawns the batching task and returns its queue. The task ends when the last clone of the
+    /// queue is dropped. `write_policy` says which proposals are accepted while disks are nearly
+    /// full.
     pub(crate) fn start(self, write_policy: watch::Receiver<LowDiskWritePolicy>) -> ProposalQueue {
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
@@ -200,13 +218,12 @@ impl BatchingTask {
             linger: BatchLinger::default(),
             clock: None,
             tick_in_flight: None,
-            settings_sent: None,
+            settings_sent_in_term: None,
         };
         world::spawn_critical("proposals", state.run());
-        let permit = |kib| Arc::new(Semaphore::new(kib));
         let bytes = PriorityLanes {
-            urgent: permit(BYTES_KIB_MAX.urgent),
-            ordinary: permit(BYTES_KIB_MAX.ordinary),
+            urgent: Arc::new(Semaphore::new(BYTES_KIB_MAX.urgent)),
+            ordinary: Arc::new(Semaphore::new(BYTES_KIB_MAX.ordinary)),
         };
         ProposalQueue {
             queues: PriorityLanes { urgent, ordinary },
@@ -228,13 +245,18 @@ struct Batcher {
     linger: BatchLinger,
     /// The size of the last batch that was gathered.
     previous_bytes: usize,
+    /// `None` until this node leads and has applied an entry of its term.
     clock: Option<ReplicatedClock>,
-    tick_in_flight: Option<Outcome>,
+    /// The outcome of the tick, or of the first settings, that this task has proposed by itself.
+    tick_in_flight: Option<OutcomeReceiver>,
     /// The term in which this leader has proposed the settings.
-    settings_sent: Option<u64>,
+    settings_sent_in_term: Option<u64>,
 }
 
 impl Batcher {
+    /// Sends queued proposals in batches, urgent ones first, until the queue is dropped. In
+    /// between, a leader checks periodically whether it has to propose a tick, which is the entry
+    /// that advances the replicated clock and so expires leases.
     async fn run(mut self) {
         let mut next_check = Instant::now() + CLOCK_INTERVAL;
         let mut leadership = self.task.node.leadership.clone();
@@ -248,52 +270,57 @@ impl Batcher {
             };
             tokio::select! {
                 biased;
-                Some(first) = self.waiting.urgent.recv() => self.batch(first).await,
+                Some(first) = self.waiting.urgent.recv() => self.propose_batch(first).await,
                 first = self.waiting.ordinary.recv() => {
                     let Some(first) = first else { return };
-                    self.batch(first).await;
+                    self.propose_batch(first).await;
                 }
-                applied = tick_done => {
+                was_applied = tick_done => {
                     self.tick_in_flight = None;
                     // One tick may not expire everything that is due. A failed tick is not repeated
                     // at once: if openraft has stopped, every one fails.
-                    if applied {
-                        self.check().await;
+                    if was_applied {
+                        self.tick_if_due().await;
                     } else {
-                        self.settings_sent = None;
+                        self.settings_sent_in_term = None;
                     }
                 }
                 Ok(()) = leadership.changed(), if !leads => {}
                 () = world::sleep_until(next_check), if leads => {
                     next_check = world::aligned(Instant::now() + CLOCK_INTERVAL, world::ALIGNMENT);
-                    self.check().await;
+                    self.tick_if_due().await;
                 }
             }
         }
     }
 
-    /// Forms a batch of all waiting proposals and sends it.
-    async fn batch(&mut self, first: PendingProposal) {
+    /// Waits until another batch may be in flight, then proposes `first` together with the
+    /// proposals that are waiting. Settings changes that must be merged with the current settings
+    /// are taken out of the batch, and proposed one by one after it.
+    async fn propose_batch(&mut self, first: PendingProposal) {
         let permit = self.window.admit_after_earlier(GATHERING_MAX, self.previous_bytes).await;
-        let may_wait = |one: &PendingProposal| one.handling.may_linger(&one.body);
+        let may_wait = |proposal: &PendingProposal| proposal.handling.may_linger(&proposal.body);
         let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
         self.task.node.buggify.pause(CrashPoint::BeforeBatch).await;
-        let mut batch = self.gather(batch);
+        let mut batch = self.fill_batch(batch);
         let store = &self.task.node.store;
-        let changes: Vec<_> =
-            batch.extract_if(.., |it| settings_change::needs_merge(store, &it.body)).collect();
+        let settings_changes: Vec<_> = batch
+            .extract_if(.., |proposal| settings_change::needs_merge(store, &proposal.body))
+            .collect();
         self.propose(batch, permit).await;
-        for change in changes {
+        for change in settings_changes {
             // With nothing in flight, the store has the settings that the change will meet.
-            let all = self.window.hold().await;
-            if let Some(change) = self.merged(change).await {
-                self.propose(vec![change], all).await;
+            let whole_window = self.window.hold().await;
+            if let Some(change) = self.merge_settings(change).await {
+                self.propose(vec![change], whole_window).await;
             }
         }
     }
 
-    /// Merges a change with the present settings; refuses it if this node may not propose.
-    async fn merged(&mut self, mut change: PendingProposal) -> Option<PendingProposal> {
+    /// Turns a change of single settings into a proposal that replaces all settings, by merging it
+    /// with the current ones. If this node cannot propose, the change is rejected and `None` is
+    /// returned.
+    async fn merge_settings(&mut self, mut change: PendingProposal) -> Option<PendingProposal> {
         let merged = self.ready_to_stamp().await.then(|| {
             self.task.node.store.read(|store| {
                 let is_new = store.sequence() == 0;
@@ -302,41 +329,43 @@ impl Batcher {
             })
         });
         let Some(body) = merged.flatten() else {
-            let _ = change.reply.send(Err(ProposalFailure::NotLeader));
+            change.reject(ProposalFailure::NotLeader);
             return None;
         };
         change.body = body;
         Some(change)
     }
 
-    /// Sends the proposals of `batch` that may be appended, and refuses the others.
+    /// Hands `batch` to openraft; it counts as in flight while `permit` lives. All proposals are
+    /// rejected if this node does not lead, and client writes are rejected if this site does not
+    /// accept writes. Proposals whose callers have given up are left out.
     async fn propose(&mut self, mut batch: Vec<PendingProposal>, permit: OwnedSemaphorePermit) {
         if !self.ready_to_stamp().await {
-            for waiting in batch {
-                let _ = waiting.reply.send(Err(ProposalFailure::NotLeader));
-            }
-            return;
+            return batch
+                .into_iter()
+                .for_each(|proposal| proposal.reject(ProposalFailure::NotLeader));
         }
         let open_epoch = self.open_epoch();
         if open_epoch.is_none() {
-            for refused in batch.extract_if(.., |waiting| !passes_closed_gate(&waiting.body)) {
-                let _ = refused.reply.send(Err(ProposalFailure::SiteClosed));
+            for write in batch.extract_if(.., |proposal| !passes_closed_gate(&proposal.body)) {
+                write.reject(ProposalFailure::SiteClosed);
             }
         }
-        batch.retain(|waiting| waiting.cancel_token.claim());
+        batch.retain(|proposal| proposal.cancel_token.claim());
         if batch.is_empty() {
             return;
         }
-        // The first write may arrive before `Self::check` has proposed the settings.
-        if let Some(settings) = self.first_settings()
-            && let Some((settings, _outcome)) = internal_proposal(settings).await
+        // The first write of a new cluster may arrive before its settings have been proposed.
+        if let Some(command) = self.take_first_settings()
+            && let Some((settings, _outcome)) = internal_proposal(command).await
         {
             batch.insert(0, settings);
         }
-        self.send(batch, permit, open_epoch);
+        self.stamp_and_send(batch, permit, open_epoch);
     }
 
-    /// The epoch of the site, if the write gate is open.
+    /// The epoch of this site if it accepts writes. `None` if its write gate is closed, as on a
+    /// standby site.
     fn open_epoch(&self) -> Option<u64> {
         let BatchingTask { gate, node: NodeHandle { store, buggify, .. }, .. } = &self.task;
         let site = store.site();
@@ -345,12 +374,14 @@ impl Batcher {
         is_open.then_some(site.chain.epoch)
     }
 
-    /// Fills a batch from the lanes.
-    fn gather(&mut self, mut batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
+    /// Adds waiting proposals to `batch`: urgent ones up to half of the limits of a batch, then
+    /// ordinary ones up to the full limits. Also records for how long the ordinary ones have
+    /// waited.
+    fn fill_batch(&mut self, mut batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
         let PriorityLanes { urgent, ordinary } = &mut self.waiting;
-        let first_bytes: usize = batch.iter().map(|first| first.body.len()).sum();
-        let mut fill = |lane: &mut mpsc::Receiver<PendingProposal>, mut bytes, parts| {
-            while batch.len() < BATCH_ENTRIES_MAX / parts && bytes < BATCH_BYTES_MAX / parts {
+        let first_bytes: usize = batch.iter().map(|proposal| proposal.body.len()).sum();
+        let mut fill_from = |lane: &mut mpsc::Receiver<PendingProposal>, mut bytes, divisor| {
+            while batch.len() < BATCH_ENTRIES_MAX / divisor && bytes < BATCH_BYTES_MAX / divisor {
                 let Ok(next) = lane.try_recv() else { break };
                 bytes += next.body.len();
                 batch.push(next);
@@ -358,79 +389,87 @@ impl Batcher {
             bytes
         };
         // The first proposals do not count yet: a large one must not keep urgent ones out.
-        let urgent_bytes = fill(urgent, 0, 2);
-        self.previous_bytes = fill(ordinary, urgent_bytes + first_bytes, 1);
-        if let Some(newest) = batch.iter().rfind(|waiting| !waiting.handling.is_urgent) {
+        let urgent_bytes = fill_from(urgent, 0, 2);
+        self.previous_bytes = fill_from(ordinary, urgent_bytes + first_bytes, 1);
+        if let Some(newest) = batch.iter().rfind(|proposal| !proposal.handling.is_urgent) {
             self.delay.note(newest.queued, ordinary.is_empty());
         }
         batch
     }
 
-    /// The settings, if this cluster has none yet: they are its first entry.
-    fn first_settings(&mut self) -> Option<Command> {
+    /// The command that stores the initial settings, which must be the first entry of a new
+    /// cluster. It is returned once in each term, and only while the store is empty.
+    fn take_first_settings(&mut self) -> Option<Command> {
         let term = self.clock.as_ref()?.term();
-        let is_new = self.task.node.store.read(|store| store.sequence() == 0);
-        (is_new && self.settings_sent.replace(term) != Some(term))
-            .then(|| Command::Configure(self.task.first_settings.clone()))
+        let is_new_cluster = self.task.node.store.read(|store| store.sequence() == 0);
+        if !is_new_cluster || self.settings_sent_in_term == Some(term) {
+            return None;
+        }
+        self.settings_sent_in_term = Some(term);
+        Some(Command::Configure(self.task.first_settings.clone()))
     }
 
-    fn send(
-        &mut self,
+    /// Stamps each proposal with the replicated clock, and spawns the task that appends the batch
+    /// and responds to its callers. `open_epoch` is the site's epoch if it accepts writes.
+    fn stamp_and_send(
+        &self,
         batch: Vec<PendingProposal>,
         permit: OwnedSemaphorePermit,
         open_epoch: Option<u64>,
     ) {
-        let Some(stamp) = self.stamp() else { return };
-        let epoch = self.task.epoch;
+        let BatchingTask { node, epoch, gate, counters, .. } = &self.task;
+        let clock = self.clock.as_ref().expect("a leader that is ready to stamp has a clock");
+        let stamp = ClockStamp { term: clock.term(), time_ms: clock.time_ms() };
         // Not made monotone: one wrong time would then replace all later ones.
         let wall_ms = world::wall_clock_ms();
-        let (envelopes, replies): (Vec<_>, Vec<_>) = batch
+        let (envelopes, callers): (Vec<_>, Vec<_>) = batch
             .into_iter()
-            .map(|waiting| {
-                let bytes = Envelope::stamp_bytes(epoch, stamp, wall_ms, &waiting.body);
-                waiting.handling.lap(WriteStage::Queue);
-                (EncodedCommand(bytes), (waiting.reply, waiting.handling, waiting._bytes))
+            .map(|PendingProposal { body, reply, handling, queue_share, .. }| {
+                let envelope = Envelope::stamp_bytes(*epoch, stamp, wall_ms, &body);
+                handling.lap(WriteStage::Queue);
+                (EncodedCommand(envelope), WaitingCaller { reply, handling, queue_share })
             })
             .unzip();
-        self.task.counters.record(envelopes.len());
-        let gate = open_epoch.map(|epoch| (self.task.gate.clone(), epoch));
-        let damage = self.task.node.store.damage().clone();
-        let acknowledger =
-            PendingBatchAcks::new(gate, stamp.term, damage, self.task.node.buggify.clone());
-        let writing = write(self.task.node.raft.clone(), envelopes, replies, permit, acknowledger);
+        counters.record(envelopes.len());
+        let gate = open_epoch.map(|epoch| OpenGate { gate: gate.clone(), epoch });
+        let damage = node.store.damage().clone();
+        let acknowledger = PendingBatchAcks::new(gate, stamp.term, damage, node.buggify.clone());
+        let writing = write(node.raft.clone(), envelopes, callers, permit, acknowledger);
         world::spawn_critical_job("proposals", writing);
     }
 
-    /// Reads the clock, and proposes a tick if something is due.
-    async fn check(&mut self) {
-        if !self.read_clock() || self.tick_in_flight.is_some() {
+    /// Advances the leader's clock. Proposes a tick if something in the store has expired, or if
+    /// leases exist and the store's clock is [`CLOCK_LAG_MAX`] behind. In a new cluster it proposes
+    /// the initial settings instead.
+    async fn tick_if_due(&mut self) {
+        if !self.advance_clock() || self.tick_in_flight.is_some() {
             return;
         }
         let Some(clock) = &self.clock else { return };
         let time_ms = clock.time_ms();
-        let due = self.task.node.store.read(|store| {
-            let due = store.next_deadline_ms().is_some_and(|deadline| deadline <= time_ms);
-            let behind = Duration::from_millis(time_ms.saturating_sub(store.clock_ms()));
-            let lagging = store.lease_count() > 0 && behind >= CLOCK_LAG_MAX;
-            due || lagging
+        let is_tick_due = self.task.node.store.read(|store| {
+            let has_expiry = store.next_deadline_ms().is_some_and(|deadline| deadline <= time_ms);
+            let clock_lag = Duration::from_millis(time_ms.saturating_sub(store.clock_ms()));
+            has_expiry || (store.lease_count() > 0 && clock_lag >= CLOCK_LAG_MAX)
         });
-        let command = match self.first_settings() {
+        let command = match self.take_first_settings() {
             Some(settings) => settings,
-            None if due && self.open_epoch().is_some() => Command::Tick,
+            None if is_tick_due && self.open_epoch().is_some() => Command::Tick,
             None => return,
         };
-        let Some((waiting, outcome)) = internal_proposal(command).await else { return };
+        let Some((proposal, outcome)) = internal_proposal(command).await else { return };
         self.tick_in_flight = Some(outcome);
-        self.batch(waiting).await;
+        self.propose_batch(proposal).await;
     }
 
-    /// Waits until this leader has applied an entry of its own term, which the clock requires;
-    /// `false` if this node does not lead, has no quorum, or cannot trust its store.
+    /// Waits until this leader can stamp entries with the replicated clock, for which it must have
+    /// applied an entry of its own term. Returns `false` if this node does not lead, cannot trust
+    /// its store, or has not applied such an entry within one leader lease.
     async fn ready_to_stamp(&mut self) -> bool {
         let mut applied = self.task.node.store.applied_index();
         let give_up = Instant::now() + self.task.node.peers.timeouts().lease();
         loop {
-            if self.read_clock() {
+            if self.advance_clock() {
                 return true;
             }
             let leadership = *self.task.node.leadership.borrow_and_update();
@@ -445,111 +484,98 @@ impl Batcher {
         }
     }
 
-    /// Advances the clock to now; `false` if this node does not lead or may not stamp yet.
-    fn read_clock(&mut self) -> bool {
-        let leadership = *self.task.node.leadership.borrow();
+    /// Advances this leader's reading of the replicated clock to now. In a new term the reading
+    /// starts from the store's clock. Returns `false` if this node may not stamp entries: it does
+    /// not lead, cannot trust its store, or has not applied an entry of its term yet.
+    fn advance_clock(&mut self) -> bool {
+        let NodeHandle { store, raft, peers, leadership, buggify, .. } = &self.task.node;
+        let leadership = *leadership.borrow();
         // Like an outage, the time in which nothing is proposed lets no lease expire.
-        if !leadership.leads || !self.task.node.store.is_trusted() {
+        if !leadership.leads || !store.is_trusted() {
             self.clock = None;
             return false;
         }
-        if self.task.node.store.applied_term() != leadership.term {
+        if store.applied_term() != leadership.term {
             return false;
         }
         let now = Instant::now();
-        let is_open = self.open_epoch().is_some();
-        if !self.task.node.store.site().is_primary() {
-            // The primary's entries move the store's clock; this one starts there when the site
-            // opens.
+        let is_site_open = self.open_epoch().is_some();
+        if !store.site().is_primary() {
+            // On a standby site, the primary's entries move the store's clock.
             self.clock = None;
         }
         let clock = match &mut self.clock {
             Some(clock) if clock.term() == leadership.term => clock,
-            clock => {
-                let mut base_ms = self.task.node.store.read(|store| store.clock_ms());
-                planted!(
-                    self.task.node.buggify,
-                    LeaseOnLocalClock,
-                    base_ms = base_ms.max(world::wall_clock_ms())
-                );
+            outdated => {
+                let mut base_ms = store.read(|store| store.clock_ms());
+                planted!(buggify, LeaseOnLocalClock, base_ms = base_ms.max(world::wall_clock_ms()));
                 debug!(term = leadership.term, base_ms, "this leader takes over the clock");
-                clock.insert(ReplicatedClock::take_over(leadership.term, base_ms, now))
+                outdated.insert(ReplicatedClock::take_over(leadership.term, base_ms, now))
             }
         };
-        let acked = self.task.node.raft.data_metrics().borrow_watched().last_quorum_acked;
-        let acked = if leadership.alone { Some(now) } else { acked.map(|at| at.0) };
+        let quorum_acked = raft.data_metrics().borrow_watched().last_quorum_acked;
+        let quorum_acked = if leadership.alone { Some(now) } else { quorum_acked.map(|at| at.0) };
         // The clock stands still while keep-alives are refused, so that no lease expires meanwhile.
-        let takes_renewals = is_open
+        let accepts_keep_alives = is_site_open
             && matches!(
                 *self.write_policy.borrow(),
                 LowDiskWritePolicy::All | LowDiskWritePolicy::FreeingOnly
             );
-        if let Some(acked) = acked.filter(|_acked| takes_renewals) {
-            clock.observe(now, acked, self.task.node.peers.timeouts().lease());
+        if accepts_keep_alives && let Some(quorum_acked) = quorum_acked {
+            clock.observe(now, quorum_acked, peers.timeouts().lease());
         }
         true
     }
-
-    fn stamp(&self) -> Option<ClockStamp> {
-        let clock = self.clock.as_ref()?;
-        Some(ClockStamp { term: clock.term(), time_ms: clock.time_ms() })
-    }
 }
 
-/// A proposal of this task itself, and the receiver of its outcome.
-async fn internal_proposal(command: Command) -> Option<(PendingProposal, Outcome)> {
+/// A proposal of the batching task itself, and the receiver of its outcome; `None` if `command`
+/// cannot be encoded.
+async fn internal_proposal(command: Command) -> Option<(PendingProposal, OutcomeReceiver)> {
     let body = Proposal::by_system(command).to_bytes().ok()?;
-    let (reply, outcome) = oneshot::channel();
-    let permit = Arc::new(Semaphore::new(1)).acquire_owned().await;
-    let permit = permit.expect("the semaphore is never closed");
-    let (handling, queued) = (ProposeOptions::default(), Instant::now());
-    Some((
-        PendingProposal {
-            body,
-            reply,
-            cancel_token: CancelToken::new(),
-            handling,
-            queued,
-            _bytes: permit,
-        },
-        outcome,
-    ))
+    // It does not pass through the queue, so its share is taken from a semaphore of its own.
+    let queue_share = Arc::new(Semaphore::new(1)).acquire_owned().await;
+    let queue_share = queue_share.expect("the semaphore is never closed");
+    Some(PendingProposal::new(body, ProposeOptions::default(), queue_share))
 }
 
-/// Writes one batch and hands out its outcomes.
+/// Appends one batch through openraft, and gives each outcome to the caller at the same position.
+/// If openraft stops, the remaining callers are told that their outcome is unknown.
 async fn write(
     raft: RaftHandle,
     envelopes: Vec<EncodedCommand>,
-    replies: Vec<(OutcomeSender, ProposeOptions, OwnedSemaphorePermit)>,
-    permit: OwnedSemaphorePermit,
+    callers: Vec<WaitingCaller>,
+    window_permit: OwnedSemaphorePermit,
     mut acknowledger: PendingBatchAcks,
 ) {
-    let mut replies = replies.into_iter();
+    assert_eq!(envelopes.len(), callers.len(), "each entry has one caller");
+    let mut callers = callers.into_iter();
     match raft.client_write_many(envelopes, WriteOption::default()).await {
         Ok(mut outcomes) => loop {
             let outcome = match outcomes.try_next().await {
-                Ok(Some(Ok(written))) => Ok(written),
-                Ok(Some(Err(ClientWriteError::ForwardToLeader(_)))) => {
-                    Err(ProposalFailure::NotLeader)
-                }
-                Ok(Some(Err(_discarded))) => Err(ProposalFailure::Unknown),
+                Ok(Some(outcome)) => outcome.map_err(|error| match error {
+                    ClientWriteError::ForwardToLeader(_) => ProposalFailure::NotLeader,
+                    _discarded => ProposalFailure::Unknown,
+                }),
                 Ok(None) => break,
                 Err(fatal) => {
                     warn!(error = %fatal, "consensus has stopped");
                     break;
                 }
             };
-            let Some((reply, handling, permit)) = replies.next() else { break };
+            let Some(WaitingCaller { reply, handling, queue_share }) = callers.next() else {
+                break;
+            };
             if let (Some(stopwatch), Ok(written)) = (handling.stopwatch, &outcome) {
                 stopwatch.applied(written.log_id.index);
             }
-            acknowledger.offer(reply, outcome.map(|written| written.response), permit);
+            acknowledger.offer(reply, outcome.map(|written| written.response), queue_share);
         },
         Err(fatal) => warn!(error = %fatal, "consensus has stopped"),
     }
-    for (reply, ..) in replies {
-        let _ = reply.send(Err(ProposalFailure::Unknown));
+    for caller in callers {
+        let _ = caller.reply.send(Err(ProposalFailure::Unknown));
     }
-    drop(permit);
+    // The next batch need not wait for the outcomes that the write gate holds back.
+    drop(window_permit);
     acknowledger.finish().await;
 }

@@ -22,16 +22,17 @@ impl CancelToken {
         Self(Arc::new(AtomicU8::new(WAITING)))
     }
 
-    /// Claims the proposal for sending; `false` if its caller gave up before.
+    /// Claims the proposal for sending. Returns `false` if its caller has given up already.
     pub(crate) fn claim(&self) -> bool {
         self.decide(CLAIMED)
     }
 
-    /// Gives the proposal up; `false` if it may have been sent.
+    /// Withdraws the proposal. Returns `false` if it was claimed first, and so may have been sent.
     pub(crate) fn revoke(&self) -> bool {
         self.decide(REVOKED)
     }
 
+    /// Moves the token from waiting to `decision`. Returns `false` if it was decided already.
     fn decide(&self, decision: u8) -> bool {
         self.0.compare_exchange(WAITING, decision, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }

@@ -66,43 +66,57 @@ pub(crate) struct FormatUpgradeStatus(Arc<Mutex<FormatUpgradeState>>);
 #[derive(Debug, Default)]
 struct FormatUpgradeState {
     /// `None` on a node that does not lead.
-    held_up: Option<(Instant, BlockedFormatUpgrade)>,
+    blocked: Option<BlockedFormatUpgrade>,
+    blocked_since: Option<Instant>,
     other_site: OtherSiteFormat,
 }
 
 impl FormatUpgradeStatus {
+    /// What keeps the newest format from coming into force, and for how long it has. `None` if
+    /// nothing does, or this node does not lead.
     pub(crate) fn held_up(&self) -> Option<BlockedFormatUpgrade> {
         let state = self.0.lock();
-        let (since, held) = state.held_up.as_ref()?;
-        Some(BlockedFormatUpgrade { since: since.elapsed(), ..held.clone() })
+        Some(BlockedFormatUpgrade {
+            since: state.blocked_since?.elapsed(),
+            ..state.blocked.clone()?
+        })
     }
 
+    /// Records which formats the standby site has been found to support.
     pub(crate) fn note_other_site(&self, format: OtherSiteFormat) {
         self.0.lock().other_site = format;
     }
 
-    fn set(&self, held: Option<BlockedFormatUpgrade>) {
+    /// Records what blocks the upgrade now, keeping the time at which it was first blocked.
+    fn set(&self, blocked: Option<BlockedFormatUpgrade>) {
         let mut state = self.0.lock();
-        let since = state.held_up.as_ref().map_or_else(Instant::now, |(since, _held)| *since);
-        // The other site is looked up only while nothing else holds the format up.
-        if held.as_ref().is_none_or(|held| !held.by.is_empty()) {
+        let since = state.blocked_since.unwrap_or_else(Instant::now);
+        // The other site is looked up only while no member blocks the upgrade.
+        if blocked.as_ref().is_none_or(|blocked| !blocked.by.is_empty()) {
             state.other_site = OtherSiteFormat::Unchecked;
         }
-        state.held_up = held.map(|held| (since, held));
+        state.blocked_since = blocked.is_some().then_some(since);
+        state.blocked = blocked;
     }
 }
 
-/// The newest format up to `newest` that all members support, or `present` if one does not respond;
-/// and the members that do not support `newest`.
-pub(crate) fn format_of_members(peers: &Peers, newest: u64, present: u64) -> (u64, BTreeSet<u64>) {
-    let peer_versions = peers.links.peer_versions().all();
+/// A format that may be put in force, and the members that keep it below the newest one.
+pub(crate) struct CommonFormat {
+    pub(crate) format: u64,
+    blocked_by: BTreeSet<u64>,
+}
+
+/// The highest format up to `newest` that all other members support. A member that does not respond
+/// counts as supporting only `present`, the format in force.
+pub(crate) fn format_of_members(peers: &Peers, newest: u64, present: u64) -> CommonFormat {
+    let announced = peers.links.peer_versions().all();
     let membership = peers.membership.borrow();
-    let others = membership.records().map(|(id, _record)| *id);
-    let versions = others.filter(|id| *id != peers.node_id).map(|id| {
-        let is_heard = peers.links.is_healthy(id);
-        (id, peer_versions.get(&id).copied().filter(|_versions| is_heard))
+    let members = membership.records().map(|(id, _record)| *id);
+    let others = members.filter(|id| *id != peers.node_id).map(|id| {
+        let responds = peers.links.is_healthy(id);
+        (id, announced.get(&id).copied().filter(|_versions| responds))
     });
-    common_format(newest, present, versions)
+    common_format(newest, present, others)
 }
 
 pub(crate) struct FormatUpgradeTask {
@@ -114,24 +128,22 @@ pub(crate) struct FormatUpgradeTask {
 }
 
 impl FormatUpgradeTask {
-    /// Runs for as long as the node does: a standby gets the format of its primary, which may be an
-    /// older one, and has to raise it if it takes over.
+    /// While this node leads the primary site and supports a newer format than the one in force,
+    /// checks once a second whether the format can be raised, and proposes that. It runs for as
+    /// long as the node does: a standby gets the format of its primary, which may be an older one,
+    /// and has to raise it if it takes over.
     pub(crate) async fn run(self) {
         let mut warned_at = Instant::now();
         let mut applied = self.node.store.position();
         let mut changes = ClusterChanges::of(&self.node);
         loop {
+            // A new cluster raises its format immediately after its first entry.
             if self.present() > 0 {
                 world::sleep_aligned(INTERVAL).await;
             } else if applied.changed().await.is_err() {
                 return;
             }
-            let leadership = *self.node.leadership.borrow();
-            // The active format is known for certain once an entry of this term is applied.
-            let knows = self.node.store.applied_term() == leadership.term && self.present() > 0;
-            let may_raise =
-                self.present() < self.own.formats.1 && self.node.store.site().is_primary();
-            if !leadership.leads || !knows || !may_raise {
+            if !self.may_raise() {
                 self.record.set(None);
                 if self.present() > 0 {
                     changes.next().await;
@@ -139,16 +151,23 @@ impl FormatUpgradeTask {
                 warned_at = Instant::now();
                 continue;
             }
-            let (newest, held) = self.check();
-            if warned_at.elapsed() >= WARNING_INTERVAL && !held.by.is_empty() {
-                warned_at = Instant::now();
-                self.warn(&held.by);
-            }
-            self.record.set(Some(held).filter(|_held| newest < self.own.formats.1));
-            if newest > self.present() {
-                self.raise(newest).await;
-            }
+            self.raise_as_far_as_possible(&mut warned_at).await;
         }
+    }
+
+    /// Whether this node leads the primary site, and supports a newer format than the one in force.
+    fn may_raise(&self) -> bool {
+        let leadership = *self.node.leadership.borrow();
+        // The format in force is known for certain once an entry of this term is applied.
+        let is_known = self.node.store.applied_term() == leadership.term && self.present() > 0;
+        let has_newer = self.present() < self.newest();
+        leadership.leads && is_known && has_newer && self.node.store.site().is_primary()
+    }
+
+    /// The newest format that this node supports.
+    fn newest(&self) -> u64 {
+        let (_oldest, newest) = self.own.formats;
+        newest
     }
 
     /// The format in force; 0 while the store is empty.
@@ -156,6 +175,7 @@ impl FormatUpgradeTask {
         self.node.store.format().now()
     }
 
+    /// Proposes the entry that puts `format` in force, and logs its outcome.
     async fn raise(&self, format: u64) {
         let from = self.present();
         let proposal = Proposal::by_system(Command::RaiseFormat { format });
@@ -170,29 +190,53 @@ impl FormatUpgradeTask {
         }
     }
 
-    /// The format that may be put in force, and what keeps it below the newest one.
-    fn check(&self) -> (u64, BlockedFormatUpgrade) {
-        let (format, present) = (self.own.formats.1, self.present());
-        let (mut of_members, mut by) = format_of_members(&self.node.peers, format, present);
-        planted!(self.node.buggify, RaiseFormatEarly, (of_members, by) = (format, BTreeSet::new()));
-        for (voter, memory) in self.memory_of_voters() {
-            if let Some(limit) = memory.format_limit(present) {
-                of_members = of_members.min(limit);
-                by.insert(voter);
-            }
-        }
+    /// Raises the format to the highest one that the members and the standby site allow, and
+    /// records what keeps it below the newest. Warns of members that block it, if `warned_at` is
+    /// [`WARNING_INTERVAL`] ago.
+    async fn raise_as_far_as_possible(&self, warned_at: &mut Instant) {
+        let newest = self.newest();
+        let CommonFormat { format: members_limit, blocked_by: by } = self.allowed_by_members();
         let other_site = self.may_have_standby().then(|| self.record.0.lock().other_site.clone());
-        let limit = match other_site {
-            None | Some(OtherSiteFormat::Absent) => format,
+        let site_limit = match other_site {
+            None | Some(OtherSiteFormat::Absent) => newest,
             Some(OtherSiteFormat::Supports(limit)) => limit,
-            Some(OtherSiteFormat::Unchecked | OtherSiteFormat::Unknown(_)) => present,
+            Some(OtherSiteFormat::Unchecked | OtherSiteFormat::Unknown(_)) => self.present(),
         };
-        let other_site = other_site.filter(|_known| limit < format && by.is_empty());
-        let held = BlockedFormatUpgrade { format, since: Duration::ZERO, by, other_site };
-        (of_members.min(limit), held)
+        if warned_at.elapsed() >= WARNING_INTERVAL && !by.is_empty() {
+            *warned_at = Instant::now();
+            self.warn(&by);
+        }
+        let allowed = members_limit.min(site_limit);
+        assert!(allowed <= newest, "a leader proposes no format that it cannot apply");
+        let other_site = other_site.filter(|_format| site_limit < newest && by.is_empty());
+        let blocked =
+            BlockedFormatUpgrade { format: newest, since: Duration::ZERO, by, other_site };
+        self.record.set((allowed < newest).then_some(blocked));
+        if allowed > self.present() {
+            self.raise(allowed).await;
+        }
     }
 
-    /// Whether each voter could take writes under the memory limit that comes with cold values.
+    /// The highest format that every member supports, and for which every voter has the memory.
+    fn allowed_by_members(&self) -> CommonFormat {
+        let present = self.present();
+        let mut common = format_of_members(&self.node.peers, self.newest(), present);
+        planted!(
+            self.node.buggify,
+            RaiseFormatEarly,
+            common = CommonFormat { format: self.newest(), blocked_by: BTreeSet::new() }
+        );
+        for (voter, memory) in self.memory_of_voters() {
+            if let Some(limit) = memory.format_limit(present) {
+                common.format = common.format.min(limit);
+                common.blocked_by.insert(voter);
+            }
+        }
+        common
+    }
+
+    /// For each voter, whether the store fits into the memory limit that comes with
+    /// [`COLD_FORMAT`], the format that moves values to files. Empty once that format is in force.
     fn memory_of_voters(&self) -> Vec<(u64, VoterMemory)> {
         if self.present() >= COLD_FORMAT {
             return Vec::new();
@@ -211,6 +255,8 @@ impl FormatUpgradeTask {
         memory.collect()
     }
 
+    /// Whether a standby site may be following this cluster through the archive: the format
+    /// supports sites, and the cluster has been archived or a voter may have an archive configured.
     fn may_have_standby(&self) -> bool {
         let voters = (self.voter_options)();
         // A voter whose options are not known yet may have an archive.
@@ -221,12 +267,15 @@ impl FormatUpgradeTask {
         self.present() >= SITE_FORMAT && (has_archive || self.node.store.site().chain.id != 0)
     }
 
+    /// Logs the names of the members that keep a newer format from coming into force.
     fn warn(&self, held_up_by: &BTreeSet<u64>) {
         let membership = self.node.peers.membership.borrow();
-        let name = |id: &u64| membership.record(*id).map_or_else(String::new, |r| r.name.clone());
+        let name = |id: &u64| {
+            membership.record(*id).map_or_else(String::new, |record| record.name.clone())
+        };
         let names: Vec<String> = held_up_by.iter().map(name).collect();
         warn!(
-            newest = self.own.formats.1,
+            newest = self.newest(),
             in_force = self.present(),
             held_up_by = names.join(", "),
             "a newer format cannot come into force: start these members with the version that \
@@ -245,7 +294,8 @@ enum VoterMemory {
 }
 
 impl VoterMemory {
-    /// The newest format that the voter allows, if it limits the format.
+    /// The highest format that a voter with this memory allows; `None` for no limit. `present` is
+    /// the format in force.
     const fn format_limit(self, present: u64) -> Option<u64> {
         match self {
             Self::Enough => None,
@@ -257,23 +307,22 @@ impl VoterMemory {
     }
 }
 
-/// The newest format up to `newest` that all `others` support, or `present` if one has not
-/// announced any; and the members that do not support `newest`.
+/// The highest format up to `newest` that all `others` support. A member whose versions are unknown
+/// counts as supporting only `present`.
 fn common_format(
     newest: u64,
     present: u64,
     others: impl Iterator<Item = (u64, Option<PeerVersions>)>,
-) -> (u64, BTreeSet<u64>) {
-    let mut common = newest;
-    let mut held_up_by = BTreeSet::new();
+) -> CommonFormat {
+    let mut common = CommonFormat { format: newest, blocked_by: BTreeSet::new() };
     for (id, versions) in others {
-        let theirs = versions.map_or(present, |versions| versions.formats.1);
-        if theirs < newest {
-            held_up_by.insert(id);
+        let their_newest = versions.map_or(present, |versions| versions.formats.1);
+        if their_newest < newest {
+            common.blocked_by.insert(id);
         }
-        common = common.min(theirs);
+        common.format = common.format.min(their_newest);
     }
-    (common, held_up_by)
+    common
 }
 
 #[cfg(test)]
@@ -284,8 +333,8 @@ mod tests {
     fn a_format_is_common_once_every_member_has_announced_it() {
         let knows = |newest| Some(PeerVersions { protocol: 1, formats: (1, newest) });
         let common = |others: &[(u64, Option<PeerVersions>)]| {
-            let (common, by) = common_format(3, 1, others.iter().copied());
-            (common, by.into_iter().collect::<Vec<_>>())
+            let common = common_format(3, 1, others.iter().copied());
+            (common.format, common.blocked_by.into_iter().collect::<Vec<_>>())
         };
         assert_eq!(common(&[(2, knows(2)), (3, knows(3))]), (2, vec![2]));
         assert_eq!(common(&[(2, knows(3)), (3, None)]), (1, vec![3]));

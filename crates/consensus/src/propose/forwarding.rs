@@ -29,7 +29,8 @@ use crate::{
     node_handle::NodeHandle,
     planted_bugs,
     propose::{
-        batcher::{OutcomeSender, QueuedProposal},
+        acknowledger::OutcomeSender,
+        batcher::QueuedProposal,
         cancellation::CancelToken,
         priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
         settings_change,
@@ -49,6 +50,7 @@ const BATCH_BYTES_MAX: usize = 1024 * 1024;
 /// Batches of a lane in flight to the present leader on a fast network.
 const BATCHES_USUAL: u32 = 2;
 
+/// A proposal that waits to be sent to the leader.
 struct PendingForward {
     body: Bytes,
     reply: OutcomeSender,
@@ -57,7 +59,7 @@ struct PendingForward {
     queued: Instant,
 }
 
-/// A handle to the task.
+/// A follower's queue of proposals: the handle of the task that forwards them.
 #[derive(Clone)]
 pub(crate) struct ProposalForwarder {
     queues: PriorityLanes<mpsc::Sender<PendingForward>>,
@@ -69,20 +71,23 @@ pub(crate) struct ForwardingTask {
 }
 
 impl ProposalForwarder {
-    /// Starts the task; it ends with the last handle.
+    /// Spawns the task that forwards the urgent and the ordinary lane, and returns its queue. The
+    /// task ends when the last clone of the queue is dropped.
     pub(crate) fn start(task: ForwardingTask) -> Self {
-        let (task, delay) = (Arc::new(task), QueueDelay::new());
+        let task = Arc::new(task);
+        let delay = QueueDelay::new();
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
         let lanes = join(
-            Arc::clone(&task).gather(urgent_waiting, None),
-            task.gather(waiting, Some(delay.clone())),
+            Arc::clone(&task).forward_lane(urgent_waiting, None),
+            task.forward_lane(waiting, Some(delay.clone())),
         );
         world::spawn_critical("forwarding", lanes.map(drop));
         Self { queues: PriorityLanes { urgent, ordinary }, delay }
     }
 
-    /// Queues an encoded proposal; its outcome comes through the receiver.
+    /// Queues an encoded proposal for the leader, in the lane that `handling` selects. Rejects it
+    /// if that lane is full.
     pub(crate) fn submit(
         &self,
         body: Bytes,
@@ -105,35 +110,40 @@ impl ProposalForwarder {
 }
 
 impl ForwardingTask {
-    async fn gather(
+    /// Collects the proposals of one lane into batches, and spawns a task that sends each batch to
+    /// the leader. Runs until the lane is closed. If `delay` is given, the queueing delay is
+    /// recorded there.
+    async fn forward_lane(
         self: Arc<Self>,
-        mut waiting: mpsc::Receiver<PendingForward>,
+        mut lane: mpsc::Receiver<PendingForward>,
         delay: Option<QueueDelay>,
     ) {
         let window = BatchWindow::new(BATCHES_USUAL, self.node.peers.links.quorum_timeouts.clone());
-        let (mut linger, mut previous_bytes) = (BatchLinger::default(), 0);
-        while let Some(first) = waiting.recv().await {
+        let mut linger = BatchLinger::default();
+        let mut previous_bytes = 0;
+        while let Some(first) = lane.recv().await {
             let permit = window.admit(previous_bytes).await;
-            let may_wait = |one: &PendingForward| one.handling.may_linger(&one.body);
-            let mut batch = linger.start(first, &mut waiting, may_wait).await;
-            let mut bytes: usize = batch.iter().map(|first| first.body.len()).sum();
+            let may_wait = |proposal: &PendingForward| proposal.handling.may_linger(&proposal.body);
+            let mut batch = linger.start(first, &mut lane, may_wait).await;
+            let mut bytes: usize = batch.iter().map(|proposal| proposal.body.len()).sum();
             while batch.len() < BATCH_PROPOSALS_MAX && bytes < BATCH_BYTES_MAX {
-                let Ok(next) = waiting.try_recv() else { break };
+                let Ok(next) = lane.try_recv() else { break };
                 bytes += next.body.len();
                 batch.push(next);
             }
             previous_bytes = bytes;
             if let Some((delay, newest)) = delay.as_ref().zip(batch.last()) {
-                delay.note(newest.queued, waiting.is_empty());
+                delay.note(newest.queued, lane.is_empty());
             }
-            batch.retain(|waiting| waiting.cancel_token.claim());
+            // Proposals whose callers have given up are left out.
+            batch.retain(|proposal| proposal.cancel_token.claim());
             if batch.is_empty() {
                 continue;
             }
             let task = Arc::clone(&self);
             world::spawn_critical_job("forwarding", async move {
-                batch.iter().for_each(|waiting| waiting.handling.lap(WriteStage::Queue));
-                let bodies = batch.iter_mut().map(|waiting| std::mem::take(&mut waiting.body));
+                batch.iter().for_each(|proposal| proposal.handling.lap(WriteStage::Queue));
+                let bodies = batch.iter_mut().map(|proposal| std::mem::take(&mut proposal.body));
                 let response =
                     task.send_to_leader(bodies.collect(), forward_options(&batch), permit).await;
                 respond_all(batch, response);
@@ -141,59 +151,62 @@ impl ForwardingTask {
         }
     }
 
-    /// Sends a batch to the leader, if there is one. `permit` is released as soon as that node is
-    /// known to lead no more.
+    /// Sends a batch of encoded proposals to the leader, in a form that its version understands,
+    /// and returns its response. `permit` is released as soon as that leader is known to be
+    /// deposed, so that a batch for the next leader can leave.
     async fn send_to_leader(
         &self,
         mut bodies: Vec<Bytes>,
         forward_options: ForwardOptions,
         permit: OwnedSemaphorePermit,
     ) -> Result<PeerResponse, RpcFailure> {
-        let seen = *self.node.leadership.borrow();
-        let Some(link) = seen.leader.and_then(|leader| self.node.peers.links.find(leader)) else {
+        let NodeHandle { store, peers, leadership, buggify, .. } = &self.node;
+        let seen = *leadership.borrow();
+        let Some(link) = seen.leader.and_then(|leader| peers.links.find(leader)) else {
             return Err(RpcFailure::NotSent("there is no leader".into()));
         };
-        if !self.node.peers.links.peer_versions().speaks(link.node_id, SETTINGS_CHANGES_SINCE) {
-            for body in &mut bodies {
-                if settings_change::needs_merge(&self.node.store, body) {
-                    let merged =
-                        self.node.store.read(|it| settings_change::merge(it.settings(), body));
-                    *body = merged.ok_or(RpcFailure::NotSent("it cannot be encoded".into()))?;
-                }
+        let leader_speaks = |protocol| peers.links.peer_versions().speaks(link.node_id, protocol);
+        // An older leader knows only proposals that replace all settings.
+        if !leader_speaks(SETTINGS_CHANGES_SINCE) {
+            for body in bodies.iter_mut().filter(|body| settings_change::needs_merge(store, body)) {
+                let merged = store.read(|store| settings_change::merge(store.settings(), body));
+                *body = merged.ok_or(RpcFailure::NotSent("it cannot be encoded".into()))?;
             }
         }
-        let has_options = forward_options != ForwardOptions::default()
-            && self.node.peers.links.peer_versions().speaks(link.node_id, FORWARD_OPTIONS_SINCE);
-        let call = if has_options {
+        let has_options = forward_options != ForwardOptions::default();
+        let call = if has_options && leader_speaks(FORWARD_OPTIONS_SINCE) {
             PeerRequest::ForwardWithOptions(bodies, forward_options)
         } else {
             PeerRequest::Forward(bodies)
         };
         let response = link.forward.call(&call);
-        let called =
-            CalledLeader { node: link.node_id, seen, leadership: self.node.leadership.clone() };
-        let release = || {
+        let called = CalledLeader { node: link.node_id, seen, leadership: leadership.clone() };
+        let release_permit = || {
             planted!(
-                self.node.buggify,
+                buggify,
                 WaitForDeposedLeader,
                 return planted_bugs::keep(permit, mainstay_peer::timeouts::RESPONSE_MAX)
             );
             drop(permit);
         };
-        // A leader that has handed over still reports the outcome.
-        called.response(response, link.times().timeouts().lease(), release).await
+        // A leader that has transferred leadership still reports the outcome.
+        called.response(response, link.times().timeouts().lease(), release_permit).await
     }
 }
 
+/// What the leader is told about a batch: whether all of it is urgent, and the position and span of
+/// each proposal that is traced.
 fn forward_options(batch: &[PendingForward]) -> ForwardOptions {
-    let spans = batch.iter().map(|waiting| waiting.handling.stopwatch.as_ref()?.span());
+    let spans = batch.iter().map(|proposal| proposal.handling.stopwatch.as_ref()?.span());
     ForwardOptions {
-        is_urgent: batch.iter().all(|waiting| waiting.handling.is_urgent),
+        is_urgent: batch.iter().all(|proposal| proposal.handling.is_urgent),
         traced: (0..).zip(spans).filter_map(|(position, span)| Some((position, span?))).collect(),
     }
 }
 
-/// Distributes the outcomes of a batch.
+/// Gives each proposal of a forwarded batch its outcome from the leader's `response`. After a
+/// failed call, all get `NotLeader` if the leader certainly appended nothing, and `Unknown`
+/// otherwise.
 fn respond_all(batch: Vec<PendingForward>, response: Result<PeerResponse, RpcFailure>) {
     let outcomes: Vec<_> = match response {
         Ok(PeerResponse::Forwarded(outcomes)) if outcomes.len() == batch.len() => outcomes,
@@ -209,9 +222,9 @@ fn respond_all(batch: Vec<PendingForward>, response: Result<PeerResponse, RpcFai
             vec![Err(failure); batch.len()]
         }
     };
-    for (waiting, outcome) in batch.into_iter().zip(outcomes) {
-        waiting.handling.lap(WriteStage::Forwarding);
+    for (proposal, outcome) in batch.into_iter().zip(outcomes) {
+        proposal.handling.lap(WriteStage::Forwarding);
         // The caller may have given up.
-        let _ = waiting.reply.send(outcome);
+        let _ = proposal.reply.send(outcome);
     }
 }

@@ -32,7 +32,7 @@ impl ProposeOptions {
         !self.is_urgent && body.len() <= 4 * 1024
     }
 
-    /// Ends a stage, if the proposal is timed.
+    /// Records that `stage` of this write has ended, if the write is timed.
     pub(crate) fn lap(&self, stage: WriteStage) {
         if let Some(stopwatch) = &self.stopwatch {
             stopwatch.lap(stage);
@@ -48,6 +48,7 @@ pub(crate) struct PriorityLanes<T> {
 }
 
 impl<T> PriorityLanes<T> {
+    /// The value of the lane that a proposal with these options takes.
     pub(crate) const fn of(&self, handling: &ProposeOptions) -> &T {
         if handling.is_urgent { &self.urgent } else { &self.ordinary }
     }
@@ -63,14 +64,15 @@ impl QueueDelay {
         Self(Arc::new(AtomicU64::new(u64::MAX)))
     }
 
-    /// Notes a batch whose newest proposal was `queued` then. A batch that empties the queue had
-    /// no delay that fewer proposals would have avoided.
+    /// Records the delay of a batch whose newest proposal was queued at `queued`. If the batch has
+    /// emptied the queue, the delay counts as zero, because no backlog is left.
     pub(crate) fn note(&self, queued: Instant, is_emptied: bool) {
         let waited = if is_emptied { Duration::ZERO } else { queued.elapsed() };
         self.0.fetch_min(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX), Relaxed);
     }
 
-    /// The shortest delay since the last call; `None` if no batch has left.
+    /// Returns and resets the shortest delay since the last call; `None` if no batch has left the
+    /// queue.
     pub(crate) fn take(&self) -> Option<Duration> {
         let micros = self.0.swap(u64::MAX, Relaxed);
         (micros != u64::MAX).then(|| Duration::from_micros(micros))

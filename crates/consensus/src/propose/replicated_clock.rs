@@ -38,19 +38,24 @@ impl ReplicatedClock {
         self.term
     }
 
-    /// Counts the time up to `now` that is covered by `quorum_acked`, the send time of the newest
-    /// acknowledged round, plus one `lease`, or was covered by an earlier one.
+    /// Advances the clock by the time up to `now` during which a quorum followed this leader.
+    /// `quorum_acked` is when the newest message that a quorum acknowledged was sent; it vouches
+    /// for one `lease` from then on. Time that no acknowledgement vouches for is skipped.
     ///
     /// Must be called several times per lease; acknowledgements between two calls are lost.
     pub(crate) fn observe(&mut self, now: Instant, quorum_acked: Instant, lease: Duration) {
+        let lease_end = quorum_acked + lease;
+        // First what earlier acknowledgements cover, then what this one adds.
         self.count(self.seen_until, self.covered_until.min(now));
-        self.count(quorum_acked.max(self.seen_until), (quorum_acked + lease).min(now));
-        self.covered_until = self.covered_until.max(quorum_acked + lease);
+        self.count(quorum_acked.max(self.seen_until), lease_end.min(now));
+        self.covered_until = self.covered_until.max(lease_end);
         // Time that is not counted now must not be counted later: entries are stamped meanwhile.
         self.seen_until = self.seen_until.max(quorum_acked.min(now));
     }
 
+    /// Adds the time between `from` and `until` to the clock, if there is any.
     fn count(&mut self, from: Instant, until: Instant) {
+        assert!(from >= self.seen_until, "no time is counted twice");
         if until > from {
             self.covered += until.since(from);
             self.seen_until = until;

@@ -11,17 +11,21 @@ use mainstay_replica::shared_store::SharedStore;
 /// No change of settings is longer, so larger proposals are not decoded.
 const BYTES_MAX: usize = 16 * 1024;
 
-/// Whether the encoded proposal is a change that has to be merged before it is appended.
+/// Whether the encoded proposal changes single settings while the cluster's format has no entry for
+/// that. It must then be merged with the current settings before it is appended.
 pub(super) fn needs_merge(store: &SharedStore, body: &[u8]) -> bool {
     store.format().now() < PAIR_FORMAT && decode(body).is_some()
 }
 
-/// The proposal that replaces `current` with the changed settings; `None` if `body` is no change.
+/// Re-encodes a change of single settings as a proposal that replaces all settings: `current` with
+/// the change applied. `None` if `body` is not such a change.
 pub(super) fn merge(current: &Settings, body: &[u8]) -> Option<Bytes> {
     let (proposal, values) = decode(body)?;
     Proposal { command: current.change(values), ..proposal }.to_bytes().ok()
 }
 
+/// Decodes a proposal that changes single settings, with the values that it sets; `None` for any
+/// other proposal.
 fn decode(body: &[u8]) -> Option<(Proposal, SettingValues)> {
     if body.len() > BYTES_MAX {
         return None;
