@@ -47,35 +47,41 @@ impl AppendGuard {
         }
     }
 
-    /// Changes to a leader that lacks committed entries of this node, or may.
+    /// A receiver that gets the id of each leader whose log may lack entries that this node has
+    /// committed.
     pub fn suspects(&self) -> watch::Receiver<u64> {
         self.suspect.subscribe()
     }
 
-    /// Whether the term of this node's vote is led by another node than the one that it followed.
+    /// Whether a second node has claimed to lead the term in which this node already follows a
+    /// leader.
     pub fn has_second_leader(&self) -> bool {
         self.has_second_leader.load(Relaxed)
     }
 
-    /// Notes that the leader of `term` need not be suspected again.
+    /// Records that the leader of `term` has this node's committed entries, so that it is not
+    /// suspected again.
     pub fn note_verified(&self, term: u64) {
         self.verified_term.fetch_max(term, Relaxed);
     }
 
-    /// Whether openraft may see this append.
+    /// Whether an append may be passed to openraft. It is rejected, and a fork is reported, if it
+    /// proves that the leader's log differs from this node's committed log. A leader whose commit
+    /// index is merely lower than this node's is admitted, but marked as a suspect.
     pub(crate) async fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let term = request.vote.leader_id.term;
         let leader = request.vote.leader_id.voted_for;
-        let ids = request.entries.iter().map(|entry| &entry.log_id);
-        let ids = request.leader_commit.iter().chain(&request.prev_log_id).chain(ids);
-        if !self.admits_positions(term, leader, ids.map(position)) {
+        let entry_ids = request.entries.iter().map(|entry| &entry.log_id);
+        let named_ids = request.leader_commit.iter().chain(&request.prev_log_id).chain(entry_ids);
+        if !self.admits_positions(term, leader, named_ids.map(position)) {
             return false;
         }
         let Some(committed) = self.committed_for(term) else { return true };
-        let last = self.storage.last().map(|last| last.index);
-        let known = request.entries.partition_point(|entry| Some(entry.log_id.index) <= last);
-        let resent = request.entries[..known].last().cloned().map(stored_entry);
-        if let Some(Ok(theirs)) = resent
+        // An entry that this node has already must have the same bytes, if it has the same term.
+        let own_last = self.storage.last().map(|last| last.index);
+        let resent = request.entries.partition_point(|entry| Some(entry.log_id.index) <= own_last);
+        let last_resent = request.entries[..resent].last().cloned().map(stored_entry);
+        if let Some(Ok(theirs)) = last_resent
             && let Some(own) = Box::pin(self.own_envelope(theirs.index)).await
             && own.term == theirs.term
             && own.payload != theirs.payload
@@ -91,7 +97,9 @@ impl AppendGuard {
         true
     }
 
-    /// Whether openraft may see a message of the `leader` of `term` that names these entries.
+    /// Whether a message from the `leader` of `term`, which names the log positions `theirs`, may
+    /// be passed to openraft. A fork is reported if a position contradicts this node's committed
+    /// log, or if the term has another leader already. After a fork, every message is rejected.
     pub(crate) fn admits_positions(
         &self,
         term: u64,
@@ -104,7 +112,7 @@ impl AppendGuard {
         }
         let Some(committed) = self.committed_for(term) else { return true };
         // While a snapshot is installed, the log may still have entries that it replaces.
-        let own = |index| {
+        let own_position_at = |index| {
             let holds_committed = self.storage.position_at(committed.index) == Some(committed);
             self.storage.position_at(index).filter(|_own| holds_committed)
         };
@@ -113,15 +121,16 @@ impl AppendGuard {
             .vote()
             .is_some_and(|own| own.committed && own.term == term && own.node_id != leader);
         self.has_second_leader.fetch_or(is_second_leader, Relaxed);
-        let is_proven =
-            is_second_leader || theirs.any(|theirs| contradicts(committed, theirs, own));
-        if is_proven {
+        let is_forked = is_second_leader
+            || theirs.any(|theirs| contradicts(committed, theirs, own_position_at));
+        if is_forked {
             self.report(leader);
         }
-        !is_proven
+        !is_forked
     }
 
-    /// Admits nothing from now on: `leader` lacks committed entries of this node.
+    /// Reports a fork: `leader` lacks entries that this node has committed. From now on, no append
+    /// or snapshot is admitted.
     pub fn report(&self, leader: u64) {
         if !self.store.damage().is_forked() {
             self.store.damage().report_fork(Fork::Unexamined);
@@ -129,13 +138,14 @@ impl AppendGuard {
         self.suspect.send_replace(leader);
     }
 
-    /// The last entry that the leader of `term` must have; `None` for a leader that was deposed.
+    /// The last committed entry, which the leader of `term` must have too. `None` if nothing is
+    /// committed, or if `term` is so old that its leader may rightly lack the entry.
     fn committed_for(&self, term: u64) -> Option<LogPosition> {
         let committed = self.committed()?;
         (term >= self.term_since(committed)).then_some(committed)
     }
 
-    /// The last entry that this node knows to be committed.
+    /// The last entry that this node knows to be committed. Purged entries are always committed.
     pub fn committed(&self) -> Option<LogPosition> {
         self.storage
             .committed()
@@ -144,19 +154,23 @@ impl AppendGuard {
             .max_by_key(|position| position.index)
     }
 
-    /// A term in which `committed` was committed already. Read the entry before calling this.
+    /// A term from which on every leader must have the entry `committed`: this node's current term,
+    /// and at least the entry's own. Read the entry before calling this, so that the term is not
+    /// older than its commit.
     pub fn term_since(&self, committed: LogPosition) -> u64 {
         self.storage.vote().map_or(0, |vote| vote.term).max(committed.term)
     }
 
-    /// The entry at `index`, if it has an envelope. Other entries are alike in two logs that differ.
+    /// This node's entry at `index`, if it is readable and holds a proposal. Blank and membership
+    /// entries can be equal in two forked logs, so comparing them proves nothing.
     async fn own_envelope(&self, index: u64) -> Option<LogEntry> {
         self.storage.try_read(index..index + 1, 0).await.ok()?.pop().filter(is_envelope)
     }
 }
 
-/// Whether a log with the entry `theirs` cannot have the entry `committed`. `own` gives the entries
-/// before that one, as far as they are known.
+/// Whether a log with the entry `theirs` cannot also have the entry `committed`. The terms in a log
+/// never decrease, and two logs that share an entry share all before it. `own` looks up this node's
+/// earlier entries, as far as it still has them.
 fn contradicts(
     committed: LogPosition,
     theirs: LogPosition,

@@ -1,8 +1,8 @@
 //! The store as openraft's state machine.
 //!
-//! The [`Applier`] applies entries to the [`SharedStore`], [`snapshot`] writes and reads snapshots, and
-//! [`replay`] restores the store at a start. A received snapshot is complete and its hash is checked before it
-//! is installed, so installing replaces the store in one step.
+//! The [`Applier`] applies entries to the [`SharedStore`], [`snapshot`] writes and reads snapshots,
+//! and [`replay`] restores the store at a start. A received snapshot is complete and its hash is
+//! checked before it is installed, so installing replaces the store in one step.
 //!
 //! This module knows neither peers nor leadership.
 
@@ -137,14 +137,16 @@ impl StateMachine {
         }
     }
 
-    /// Returns what starts the tasks of the value cache; call it once openraft runs.
+    /// Returns a function that starts the background tasks of the value cache. Call it once
+    /// openraft runs.
     pub(crate) fn value_tasks(&self) -> impl FnOnce() + use<> {
         let cache = self.applier.cache.clone();
         move || cache.iter().for_each(ValueCache::start)
     }
 
-    /// Applies decoded entries. One that needs a value which cannot be read fails a start. Later it
-    /// waits, so that the node keeps its vote and its log, and can be repaired.
+    /// Applies decoded entries to the store. An entry may need a value from a file that cannot be
+    /// read. During the replay at a start, that is an error. Later it is reported as damage and
+    /// retried until it succeeds, so that the node keeps its vote and its log and can be repaired.
     async fn apply_decoded(&mut self, mut commands: VecDeque<CommittedEntry>) -> io::Result<()> {
         self.planted_bugs.entries(&mut commands);
         let mut reported = Vec::new();
@@ -162,7 +164,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Pins the store for a snapshot of everything applied so far.
+    /// Begins a snapshot of everything applied so far; the caller writes it while entries continue
+    /// to be applied. Fails on a standby site that is still receiving its first copy of the data.
     pub(crate) fn begin_snapshot(&self) -> io::Result<PendingSnapshot> {
         if self.store.read(|store| store.fill_progress().is_some()) {
             return Err(io::Error::other(
@@ -180,45 +183,44 @@ impl StateMachine {
         )
     }
 
-    /// Applies a membership entry. Nodes that were members before it and are not after it are
-    /// removed for ever; every replica derives the same from the same entries.
+    /// Applies a membership entry. The members that it drops are recorded in the store as removed,
+    /// so that their ids are never admitted again.
     fn apply_membership(&mut self, next: StoredMembership) {
-        let gone: Vec<u64> = self
-            .membership
-            .nodes()
-            .map(|(id, _record)| *id)
-            .filter(|id| next.get_node(id).is_none())
-            .collect();
-        let gone = self.planted_bugs.removed(gone);
-        if !gone.is_empty() {
-            self.store.note_removed(gone);
+        let members = self.membership.nodes().map(|(id, _record)| *id);
+        let removed = members.filter(|id| next.get_node(id).is_none()).collect();
+        let removed = self.planted_bugs.removed(removed);
+        if !removed.is_empty() {
+            self.store.note_removed(removed);
         }
         self.set_membership(next);
     }
 
+    /// Replaces the membership. If it includes this node, the store is told the index of its entry.
     fn set_membership(&mut self, next: StoredMembership) {
-        if let Some(entry) = next.log_id().filter(|_entry| next.get_node(&self.node_id).is_some()) {
+        let is_member = next.get_node(&self.node_id).is_some();
+        if is_member && let Some(entry) = next.log_id() {
             self.store.note_member_from(entry.index);
         }
         self.membership = next;
     }
 
-    /// Decodes and applies `batch`, in parts if its values would take too much memory.
+    /// Decodes and applies committed entries in order, in several parts if they would take too much
+    /// memory at once. At an entry that this version cannot apply, it applies the entries before
+    /// that one and returns the error.
     async fn apply_batch(&mut self, batch: Vec<(Entry, Option<Responder>)>) -> io::Result<()> {
         let mut commands = VecDeque::with_capacity(batch.len());
-        // Entries before one that cannot be applied are applied: this node continues to serve that
-        // state.
         let mut failed = None;
         let mut decoded_bytes = 0;
         let committed = self.storage.committed().map(|committed| committed.index);
         for (entry, responder) in batch {
+            let index = entry.log_id.index;
             let next = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
-            assert_eq!(entry.log_id.index, next, "openraft applies each entry once and in order");
+            assert_eq!(index, next, "openraft applies each entry once and in order");
             assert!(Some(next) <= committed, "entry {next} is applied, {committed:?} is committed");
             let mark = self.mark_of(&entry)?;
             let envelope = match entry.payload {
                 EntryPayload::Blank => None,
-                EntryPayload::Normal(encoded) => match self.read(&encoded.0, entry.log_id.index) {
+                EntryPayload::Normal(encoded) => match self.decode(&encoded.0, index) {
                     Ok((envelope, len)) => {
                         decoded_bytes += len;
                         Some(envelope)
@@ -249,31 +251,34 @@ impl StateMachine {
         failed.map_or(Ok(()), Err)
     }
 
-    /// Decodes the envelope of a committed entry and checks that this program supports it. Returns it
-    /// with its decoded size.
-    fn read(&self, bytes: &[u8], index: u64) -> Result<(Envelope, usize), ApplyError> {
-        let (envelope, compressed) =
+    /// Decodes the committed entry at `index`, and checks that this version supports its command.
+    /// Returns the envelope and its size after decompression.
+    fn decode(&self, bytes: &[u8], index: u64) -> Result<(Envelope, usize), ApplyError> {
+        let (envelope, compressed_values) =
             Envelope::decode(bytes).map_err(|source| ApplyError::Envelope { index, source })?;
-        let decoded_len = Envelope::decoded_len(bytes.len(), &compressed);
-        for value in compressed {
-            self.store
-                .note_saved_log_bytes(value.plain.len().saturating_sub(value.compressed.len()));
+        let decoded_len = Envelope::decoded_len(bytes.len(), &compressed_values);
+        for value in compressed_values {
+            let saved_bytes = value.plain.len().saturating_sub(value.compressed.len());
+            self.store.note_saved_log_bytes(saved_bytes);
+            // The value need not be compressed again when it moves to a file.
             if let Some(cache) = &self.applier.cache {
                 cache.keep_compressed(value);
             }
         }
-        let is_empty = || self.store.read(|store| store.sequence() == 0);
+        let is_store_empty = || self.store.read(|store| store.sequence() == 0);
         let command = &envelope.proposal.command;
         self.versions
-            .check_command(command, is_empty)
+            .check_command(command, is_store_empty)
             .map_err(|source| ApplyError::Rules { index, source })?;
         if matches!(command, Command::RaiseFormat { .. }) {
+            // The entries up to here have the old format, and are purged soon.
             self.store.note_old_format(index);
         }
         Ok((envelope, decoded_len))
     }
 
-    /// Reports an error as the node's failure, and returns it.
+    /// Logs that `what` cannot be applied, publishes that as the node's failure, and returns
+    /// `error`.
     fn report_failure(&self, what: &str, error: io::Error) -> io::Error {
         let why = format!("{what}: {}", with_causes(&error));
         error!(failure = %why, "this node cannot go on applying the log");
@@ -281,7 +286,7 @@ impl StateMachine {
         error
     }
 
-    /// Identifies the entry in a simulation; `None` if nothing is recorded.
+    /// The fingerprint by which the simulator identifies an entry; `None` outside a simulation.
     fn mark_of(&self, entry: &Entry) -> io::Result<Option<EntryMark>> {
         if !self.buggify.is_watched() {
             return Ok(None);
@@ -299,6 +304,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok((self.last_applied, self.membership.clone()))
     }
 
+    /// Applies a stream of committed entries in batches. An entry that cannot be applied becomes
+    /// the node's failure, and stops openraft.
     async fn apply<Strm>(&mut self, entries: Strm) -> Result<(), io::Error>
     where
         Strm: Stream<Item = Result<openraft::storage::EntryResponder<TypeConfig>, io::Error>>
@@ -324,6 +331,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         SnapshotBuilder::new(self.storage.clone())
     }
 
+    /// Replaces the store with a snapshot: this node's own file at a start, or one that was
+    /// received from the leader. Then publishes the new state to readers and watches.
     async fn install_snapshot(
         &mut self,
         meta: &SnapshotMeta,
@@ -339,17 +348,18 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     self.store.take_preloaded(),
                 )
                 .await;
-                let restored =
+                let (store, removed) =
                     restored.map_err(|error| self.report_failure("the newest snapshot", error))?;
                 // The format may have been raised before this snapshot; the entries that it covers
                 // can be purged.
-                if restored.0.settings().format > self.versions.formats.0
+                let (oldest_format, _newest) = self.versions.formats;
+                if store.settings().format > oldest_format
                     && let Some(last) = &meta.last_log_id
                 {
                     self.store.note_old_format(last.index);
                 }
                 self.planted_bugs.snapshot_restored();
-                restored
+                (store, removed)
             }
             SnapshotData::Unreadable => {
                 return Err(io::Error::other("the newest snapshot cannot be opened"));
@@ -372,8 +382,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         if let Some(last) = &self.last_applied {
             self.store.read(|store| self.store.hashes().record(last.index, store, 0));
             self.buggify.note(|| {
-                let (sequence, hash) = self.store.read(|store| (store.sequence(), store.hash()));
-                NodeEvent::SnapshotInstalled { index: last.index, sequence, hash }
+                self.store.read(|store| NodeEvent::SnapshotInstalled {
+                    index: last.index,
+                    sequence: store.sequence(),
+                    hash: store.hash(),
+                })
             });
             let batch = self.store.publish(*last.leader_id, last.index, true);
             self.store.feed().publish(batch);

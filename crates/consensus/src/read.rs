@@ -95,15 +95,17 @@ pub(crate) struct ReadTask {
 }
 
 impl ReadQueue {
-    /// Starts the task; it ends with the last handle.
+    /// Spawns the task that serves read requests in rounds, and returns its queue. The task ends
+    /// when the last clone of the queue is dropped.
     pub(crate) fn start(task: ReadTask) -> Self {
         let (queue, waiting) = mpsc::channel(READERS_MAX);
         let task = Arc::new(task);
-        world::spawn_critical("read-index", gather(Arc::clone(&task), waiting));
+        world::spawn_critical("read-index", serve_rounds(Arc::clone(&task), waiting));
         Self { queue, task }
     }
 
-    /// Returns when the local store holds all that was committed when this was called. The caller
+    /// Waits until the local store has applied everything that was committed before this call, so
+    /// that a read of it is linearizable. `key`, if given, is prefetched for that read. The caller
     /// sets the deadline.
     pub(crate) async fn catch_up(&self, key: Option<Bytes>) -> Result<(), ReadIndexError> {
         let (response, outcome) = oneshot::channel();
@@ -113,8 +115,8 @@ impl ReadQueue {
         outcome.await.map_err(|_ended| RequestRejection::ShuttingDown)?
     }
 
-    /// The index that a linearizable read of a follower must see; `None` if this node cannot
-    /// confirm that it leads.
+    /// The read index for a follower: the commit index, after a quorum has confirmed that this node
+    /// leads. `None` if it cannot be confirmed.
     pub(crate) async fn index(&self) -> Option<u64> {
         // The queue of a node without a leader may be stalled.
         if !self.task.node.leadership.borrow().leads {
@@ -125,19 +127,20 @@ impl ReadQueue {
         index.await.ok().flatten()
     }
 
-    /// As [`Self::index`], for the node `node`, which follows the leader in `following`. Served at
-    /// once if the two nodes form a quorum.
-    pub(crate) async fn index_for(&self, node: u64, following: FollowedLeader) -> Option<u64> {
-        let deadline = self.task.node.peers.timeouts().confirmation();
-        let responded = world::timeout(deadline, self.task.index_for(node, following)).await;
-        match responded.ok().flatten() {
-            Some(index) => Some(index),
-            None => self.index().await,
+    /// The read index for `follower`, whose request says which leader it is `following`. If the two
+    /// nodes form a quorum, that request is all the confirmation needed. Otherwise this waits for a
+    /// round of confirmations, and returns `None` if that fails.
+    pub(crate) async fn index_for(&self, follower: u64, following: FollowedLeader) -> Option<u64> {
+        let limit = self.task.node.peers.timeouts().confirmation();
+        match world::timeout(limit, self.task.index_confirmed_by(follower, following)).await {
+            Ok(Some(index)) => Some(index),
+            Ok(None) | Err(_) => self.index().await,
         }
     }
 }
 
-async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadRequest>) {
+/// Groups the waiting requests into rounds, and spawns a task that serves each round.
+async fn serve_rounds(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadRequest>) {
     let rounds = BatchWindow::new(ROUNDS_USUAL, task.node.peers.links.quorum_timeouts.clone());
     let mut linger = BatchLinger::default();
     while let Some((permit, round)) = next_round(&rounds, &mut waiting, &mut linger).await {
@@ -149,8 +152,8 @@ async fn gather(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadRequest>) {
     }
 }
 
-/// All waiting requests, as soon as there is one and a round may start; `None` when the queue is
-/// closed. The round is in flight until the permit is dropped.
+/// Waits for a request and until another round may start, then returns all waiting requests. The
+/// round is in flight until the permit is dropped. `None` when the queue is closed.
 async fn next_round<T>(
     rounds: &BatchWindow,
     waiting: &mut mpsc::Receiver<T>,
@@ -166,12 +169,14 @@ async fn next_round<T>(
 }
 
 impl ReadTask {
-    /// Finds the read index, responds to followers with it, and readers once the local store has
-    /// applied it. Repeats that until there is an index or no reader waits any more.
+    /// Serves one round of requests with one read index. Followers get the index, or `None`, after
+    /// the first attempt. Local readers are released once the store has applied the index; for them
+    /// the attempt is repeated until there is an index or all have given up.
     async fn serve(&self, round: Vec<ReadRequest>) {
-        let (mut readers, mut followers) = (Vec::with_capacity(round.len()), Vec::new());
-        for waiting in round {
-            match waiting {
+        let mut readers = Vec::with_capacity(round.len());
+        let mut followers = Vec::new();
+        for request in round {
+            match request {
                 ReadRequest::LocalReader(reader) => readers.push(reader),
                 ReadRequest::Follower(follower) => followers.push(follower),
             }
@@ -187,7 +192,7 @@ impl ReadTask {
                 return;
             }
             let index = if seen.leads {
-                self.index_here().await
+                self.index_as_leader().await
             } else {
                 self.index_from_leader(seen).await
             };
@@ -204,6 +209,8 @@ impl ReadTask {
         }
     }
 
+    /// Waits until the store has applied `index`, then wakes the readers. If there are several,
+    /// their keys are prefetched into the CPU cache together.
     async fn release_readers(&self, readers: Vec<PendingLocalRead>, index: u64) {
         let mut applied = self.node.store.applied_index();
         let outcome = match applied.wait_for(|applied| *applied >= index).await {
@@ -220,20 +227,15 @@ impl ReadTask {
         }
     }
 
-    /// The index from this node as the leader; `None` if its leadership cannot be confirmed.
-    async fn index_here(&self) -> Option<u64> {
-        planted!(
-            self.node.buggify,
-            ReadWithoutIndex,
-            return Some(*self.node.store.applied_index().borrow())
-        );
-        world::timeout(self.node.peers.timeouts().confirmation(), self.confirmed_index())
-            .await
-            .ok()
-            .flatten()
+    /// The read index on the leader; `None` if a quorum does not confirm its leadership in time.
+    async fn index_as_leader(&self) -> Option<u64> {
+        planted!(self.node.buggify, ReadWithoutIndex, return Some(self.node.applied_index()));
+        let limit = self.node.peers.timeouts().confirmation();
+        world::timeout(limit, self.confirmed_index()).await.ok()?
     }
 
-    /// The index from the leader, if that is another node.
+    /// Asks the leader in `seen` for a read index. `None` if there is no leader, the call fails, or
+    /// that leader is deposed meanwhile.
     async fn index_from_leader(&self, seen: KnownLeader) -> Option<u64> {
         let leader = seen.leader?;
         let link = self.node.peers.links.find(leader)?;
@@ -253,117 +255,112 @@ impl ReadTask {
         }
     }
 
-    /// The commit index for a follower that forms a quorum with this node. `LeaseRead` only fetches
-    /// the index without a round of openraft's; the follower's request proves that no other leader
-    /// existed when it was sent.
-    async fn index_for(&self, follower: u64, following: FollowedLeader) -> Option<u64> {
+    /// The commit index, if `follower` follows this leader in its current term and the two form a
+    /// quorum. The follower's request then proves that no other leader existed when it was sent, so
+    /// no further round trip is needed.
+    async fn index_confirmed_by(&self, follower: u64, following: FollowedLeader) -> Option<u64> {
         if following.leader != self.node.peers.node_id {
             return None;
         }
-        let read = self.read(ReadPolicy::LeaseRead).await?;
-        let here = FollowedLeader { term: read.term, leader: self.node.peers.node_id };
-        let voters = read.membership.get_joint_config();
-        (following == here && here.is_quorum_with(follower, voters)).then_some(read.index)
+        // `LeaseRead` only fetches the index; the lease is not relied on.
+        let read = self.unconfirmed_index(ReadPolicy::LeaseRead).await?;
+        let this_leader = FollowedLeader { term: read.term, leader: self.node.peers.node_id };
+        let is_quorum = this_leader.is_quorum_with(follower, read.membership.get_joint_config());
+        (following == this_leader && is_quorum).then_some(read.index)
     }
 
-    /// The commit index, once a quorum has confirmed that this node still leads.
+    /// The commit index, once a quorum has confirmed that this node still leads. The nearest voters
+    /// are asked first, and the others only if those are late or refuse. The last resort is a round
+    /// of openraft's heartbeats.
     async fn confirmed_index(&self) -> Option<u64> {
-        let began = self.node.peers.links.read_acks.next_number();
-        let Some(read) = self.read(ReadPolicy::LeaseRead).await else {
-            return self.index_by_heartbeats(began).await;
+        // Messages to voters are numbered. Only responses to those sent from now on count.
+        let first_number = self.node.peers.links.read_acks.next_number();
+        // `LeaseRead` only fetches the index; the lease is not relied on.
+        let Some(read) = self.unconfirmed_index(ReadPolicy::LeaseRead).await else {
+            return self.index_by_heartbeats(first_number).await;
         };
-        let here = FollowedLeader { term: read.term, leader: self.node.peers.node_id };
+        let this_leader = FollowedLeader { term: read.term, leader: self.node.peers.node_id };
         let (nearest, others) = self.nearest_quorum(&read.membership);
         let round_trip = nearest.iter().filter_map(|link| link.times().round_trip()).max();
         let hedge_after = HEDGE_MIN + 2 * round_trip.unwrap_or_default();
-        let mut first = pin!(maybe_done(self.confirm_with(&nearest, here)));
+        let mut asking_nearest =
+            pin!(maybe_done(self.request_confirmations(&nearest, this_leader)));
         tokio::select! {
             biased;
-            () = self.confirmed(began, &read) => return Some(read.index),
-            _all_or_late = world::timeout(hedge_after, &mut first) => {}
+            () = self.await_quorum(first_number, &read) => return Some(read.index),
+            _all_or_late = world::timeout(hedge_after, &mut asking_nearest) => {}
         }
         tokio::select! {
             biased;
-            () = self.confirmed(began, &read) => return Some(read.index),
-            _all = future::join(first, self.confirm_with(&others, here)) => {}
+            () = self.await_quorum(first_number, &read) => return Some(read.index),
+            _all = future::join(asking_nearest, self.request_confirmations(&others, this_leader)) => {}
         }
         // The last response may have completed the quorum.
-        match self.confirmed(began, &read).now_or_never() {
+        match self.await_quorum(first_number, &read).now_or_never() {
             Some(()) => Some(read.index),
-            None => self.index_by_heartbeats(began).await,
+            None => self.index_by_heartbeats(first_number).await,
         }
     }
 
-    /// As [`Self::confirmed_index`], by a round of openraft's heartbeats: for a leader that has
-    /// heard of no quorum lately.
-    async fn index_by_heartbeats(&self, began: u64) -> Option<u64> {
-        let read = self.read(ReadPolicy::ReadIndex).await?;
-        self.confirmed(began, &read).await;
+    /// The commit index, confirmed by a round of openraft's heartbeats. This serves a leader that
+    /// has not heard from a quorum lately. Only responses to messages numbered `first_number` or
+    /// higher count.
+    async fn index_by_heartbeats(&self, first_number: u64) -> Option<u64> {
+        let read = self.unconfirmed_index(ReadPolicy::ReadIndex).await?;
+        self.await_quorum(first_number, &read).await;
         Some(read.index)
     }
 
-    /// The links to the other voters: the nearest that form a quorum with this node, and the rest.
+    /// Splits the links to the other voters in two: the fewest and fastest that form a quorum with
+    /// this node, and the rest. Unhealthy links come last.
     fn nearest_quorum(&self, membership: &StoredMembership) -> (Vec<PeerLink>, Vec<PeerLink>) {
         let Peers { node_id, links, .. } = &self.node.peers;
         let mut voters: Vec<_> = membership.voter_ids().filter_map(|id| links.find(id)).collect();
         voters.sort_by_cached_key(|link| (!link.is_healthy(), link.times().round_trip()));
-        let is_quorum = |count: &usize| {
-            let is_asked =
-                |id| id == *node_id || voters[..*count].iter().any(|it| it.node_id == id);
+        let is_quorum = |asked: &[PeerLink]| {
+            let is_asked = |id| id == *node_id || asked.iter().any(|link| link.node_id == id);
             has_quorum(membership.get_joint_config(), is_asked)
         };
-        let others = voters.split_off((0..voters.len()).find(is_quorum).unwrap_or(voters.len()));
+        let needed = (0..voters.len()).find(|count| is_quorum(&voters[..*count]));
+        let others = voters.split_off(needed.unwrap_or(voters.len()));
         (voters, others)
     }
 
-    /// Asks voters whether they still follow this leader.
-    async fn confirm_with(&self, voters: &[PeerLink], here: FollowedLeader) {
+    /// Asks `voters` concurrently whether they still follow `this_leader`, and records each
+    /// confirmation for the reads that wait for a quorum.
+    async fn request_confirmations(&self, voters: &[PeerLink], this_leader: FollowedLeader) {
         let acks = &self.node.peers.links.read_acks;
         let confirm = |link: PeerLink| async move {
             let number = acks.next_number();
-            let response = link.control.call(&PeerRequest::Confirm(here)).await;
+            let response = link.control.call(&PeerRequest::Confirm(this_leader)).await;
             if matches!(response, Ok(PeerResponse::Confirmed(true))) {
-                acks.acknowledged(link.node_id, here.term, number);
+                acks.acknowledged(link.node_id, this_leader.term, number);
             }
         };
         future::join_all(voters.iter().cloned().map(confirm)).await;
     }
 
-    /// Returns when a quorum has followed this leader since `began`.
-    async fn confirmed(&self, began: u64, read: &UnconfirmedReadIndex) {
+    /// Waits until a quorum has acknowledged this node as the leader of `read.term`, in response to
+    /// messages numbered `first_number` or higher.
+    async fn await_quorum(&self, first_number: u64, read: &UnconfirmedReadIndex) {
+        let Peers { node_id, links, .. } = &self.node.peers;
         let voters = read.membership.get_joint_config();
-        self.node
-            .peers
-            .links
-            .read_acks
-            .quorum_since(began, read.term, self.node.peers.node_id, voters)
-            .await;
+        links.read_acks.quorum_since(first_number, read.term, *node_id, voters).await;
     }
 
-    /// openraft's commit index, if this node leads.
-    async fn read(&self, policy: ReadPolicy) -> Option<UnconfirmedReadIndex> {
-        let applied_index = || *self.node.store.applied_index().borrow();
-        let applied = applied_index();
-        let reading = self.node.raft.get_read_linearizer(policy);
-        let linearizer = match with_timeouts(&self.node.peers.links.quorum_timeouts, reading).await
-        {
-            Ok(linearizer) => linearizer,
-            Err(error) => {
-                debug!(%error, "no read index");
-                return None;
-            }
-        };
-        let read = linearizer.read_log_id();
-        assert!(read.index() >= applied, "read index {} is below {applied}", read.index());
-        let mut index = read.index();
-        planted!(self.node.buggify, IndexBeforeFirstEntry, index = applied_index());
-        Some(UnconfirmedReadIndex {
-            term: **read.committed_leader_id(),
-            index,
-            membership: Arc::clone(
-                &self.node.raft.server_metrics().borrow_watched().membership_config,
-            ),
-        })
+    /// Fetches the read index from openraft, with the term and the members. `None` if this node
+    /// does not lead. The caller must still have a quorum confirm the leadership.
+    async fn unconfirmed_index(&self, policy: ReadPolicy) -> Option<UnconfirmedReadIndex> {
+        let NodeHandle { raft, peers, buggify, .. } = &self.node;
+        let applied = self.node.applied_index();
+        let reading = with_timeouts(&peers.links.quorum_timeouts, raft.get_read_linearizer(policy));
+        let linearizer = reading.await.inspect_err(|error| debug!(%error, "no read index")).ok()?;
+        let log_id = linearizer.read_log_id();
+        let mut index = log_id.index();
+        assert!(index >= applied, "read index {index} is below {applied}");
+        planted!(buggify, IndexBeforeFirstEntry, index = self.node.applied_index());
+        let membership = Arc::clone(&raft.server_metrics().borrow_watched().membership_config);
+        Some(UnconfirmedReadIndex { term: **log_id.committed_leader_id(), index, membership })
     }
 }
 
@@ -383,11 +380,11 @@ mod tests {
 
     #[test]
     fn a_leader_and_one_follower_are_a_quorum_of_three_voters_but_not_of_more() {
-        let here = FollowedLeader { term: 7, leader: 1 };
+        let this_leader = FollowedLeader { term: 7, leader: 1 };
         let is_quorum = |follower, sets: &[&[u64]]| {
             let sets: Vec<BTreeSet<u64>> =
                 sets.iter().map(|set| set.iter().copied().collect()).collect();
-            here.is_quorum_with(follower, &sets)
+            this_leader.is_quorum_with(follower, &sets)
         };
         assert!(is_quorum(2, &[&[1, 2, 3]]));
         assert!(!is_quorum(4, &[&[1, 2, 3]]), "a learner has no vote");

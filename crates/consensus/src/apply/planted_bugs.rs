@@ -4,10 +4,8 @@
 use std::collections::VecDeque;
 
 use mainstay_kv::{Command, Envelope, Operation};
-use mainstay_replica::applier::BatchLimits;
+use mainstay_replica::applier::{BatchLimits, CommittedEntry};
 use mainstay_world::{Bug, Buggify, NodeEvent, StoreFault};
-
-use crate::apply::CommittedEntry;
 
 /// Corrupts what is applied.
 pub(super) struct ApplyPlantedBugs {
@@ -22,12 +20,13 @@ impl ApplyPlantedBugs {
         Self { buggify, is_just_restored: false, received_snapshots: 0 }
     }
 
-    /// Entries that are about to be applied.
-    pub(super) fn entries(&mut self, entries: &mut VecDeque<CommittedEntry>) {
+    /// In a simulation, corrupts the entries that are about to be applied, as the planted bug
+    /// demands: it swaps, alters, repeats or skips one. Does nothing in production.
+    pub(super) fn entries<R>(&mut self, entries: &mut VecDeque<CommittedEntry<R>>) {
         if !self.buggify.is_watched() {
             return;
         }
-        self.go_wrong(entries);
+        self.inject_store_faults(entries);
         if self.buggify.is_planted(Bug::ApplyOutOfOrder) && entries.len() > 1 {
             entries.swap(0, 1);
         }
@@ -40,8 +39,8 @@ impl ApplyPlantedBugs {
             && std::mem::take(&mut self.is_just_restored)
         {
             if self.buggify.is_planted(Bug::ApplyAgainAfterStart) {
-                let (position, envelope) =
-                    (entries[first].position, entries[first].envelope.clone());
+                let position = entries[first].position;
+                let envelope = entries[first].envelope.clone();
                 let again = CommittedEntry { position, envelope, responder: None, mark: None };
                 entries.insert(first, again);
             }
@@ -51,8 +50,9 @@ impl ApplyPlantedBugs {
         }
     }
 
-    /// Lets a pending [`StoreFault`] strike one entry.
-    fn go_wrong(&self, entries: &mut VecDeque<CommittedEntry>) {
+    /// For each [`StoreFault`] that the simulator has scheduled, alters the time or the value of
+    /// one entry, so that this node's store differs from the others.
+    fn inject_store_faults<R>(&self, entries: &mut VecDeque<CommittedEntry<R>>) {
         for entry in entries {
             let Some(envelope) = &mut entry.envelope else { continue };
             // The id of a lease is derived from the time, so responses would show a wrong one.
@@ -71,7 +71,7 @@ impl ApplyPlantedBugs {
         }
     }
 
-    /// The bounds of an apply batch.
+    /// Returns `limits`, unless the bug is planted that applies everything in one slice.
     pub(super) fn batch_limits(&self, limits: BatchLimits) -> BatchLimits {
         if self.buggify.is_planted(Bug::ApplyInOneSlice) {
             return BatchLimits { changes: u64::MAX, unprepared_keys: usize::MAX };
@@ -79,17 +79,17 @@ impl ApplyPlantedBugs {
         limits
     }
 
-    /// Members that were removed.
+    /// Returns the removed `members`, unless the bug is planted that forgets them.
     pub(super) fn removed(&self, members: Vec<u64>) -> Vec<u64> {
         if self.buggify.is_planted(Bug::ForgetRemoved) { Vec::new() } else { members }
     }
 
-    /// This node's own snapshot was read.
+    /// Notes that the store was just loaded from this node's own snapshot.
     pub(super) const fn snapshot_restored(&mut self) {
         self.is_just_restored = true;
     }
 
-    /// A snapshot of the leader was received.
+    /// Counts a snapshot from the leader. With the planted bug, the second one panics.
     pub(super) fn snapshot_received(&mut self) {
         self.is_just_restored = false;
         self.received_snapshots += 1;
@@ -100,7 +100,8 @@ impl ApplyPlantedBugs {
     }
 }
 
-/// A transaction that reads what was compacted succeeds.
+/// Drops the reads from a transaction, so that it succeeds even if they ask for a compacted
+/// revision.
 fn forgive_reads(envelope: &mut Envelope) {
     if let Command::Txn(txn) = &mut envelope.proposal.command {
         txn.success.retain(|operation| !matches!(operation, Operation::Range(_)));

@@ -34,6 +34,8 @@ impl StateMachine {
         replayed.map_err(|source| self.start_error(source))
     }
 
+    /// Loads the newest snapshot, then applies the log after it up to the saved commit index. It
+    /// stops without an error at entries that cannot be read; openraft reports those later.
     async fn apply_stored(&mut self) -> io::Result<()> {
         self.load_snapshot().await?;
         let Some(committed) = self.storage.committed() else { return Ok(()) };
@@ -55,10 +57,11 @@ impl StateMachine {
         Ok(())
     }
 
-    /// A snapshot whose value an entry needs in vain is as damaged as one that cannot be read.
+    /// Classifies an error of the replay. The snapshot counts as damaged if it cannot be read, or
+    /// if a value file that it refers to cannot.
     fn start_error(&self, source: io::Error) -> StartError {
-        let lost = source.get_ref().and_then(|cause| cause.downcast_ref::<ValueError>());
-        let value_file = lost.map(|lost| lost.place.file.clone());
+        let value_error = source.get_ref().and_then(|cause| cause.downcast_ref::<ValueError>());
+        let value_file = value_error.map(|error| error.place.file.clone());
         match self.storage.snapshot() {
             Some(info) if value_file.is_some() || is_snapshot_damage(&source) => {
                 StartError::Snapshot { file: info.file_name, value_file, source }
@@ -67,6 +70,7 @@ impl StateMachine {
         }
     }
 
+    /// Installs this node's newest snapshot file, if it has one.
     async fn load_snapshot(&mut self) -> io::Result<()> {
         let reader = self.storage.snapshot_reader().await.map_err(io::Error::other)?;
         let Some(stored) = reader.map(stored_snapshot).transpose()? else { return Ok(()) };
@@ -74,7 +78,8 @@ impl StateMachine {
     }
 }
 
-/// Whether `error` says that the snapshot cannot be read, or that its content is no store.
+/// Whether `error` says that the snapshot cannot be read or is malformed. A snapshot in a newer
+/// format is not damaged.
 fn is_snapshot_damage(error: &io::Error) -> bool {
     let Some(cause) = error.get_ref() else { return false };
     let is_malformed =

@@ -66,7 +66,8 @@ pub(crate) struct PendingSnapshot {
 }
 
 impl PendingSnapshot {
-    /// Pins the store as it is.
+    /// Pins the current state of the store, so that it can be written while later entries are
+    /// applied.
     pub(super) fn begin(
         store: SharedStore,
         storage: Storage,
@@ -77,21 +78,25 @@ impl PendingSnapshot {
         Ok(Self { store, storage, buggify, walk, header })
     }
 
-    /// Writes the snapshot file; its last log index.
+    /// Writes the pinned state to a snapshot file, chunk by chunk with pauses for other work. The
+    /// file replaces the previous snapshot only after the state is verified. Returns the last log
+    /// index that it covers.
     ///
     /// # Errors
-    /// The error of the disk, or the store is not trusted. Nothing is left behind but a file that the next start removes.
+    /// The error of the disk, or the store is not trusted. Nothing is left behind but a file that
+    /// the next start removes.
     pub(crate) async fn write(mut self) -> io::Result<u64> {
         let last = self.header.last_position();
         let target = self.storage.snapshot_target();
         let format = self.store.read(|store| snapshot_format(store, target.value_options));
         let mut writer = target.begin(last, self.header.to_bytes()?, format).await?;
-        let (mut bytes, mut paused_at) = (0, 0);
+        let mut bytes = 0;
+        let mut bytes_at_last_pause = 0;
         let mut throttle = ScanThrottle::default();
         loop {
-            let chunk = throttle.work(|| match &mut self.walk {
-                Some(walk) => self.store.lock().snapshot_next(walk, SNAPSHOT_CHUNK_BYTES),
-                None => None,
+            let chunk = throttle.work(|| {
+                let walk = self.walk.as_mut()?;
+                self.store.lock().snapshot_next(walk, SNAPSHOT_CHUNK_BYTES)
             });
             let Some(chunk) = chunk else { break };
             bytes += chunk.len();
@@ -99,8 +104,8 @@ impl PendingSnapshot {
             write_chunk(&mut writer, self.storage.value_files(), chunk, cold).await?;
             self.buggify.pause(CrashPoint::SnapshotChunkEncoded).await;
             // A chunk of references to cold values is a fraction of the work of a full one.
-            if bytes - paused_at >= SNAPSHOT_CHUNK_BYTES / 2 {
-                paused_at = bytes;
+            if bytes - bytes_at_last_pause >= SNAPSHOT_CHUNK_BYTES / 2 {
+                bytes_at_last_pause = bytes;
                 throttle.pause().await;
             }
         }
@@ -115,14 +120,15 @@ impl PendingSnapshot {
         Ok(index)
     }
 
-    /// Checks that the finished walk, which ends with the entry `index`, is of a sound store.
+    /// Checks that the state which was written, up to the entry `index`, is intact: the store's
+    /// content must match its hash, and another voter must confirm that hash.
     async fn verify(&self, index: u64) -> io::Result<()> {
         if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotIterator::are_versions_intact) {
             let location = "the versions of keys".to_owned();
             self.store.damage().report(Damage::Memory { location });
         }
-        // Damage is reported, and then fails the confirmation.
-        let _sound =
+        // The scrub reports the damage that it finds, which makes the confirmation below fail.
+        let _is_intact =
             MemoryScrub::new(self.store.clone(), Scrub::begin_without_versions).run().await;
         planted!(self.buggify, SnapshotFromDamagedLeader, return Ok(()));
         self.store.confirm(index).await.map_err(io::Error::other)
@@ -130,6 +136,7 @@ impl PendingSnapshot {
 }
 
 impl Drop for PendingSnapshot {
+    /// Releases the pinned state of the store, whether or not the snapshot was finished.
     fn drop(&mut self) {
         if let Some(walk) = self.walk.take() {
             let released = self.store.lock_mut().snapshot_end(walk);
@@ -153,6 +160,8 @@ impl SnapshotBuilder {
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
+    /// Returns the newest snapshot file without writing one: log retention has written it before it
+    /// triggers this call.
     async fn build_snapshot(
         &mut self,
     ) -> Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
@@ -161,7 +170,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     }
 }
 
-/// The newest snapshot of `storage` in openraft's form. The scrub finds out why it cannot be opened.
+/// The newest snapshot of `storage` in openraft's form. A file that cannot be opened is returned as
+/// [`SnapshotData::Unreadable`], because an error would stop openraft for good.
 pub(super) async fn newest_snapshot(
     storage: &Storage,
 ) -> io::Result<Option<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>>> {
@@ -183,8 +193,9 @@ pub(super) fn stored_snapshot(
     Ok(openraft::Snapshot { meta: snapshot_meta(header), snapshot: SnapshotData::Stored(reader) })
 }
 
-/// Reads a snapshot file of this node into a store, unless that is `preloaded`; with the nodes that
-/// were removed.
+/// Loads a snapshot file of this node. Returns its store and the ids of the removed members. If the
+/// store has been `preloaded` from that file and has no values in value files, it is not read
+/// again.
 pub(super) async fn restore_with_removed(
     reader: SnapshotReader,
     storage: &Storage,
@@ -194,8 +205,9 @@ pub(super) async fn restore_with_removed(
     let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
     let mover = ValueMover::new(storage.value_files().clone(), storage.value_options());
     // The cold values of a preloaded store belong to a storage that was closed.
-    match preloaded.filter(|store| store.cold_value_bytes() == 0) {
-        Some(store) => Ok((*store, header.removed)),
-        None => Ok((restore_store(reader, versions, Some(mover)).await?, header.removed)),
-    }
+    let store = match preloaded.filter(|store| store.cold_value_bytes() == 0) {
+        Some(store) => *store,
+        None => restore_store(reader, versions, Some(mover)).await?,
+    };
+    Ok((store, header.removed))
 }
