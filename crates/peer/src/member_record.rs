@@ -64,6 +64,12 @@ impl MemberRecord {
         self.reservation.is_some_and(|reservation| reservation.claimed_by.is_none())
     }
 
+    /// Whether this is a reservation that the data directory with the id `directory` has claimed.
+    #[must_use]
+    pub fn is_claimed_by(&self, directory: u64) -> bool {
+        self.reservation.is_some_and(|reservation| reservation.claimed_by == Some(directory))
+    }
+
     /// Whether it was added as a voter through etcd's API.
     #[must_use]
     pub fn is_added_as_voter(&self) -> bool {

@@ -23,7 +23,6 @@ use mainstay_peer::{
     quorum::has_quorum,
 };
 use mainstay_world::{self as world, Instant, planted};
-use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
     leader::KnownLeader,
@@ -55,31 +54,34 @@ pub(crate) struct Autopilot {
 }
 
 impl Autopilot {
-    /// Runs the periodic checks until the node stops.
+    /// Runs autopilot until the node stops. A leader samples its learners four times a second, and
+    /// once a second makes the most urgent membership change. A follower only tells each new leader
+    /// which members were silent, and sleeps until the leader changes.
     pub(crate) async fn run(self) {
         let mut leadership = self.node.leadership.clone();
         let mut membership = self.node.peers.membership.clone();
         let mut next_advice = Instant::now();
-        let mut led = None;
+        let mut led_term = None;
         loop {
-            let now = *leadership.borrow_and_update();
-            if !now.leads {
+            let seen = *leadership.borrow_and_update();
+            if !seen.leads {
                 self.changes.readiness(|readiness, _now| readiness.clear());
                 self.record.set_advice(Vec::new());
-                led = None;
-                self.remind(now);
+                led_term = None;
+                self.remind(seen);
                 if leadership.changed().await.is_err() {
                     return;
                 }
                 continue;
             }
-            if led.replace(now.term) != Some(now.term) {
+            if led_term != Some(seen.term) {
+                led_term = Some(seen.term);
                 self.take_over();
             }
             self.check_learners();
             if Instant::now() >= next_advice {
                 next_advice = Instant::now() + ADVICE_INTERVAL;
-                self.work(now.term).await;
+                self.make_next_change(seen.term).await;
             }
             if self.learners().is_empty() {
                 // Rounding must not end the pause before the advice is due.
@@ -96,26 +98,25 @@ impl Autopilot {
         }
     }
 
-    /// Checks all members, and makes the most urgent change.
-    async fn work(&self, term: u64) {
-        let membership = self.node.peers.membership.borrow().clone();
-        if membership.voter_sets().len() > 1 {
+    /// Makes at most one membership change, as the leader of `term`. An unfinished joint
+    /// configuration is completed first. Otherwise it pings the members, publishes what it
+    /// recommends, and carries out the most urgent recommendation if autopilot is enabled.
+    async fn make_next_change(&self, term: u64) {
+        if self.node.membership().voter_sets().len() > 1 {
             return self.complete(term).await;
         }
         if !self.needs_check() {
             self.note_silent(term, BTreeSet::new(), true);
             return self.record.set_advice(Vec::new());
         }
-        let Ok(check) = self.changes.check().await else { return };
+        let Ok(check) = self.changes.check(false).await else { return };
         let silent = check.view.members.iter().filter(|(_id, member)| !member.responds);
         let silent: BTreeSet<u64> = silent.map(|(id, _member)| *id).collect();
         let has_quorum = has_quorum(&check.view.voters, |id| !silent.contains(&id));
-        let silence = self.note_silent(term, silent, has_quorum);
-        let (enabled, dead_after_ms) = self.node.store.read(|store| {
-            let settings = store.settings();
-            (settings.autopilot, settings.dead_after_ms)
-        });
-        let advice = advise(&check.view, &silence, Duration::from_millis(dead_after_ms));
+        let downtimes = self.note_silent(term, silent, has_quorum);
+        let is_enabled = self.node.store.read(|store| store.settings().autopilot);
+        let dead_after_ms = self.node.store.read(|store| store.settings().dead_after_ms);
+        let advice = advise(&check.view, &downtimes, Duration::from_millis(dead_after_ms));
         self.record.set_advice(advice.clone());
         // The promotion of a member that was added as a voter completes an operator's request.
         let is_requested = |advice: &Recommendation| {
@@ -123,28 +124,29 @@ impl Autopilot {
             advice.action == AutopilotAction::Promote
                 && member.is_some_and(|member| member.record.is_added_as_voter())
         };
-        let first = advice.into_iter().find(|advice| enabled || is_requested(advice));
-        let Some(first) = first else { return };
-        let id = first.id;
-        let wish = match first.action {
+        let most_urgent = advice.into_iter().find(|advice| is_enabled || is_requested(advice));
+        let Some(most_urgent) = most_urgent else { return };
+        let id = most_urgent.id;
+        let operation = match most_urgent.action {
             AutopilotAction::Replace | AutopilotAction::Promote => MemberOperation::Promote { id },
             AutopilotAction::Remove => MemberOperation::Remove { id },
             AutopilotAction::Complete | AutopilotAction::Wait => return,
         };
-        let request = MemberRequest { operation: wish, force: false, dry_run: false };
+        let request = MemberRequest { operation, force: false, dry_run: false };
         let changed = self.changes.run(&request, Instant::now() + CHANGE_DEADLINE).await;
         let outcome = changed
             .as_ref()
             .map(|change| (change.failures_tolerated_before, change.failures_tolerated_after));
-        self.record.decided(term, first, outcome);
+        self.record.decided(term, most_urgent, outcome);
     }
 
-    /// When this node itself last heard a member.
+    /// When this node last had a heartbeat from the member `id`, counted from its own start.
     fn heard(&self, id: u64) -> Option<Duration> {
         self.record.heard(&self.detector, id)
     }
 
-    /// Continues from what the previous leader reported.
+    /// On a newly elected leader, continues to count the members' downtimes from what the previous
+    /// leader reported.
     fn take_over(&self) {
         let heard = |id| {
             planted!(self.node.buggify, CountSilenceAnew, return Some(Duration::MAX));
@@ -153,14 +155,16 @@ impl Autopilot {
         self.record.downtimes(|downtimes, now| downtimes.take_over(now, heard));
     }
 
-    /// Reminds a new leader, which may have just started, of what the previous one reported.
-    fn remind(&self, now: KnownLeader) {
-        let Some(link) = now.leader.and_then(|leader| self.node.peers.links.find(leader)) else {
+    /// Tells the leader in `seen` for how long members had been silent under its predecessor, in
+    /// the background and with retries. A leader that has just restarted would not know that
+    /// otherwise.
+    fn remind(&self, seen: KnownLeader) {
+        let Some(link) = seen.leader.and_then(|leader| self.node.peers.links.find(leader)) else {
             return;
         };
         let reminder = self
             .record
-            .downtimes(|downtimes, at| downtimes.reminder(at, now.term, |id| self.heard(id)));
+            .downtimes(|downtimes, now| downtimes.reminder(now, seen.term, |id| self.heard(id)));
         let Some(reminder) = reminder else { return };
         #[expect(clippy::disallowed_methods, reason = "a task for one call")]
         world::spawn(async move {
@@ -174,31 +178,32 @@ impl Autopilot {
         });
     }
 
-    /// Records which members do not respond, and whether a quorum does. Reports that to the others
-    /// while there are silent members, and once more when there are none. Returns for how long each
-    /// has been silent.
+    /// Records a check in which the `silent` members did not respond, and returns for how long each
+    /// has been silent. If a quorum responded, the downtimes are sent to the other members: while
+    /// there are any, and once more when they end.
     fn note_silent(
         &self,
         term: u64,
         mut silent: BTreeSet<u64>,
         has_quorum: bool,
     ) -> BTreeMap<u64, Duration> {
-        let (was_known, report, durations) = self.record.downtimes(|downtimes, now| {
-            let was_known = !downtimes.durations().is_empty();
+        let (had_silent_members, report, durations) = self.record.downtimes(|downtimes, now| {
+            let had_silent_members = !downtimes.durations().is_empty();
             planted!(
                 self.node.buggify,
                 RememberSilence,
                 silent.extend(downtimes.durations().keys())
             );
             downtimes.check(now, term, &silent, has_quorum);
-            (was_known, downtimes.report(term), downtimes.durations().clone())
+            (had_silent_members, downtimes.report(term), downtimes.durations().clone())
         });
-        if has_quorum && (was_known || !durations.is_empty()) {
+        if has_quorum && (had_silent_members || !durations.is_empty()) {
             self.broadcast(&silent, &report);
         }
         durations
     }
 
+    /// Sends `report` to every member that is not `silent`, without waiting for the responses.
     fn broadcast(&self, silent: &BTreeSet<u64>, report: &DowntimeReport) {
         for link in self.node.peers.links.all() {
             if silent.contains(&link.node_id) {
@@ -213,15 +218,17 @@ impl Autopilot {
         }
     }
 
-    /// Whether there is a learner, or a member that does not respond.
+    /// Whether autopilot may have something to do: there is a learner, or a member that does not
+    /// respond.
     fn needs_check(&self) -> bool {
-        let heard = |id: u64| id == self.node.peers.node_id || self.node.peers.links.is_healthy(id);
-        let ids: Vec<u64> =
-            self.node.peers.membership.borrow().records().map(|(id, _record)| *id).collect();
-        !self.learners().is_empty() || ids.into_iter().any(|id| !heard(id))
+        let peers = &self.node.peers;
+        let is_silent = |id: u64| id != peers.node_id && !peers.links.is_healthy(id);
+        !self.learners().is_empty()
+            || self.node.membership().records().any(|(id, _record)| is_silent(*id))
     }
 
-    /// Completes a change that a former leader left unfinished.
+    /// Leaves the joint configuration of a change that a former leader did not finish, and records
+    /// that as a decision of autopilot.
     async fn complete(&self, term: u64) {
         planted!(self.node.buggify, LeaveHalfDone, return);
         // If a change is in progress, its task completes it.
@@ -237,39 +244,29 @@ impl Autopilot {
         self.record.decided(term, advice, outcome.as_ref().map(|()| (0, 0)));
     }
 
-    /// Members without a vote.
+    /// The ids of the members without a vote.
     fn learners(&self) -> Vec<u64> {
-        let membership = self.node.peers.membership.borrow();
-        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+        let membership = self.node.membership();
         let ids = membership.records().map(|(id, _record)| *id);
-        ids.filter(|id| !voters.contains(id)).collect()
+        ids.filter(|id| !membership.is_voter(*id)).collect()
     }
 
-    /// Records how far behind the learners are.
+    /// Samples how far each learner is behind this leader's log, which decides when it is ready for
+    /// promotion.
     fn check_learners(&self) {
-        let learners = self.learners();
-        let checks: Vec<LearnerSample>;
-        let end;
-        {
-            let metrics = self.node.raft.data_metrics();
-            let metrics = metrics.borrow_watched();
-            end = metrics.last_log.as_ref().map_or(0, |last| last.index);
-            let matched = |id: u64| {
-                let matched = metrics.replication.as_ref()?.get(&id)?.as_ref()?;
-                Some(matched.index)
-            };
-            let check = |id: &u64| LearnerSample {
-                id: *id,
-                matched: matched(*id).unwrap_or(0),
-                catch_up: self.node.peers.timeouts_with(*id).catch_up(),
-                problem: self.problem(*id),
-            };
-            checks = learners.iter().map(check).collect();
-        }
-        self.changes.readiness(|readiness, now| readiness.check(now, end, checks));
+        let end = self.node.last_entry().index;
+        let sample = |id| LearnerSample {
+            id,
+            matched: self.node.matched(id).unwrap_or(0),
+            catch_up: self.node.peers.timeouts_with(id).catch_up(),
+            problem: self.problem(id),
+        };
+        let samples = self.learners().into_iter().map(sample).collect();
+        self.changes.readiness(|readiness, now| readiness.check(now, end, samples));
     }
 
-    /// The problem of a learner other than being behind, as a clause.
+    /// Why the learner `id` must not be promoted even if its log is up to date, as a clause for a
+    /// message; `None` if it is healthy.
     fn problem(&self, id: u64) -> Option<String> {
         if self.detector.level(id) != Some(Level::Alive) {
             return Some("it is not heard".to_owned());
@@ -280,7 +277,8 @@ impl Autopilot {
         };
         let budget = self.node.stall_budget(self.node.peers.timeouts_with(id));
         (peer_health.oldest_sync >= budget).then(|| {
-            let (oldest, budget) = (peer_health.oldest_sync.as_millis(), budget.as_millis());
+            let oldest = peer_health.oldest_sync.as_millis();
+            let budget = budget.as_millis();
             format!("its disk hangs: its oldest sync is {oldest} ms old, and {budget} is allowed")
         })
     }

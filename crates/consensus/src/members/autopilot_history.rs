@@ -48,7 +48,8 @@ impl AutopilotHistory {
         Self { history, state: Arc::default(), origin: Instant::now() }
     }
 
-    /// What this node, as the leader, reports about the members, with at most `limit` decisions.
+    /// The state of autopilot for operators: its current recommendations, and its newest `limit`
+    /// decisions.
     pub(crate) fn report(&self, enabled: bool, leader: u64, limit: usize) -> AutopilotState {
         let advice = self.state.lock().advice.clone();
         let kept = self.history.newest(KIND, limit);
@@ -64,38 +65,44 @@ impl AutopilotHistory {
         self.state.lock().counts.clone()
     }
 
-    /// Stores a leader's report of silent members or, on a new leader, a reminder.
+    /// Takes a peer's report of silent members. On a follower, it must come from the current leader
+    /// or a later one. On a leader, it is a follower's reminder of what an earlier leader reported.
+    /// Any other report is ignored.
     pub(crate) fn on_downtime_report(
         &self,
         report: &DowntimeReport,
-        now: KnownLeader,
+        seen: KnownLeader,
         detector: &PeerMonitor,
     ) {
         let heard = |id| self.heard(detector, id);
-        self.downtimes(|downtimes, at| {
-            if now.leads && report.term < now.term {
-                downtimes.remind(at, report, heard);
-            } else if !now.leads && report.term >= now.term {
-                downtimes.on_report(at, report, heard);
+        self.downtimes(|downtimes, now| {
+            if seen.leads && report.term < seen.term {
+                downtimes.on_reminder(now, report, heard);
+            } else if !seen.leads && report.term >= seen.term {
+                downtimes.on_report(now, report, heard);
             }
         });
     }
 
-    /// When this node itself last heard a member.
+    /// When this node last had a heartbeat from the member `id`, counted from its own start.
     pub(super) fn heard(&self, detector: &PeerMonitor, id: u64) -> Option<Duration> {
         detector.peer_health(id).map(|peer_health| peer_health.at.since(self.origin))
     }
 
-    /// Runs `work` on the silent members, with the time since this node's start.
+    /// Runs `work` on the members' downtimes under their lock, passing it the time since this
+    /// node's start.
     pub(super) fn downtimes<T>(&self, work: impl FnOnce(&mut MemberDowntimes, Duration) -> T) -> T {
         work(&mut self.state.lock().downtimes, self.origin.elapsed())
     }
 
+    /// Replaces the recommendations that operators are shown.
     pub(super) fn set_advice(&self, advice: Vec<Recommendation>) {
         self.state.lock().advice = advice;
     }
 
-    /// Records a decision, unless it failed in the same way as the previous one.
+    /// Logs and stores that autopilot has acted on `advice`. On success, `outcome` has the numbers
+    /// of failures tolerated before and after. A failure that repeats the previous one is not
+    /// stored again.
     pub(super) fn decided(
         &self,
         term: u64,
@@ -107,11 +114,12 @@ impl AutopilotHistory {
         if outcome.is_ok() {
             *state.counts.entry(advice.action.as_str()).or_default() += 1;
         }
-        let is_new = outcome.is_ok()
-            || state.last.as_ref().is_none_or(|last| {
-                (last.advice.id, last.advice.action, &last.outcome)
-                    != (advice.id, advice.action, &outcome)
-            });
+        let repeats_last = state.last.as_ref().is_some_and(|last| {
+            last.advice.id == advice.id
+                && last.advice.action == advice.action
+                && last.outcome == outcome
+        });
+        let is_new = outcome.is_ok() || !repeats_last;
         let decision = AutopilotDecision { wall_ms: world::wall_clock_ms(), term, advice, outcome };
         if is_new {
             let Recommendation { action, name, why, .. } = &decision.advice;

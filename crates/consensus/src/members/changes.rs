@@ -99,12 +99,17 @@ impl MembershipChanger {
         }))
     }
 
+    fn node(&self) -> &NodeHandle {
+        &self.0.context.node
+    }
+
     /// The exclusive right to change the members, unless a change is in progress.
     pub(crate) fn try_lock(&self) -> Option<MembershipChangeGuard<'_>> {
         self.0.lock.try_lock().ok().map(MembershipChangeGuard)
     }
 
-    /// Runs `work` on the state of the learners, with the time since this node's start.
+    /// Runs `work` on the learners' progress under its lock, passing it the time since this node's
+    /// start.
     pub(crate) fn readiness<T>(
         &self,
         work: impl FnOnce(&mut LearnerReadiness, Duration) -> T,
@@ -113,19 +118,19 @@ impl MembershipChanger {
         work(&mut readiness, self.0.origin.elapsed())
     }
 
-    /// Why a learner cannot be promoted yet, as a clause. With `at_once` it need not have kept up
-    /// for any time.
+    /// Why the learner `id` cannot be promoted yet, as a clause for a message; `None` if it can. It
+    /// must have kept up for the configured time; with `at_once`, having caught up is enough.
     fn not_ready_reason(&self, id: u64, at_once: bool) -> Option<String> {
-        let stable_ms =
-            if at_once { 0 } else { self.0.context.node.store.settings().learner_stable_ms };
+        let stable_ms = if at_once { 0 } else { self.node().store.settings().learner_stable_ms };
         let stable = Duration::from_millis(stable_ms);
-        planted!(self.0.context.node.buggify, PromoteUnready, return None);
+        planted!(self.node().buggify, PromoteUnready, return None);
         self.readiness(|readiness, now| readiness.not_ready_reason(id, now, stable))
     }
 
-    /// Makes the requested change, or returns what it would do.
+    /// Checks a requested membership change against the rules, and makes it unless the request is a
+    /// dry run. Returns what was, or would be, changed.
     ///
-    /// If this node itself is to be removed, it hands over leadership and returns
+    /// If this leader is to be removed, it transfers leadership by `deadline` and returns
     /// [`MembershipError::NoLeader`]: the request has to be sent to the next leader.
     pub(crate) async fn run(
         &self,
@@ -133,22 +138,24 @@ impl MembershipChanger {
         deadline: Instant,
     ) -> Result<MemberChange, MembershipError> {
         let started = Instant::now();
-        // Anybody who reaches the peer port can send a claim, so a false one must not hold the lock.
+        // Before the lock: anybody who reaches the peer port can send a claim to a reserved id, and
+        // a false one must not block other changes.
         let requested = self.resolve(&request.operation).await?;
         let guard = self.try_lock().ok_or(MembershipError::Busy)?;
         let at_once = matches!(request.operation, MemberOperation::PromoteCaughtUp { .. });
-        let mut check = self.check_promoting(at_once).await?;
+        let mut check = self.check(at_once).await?;
         if let ChangeRequest::Describe(record) = &requested {
             self.release_former_addresses(&mut check.view, record.directory_id);
         }
-        let (buggify, mut force) = (&self.0.context.node.buggify, request.force);
+        let buggify = &self.node().buggify;
+        let mut force = request.force;
         planted!(buggify, AlwaysForce, force = true);
         planted!(
             buggify,
             ClaimTwice,
             if let ChangeRequest::Claim(_) = requested {
                 planted_bugs::forget_claims(
-                    check.view.members.values_mut().map(|it| &mut it.record),
+                    check.view.members.values_mut().map(|member| &mut member.record),
                 );
             }
         );
@@ -170,8 +177,9 @@ impl MembershipChanger {
         Ok(change)
     }
 
-    /// Shows the members other than `except` at the addresses to which they are known to have moved.
-    /// Otherwise, of two that have swapped their addresses, each would wait for the other.
+    /// Updates `view` so that members other than `except` appear at the addresses to which an
+    /// operator has moved them. Otherwise, of two members that have swapped addresses, each would
+    /// find its new address taken by the other.
     fn release_former_addresses(&self, view: &mut ClusterView, except: u64) {
         let moved = &self.0.context.local_identity.moved;
         let others = view.members.iter_mut().filter(|(id, _member)| **id != except);
@@ -183,7 +191,8 @@ impl MembershipChanger {
         }
     }
 
-    /// Resolves the request; a node that is to be added is asked for its identity.
+    /// Turns an operation into the request on which the rules decide. Where that needs facts about
+    /// another node, such as the identity of one that is to be added, the node is asked.
     async fn resolve(&self, requested: &MemberOperation) -> Result<ChangeRequest, MembershipError> {
         Ok(match requested {
             MemberOperation::Add { peer_address, id } => {
@@ -204,34 +213,37 @@ impl MembershipChanger {
                 ChangeRequest::Claim(self.identify_claimant(peer_address, *directory).await?)
             }
             MemberOperation::SetPeerUrls { id, peer_address, peer_urls } => {
-                let (peer_address, peer_urls) = (peer_address.clone(), peer_urls.clone());
-                ChangeRequest::SetPeerUrls { id: *id, peer_address, peer_urls }
+                let peer_address = peer_address.clone();
+                ChangeRequest::SetPeerUrls { id: *id, peer_address, peer_urls: peer_urls.clone() }
             }
         })
     }
 
-    /// Rejects a new peer address at which the member does not respond. Once that was recorded, a
-    /// node that restarts would know no other way to reach the member.
-    async fn check_new_address(&self, own: &MemberRecord) -> Result<(), MembershipError> {
+    /// If a member's `updated` record has a new peer address, checks that the member responds
+    /// there. Once a wrong address was recorded, a node that restarts would know no other way to
+    /// reach it. An operator's relocation and a cluster's only member are not checked.
+    async fn check_new_address(&self, updated: &MemberRecord) -> Result<(), MembershipError> {
         let MembershipChangeContext { node, local_identity, .. } = &self.0.context;
-        let membership = Arc::clone(&node.peers.membership.borrow());
-        let (id, address) = (own.directory_id, &own.peer_address);
-        let Some(known) = membership.record(id) else { return Ok(()) };
-        let is_new = known.updated_by(own).peer_address != known.peer_address;
+        let MemberRecord { directory_id: id, peer_address: address, .. } = updated;
+        let membership = node.membership();
+        let Some(known) = membership.record(*id) else { return Ok(()) };
+        let is_new = known.updated_by(updated).peer_address != known.peer_address;
         let is_from_operator =
-            local_identity.moved.new_address(id, &known.peer_address).as_ref() == Some(address);
+            local_identity.moved.new_address(*id, &known.peer_address).as_ref() == Some(address);
         if !is_new || is_from_operator || membership.records().count() == 1 {
             return Ok(());
         }
         let channel = node.peers.links.anonymous_channel_to(address);
-        if query_state(&channel, address).await?.record.directory_id == id {
+        if query_state(&channel, address).await?.record.directory_id == *id {
             return Ok(());
         }
         let why = "another node responds there".to_owned();
         Err(MembershipError::Unreachable { address: address.clone(), why })
     }
 
-    /// A reservation, or the addition of the node that waits at `address` without a cluster.
+    /// Resolves a request to add a member by its address alone, as etcd's API does. If a node
+    /// without a cluster already waits at `address`, that node is added. Otherwise a random id is
+    /// reserved, which the node claims when it starts.
     async fn resolve_reservation(
         &self,
         address: &str,
@@ -239,7 +251,7 @@ impl MembershipChanger {
         is_learner: bool,
     ) -> ChangeRequest {
         // Usually nothing runs there yet. A node that is missed here claims the reservation later.
-        let timeouts = self.0.context.node.peers.timeouts();
+        let timeouts = self.node().peers.timeouts();
         let found =
             world::timeout(timeouts.dial() + timeouts.silence(), self.identify(address, None));
         let found = found.await.ok().and_then(Result::ok);
@@ -255,8 +267,9 @@ impl MembershipChanger {
         ChangeRequest::Add(node)
     }
 
-    /// The node that claims the reservation for `address`. Nobody has proved anything, so it counts
-    /// only if it responds there, gives that address as its own, and is in no cluster.
+    /// Identifies the node that claims the member id reserved for `address`. The claim is not
+    /// authenticated, so it counts only if a node with the id `directory` responds there, gives
+    /// that address as its own, and is in no cluster.
     async fn identify_claimant(
         &self,
         address: &str,
@@ -270,18 +283,15 @@ impl MembershipChanger {
         Ok(node)
     }
 
-    /// Refuses a claim before its address is dialled: only recorded addresses are.
+    /// Checks that a member id is reserved for `address`, and that the node with the id `directory`
+    /// may take it. This comes before dialling, so that a claim cannot make the leader connect to
+    /// an arbitrary address.
     fn check_claim(&self, address: &str, directory: u64) -> Result<(), MembershipError> {
-        let membership = Arc::clone(&self.0.context.node.peers.membership.borrow());
+        let membership = self.node().membership();
         let mut records: Vec<_> =
             membership.records().map(|(_id, record)| record.clone()).collect();
-        planted!(
-            self.0.context.node.buggify,
-            ClaimTwice,
-            planted_bugs::forget_claims(records.iter_mut())
-        );
-        let is_voter = |id| membership.voter_ids().any(|voter| voter == id);
-        claimable(records.iter(), is_voter, address, directory).map(drop)
+        planted!(self.node().buggify, ClaimTwice, planted_bugs::forget_claims(records.iter_mut()));
+        claimable(records.iter(), |id| membership.is_voter(id), address, directory).map(drop)
     }
 
     /// The identity of the node at `address`, which must have the id `wanted` if that is given.
@@ -306,11 +316,11 @@ impl MembershipChanger {
         }
     }
 
-    /// This node, if the address is its own: it does not connect to itself.
+    /// The identity of this node if `address` is its own, since it does not connect to itself.
     fn itself_at(&self, address: &str) -> Option<JoiningNode> {
         let local_identity = &self.0.context.local_identity;
-        let membership = Arc::clone(&self.0.context.node.peers.membership.borrow());
-        let record = membership.record(self.0.context.node.peers.node_id)?;
+        let membership = self.node().membership();
+        let record = membership.record(self.node().peers.node_id)?;
         (record.peer_address == address).then(|| JoiningNode {
             record: record.clone(),
             cluster_id: local_identity.cluster_id,
@@ -318,8 +328,10 @@ impl MembershipChanger {
         })
     }
 
+    /// Asks the node at `address` for its identity. Fails if it cannot be reached, or shares no
+    /// protocol version with this node.
     async fn query_node(&self, address: &str) -> Result<JoiningNode, MembershipError> {
-        let (channel, peer_versions) = self.0.context.node.peers.links.channel_to(address);
+        let (channel, peer_versions) = self.node().peers.links.channel_to(address);
         let state = query_state(&channel, address).await;
         if let Some(why) = peer_versions.incompatibility() {
             let address = address.to_owned();
@@ -329,54 +341,52 @@ impl MembershipChanger {
         Ok(JoiningNode { record, cluster_id, formats })
     }
 
-    /// The present members, and which of them respond now.
-    pub(crate) async fn check(&self) -> Result<MembershipPrecheck, MembershipError> {
-        self.check_promoting(false).await
-    }
-
-    /// The same; with `at_once`, every learner that has caught up counts as ready.
-    async fn check_promoting(&self, at_once: bool) -> Result<MembershipPrecheck, MembershipError> {
-        let context = &self.0.context;
-        let leadership = *context.node.leadership.borrow();
+    /// Pings all members, and returns the view of the cluster on which a membership change is
+    /// decided. With `at_once`, a learner counts as ready as soon as it has caught up. Fails unless
+    /// this node leads and has applied an entry of its term.
+    pub(crate) async fn check(&self, at_once: bool) -> Result<MembershipPrecheck, MembershipError> {
+        let node = self.node();
+        let leadership = *node.leadership.borrow();
         // The ids of removed nodes are complete once an entry of this term is applied.
-        if !leadership.leads || context.node.store.applied_term() != leadership.term {
+        if !leadership.leads || node.store.applied_term() != leadership.term {
             return Err(MembershipError::NoLeader);
         }
-        let membership = Arc::clone(&context.node.peers.membership.borrow());
-        let pings = membership.records().map(|(id, _record)| self.responds(*id));
-        let responds: BTreeMap<u64, bool> = join_all(pings).await.into_iter().collect();
-        let voters = membership.voter_sets().to_vec();
-        let is_voter = |id: u64| voters.iter().any(|set| set.contains(&id));
-        let member = |(id, record): (&u64, &MemberRecord)| {
-            let at_once = at_once || record.is_added_as_voter();
-            let not_ready_reason =
-                if is_voter(*id) { None } else { self.not_ready_reason(*id, at_once) };
-            let responds = responds.get(id).copied().unwrap_or(false);
-            (*id, MemberView { record: record.clone(), responds, not_ready_reason })
-        };
-        let members = membership.records().map(member).collect();
+        let membership = node.membership();
+        let responses =
+            join_all(membership.records().map(|(id, _record)| self.responds(*id))).await;
+        let mut members = BTreeMap::new();
+        for ((id, record), responds) in membership.records().zip(responses) {
+            let not_ready_reason = if membership.is_voter(*id) {
+                None
+            } else {
+                self.not_ready_reason(*id, at_once || record.is_added_as_voter())
+            };
+            members.insert(*id, MemberView { record: record.clone(), responds, not_ready_reason });
+        }
         let view = ClusterView {
             cluster_id: self.0.context.local_identity.cluster_id,
-            format: context.node.store.read(|store| store.settings().format),
-            leader: context.node.peers.node_id,
-            voters,
+            format: node.store.read(|store| store.settings().format),
+            leader: node.peers.node_id,
+            voters: membership.voter_sets().to_vec(),
             members,
-            removed: context.node.store.removed(),
+            removed: node.store.removed(),
         };
         Ok(MembershipPrecheck { view, membership })
     }
 
-    /// Whether a member responds now.
-    async fn responds(&self, id: u64) -> (u64, bool) {
-        let context = &self.0.context;
-        if id == context.node.peers.node_id {
-            return (id, context.node.storage.failure().borrow().is_none());
+    /// Whether the member `id` responds to a ping. This node counts as responding unless its
+    /// storage has failed.
+    async fn responds(&self, id: u64) -> bool {
+        if id == self.node().peers.node_id {
+            return !self.node().has_failed_storage();
         }
-        let Some(link) = context.node.peers.links.find(id) else { return (id, false) };
-        let response = link.control.call(&PeerRequest::Ping).await;
-        (id, matches!(response, Ok(PeerResponse::Heartbeat(_))))
+        let Some(link) = self.node().peers.links.find(id) else { return false };
+        matches!(link.control.call(&PeerRequest::Ping).await, Ok(PeerResponse::Heartbeat(_)))
     }
 
+    /// The response to a request: which member the `decision` concerns, what kind of change it is,
+    /// and how many failures are tolerated before and after. The caller fills in `dry_run` and
+    /// `took`.
     fn describe(
         &self,
         view: &ClusterView,
@@ -421,7 +431,9 @@ impl MembershipChanger {
         }
     }
 
-    /// Executes `plan`, unless the membership has changed since it was made.
+    /// Proposes the membership change that `plan` describes, unless the membership has changed
+    /// since `check`. A node that was added is then told its cluster. If the plan removes this
+    /// leader, leadership is transferred instead, by `deadline`.
     pub(crate) async fn execute(
         &self,
         guard: &MembershipChangeGuard<'_>,
@@ -459,7 +471,9 @@ impl MembershipChanger {
         Ok(())
     }
 
-    /// A leader that is to be removed hands over first; the next leader removes it.
+    /// Transfers leadership because this leader, the member `id`, is to be removed. It always
+    /// returns an error: after a successful transfer, `NoLeader` makes the caller send the request
+    /// to the next leader.
     async fn hand_over(
         &self,
         view: &ClusterView,
@@ -480,25 +494,29 @@ impl MembershipChanger {
         &self,
         guard: &MembershipChangeGuard<'_>,
     ) -> Result<(), MembershipError> {
-        let membership = Arc::clone(&self.0.context.node.peers.membership.borrow());
+        let membership = self.node().membership();
+        // With any change, even an empty one, openraft leaves the joint configuration.
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
         self.propose(guard, &membership, nothing).await
     }
 
+    /// Commits `change` through openraft, provided that `membership` is still the current one. A
+    /// change of voters takes two entries: the joint configuration, then the new voters alone. The
+    /// error says whether the request can be retried, or its outcome is unknown.
     async fn propose(
         &self,
         _guard: &MembershipChangeGuard<'_>,
         membership: &Arc<StoredMembership>,
         change: ChangeMembers<u64, MemberRecord>,
     ) -> Result<(), MembershipError> {
-        let context = &self.0.context;
+        let node = self.node();
         let before = membership.entry;
         let unchanged_since = |last_membership_log_id| {
             [Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id }]
         };
-        let raft = context.node.raft.clone();
+        let raft = node.raft.clone();
         let mut joint = joint_configuration(membership, &change);
-        planted!(context.node.buggify, ChangeWithoutJoint, joint = None);
+        planted!(node.buggify, ChangeWithoutJoint, joint = None);
         // Runs on if the caller stops waiting, so that the leader completes the second step.
         let changing = world::spawn_critical_job("member-change", async move {
             let mut last = Convert::from_message(before);
@@ -509,13 +527,13 @@ impl MembershipChanger {
             }
             raft.change_membership_if(change, false, unchanged_since(last)).await
         });
-        planted!(context.node.buggify, AnswerBeforeChange, return Ok(()));
+        planted!(node.buggify, AnswerBeforeChange, return Ok(()));
         let Ok(Ok(outcome)) = world::timeout(CHANGE_DEADLINE, changing).await else {
             return Err(MembershipError::OutcomeUnknown);
         };
         let Err(error) = outcome else { return Ok(()) };
         warn!(%error, "a change of members failed");
-        let is_untouched = context.node.peers.membership.borrow().entry == before;
+        let is_untouched = node.peers.membership.borrow().entry == before;
         Err(match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) if is_untouched => {
                 MembershipError::NoLeader
@@ -529,11 +547,11 @@ impl MembershipChanger {
         })
     }
 
-    /// Tells a new member which cluster it is in, until it has confirmed that.
+    /// Tells a newly added member which cluster it is in. A background task retries until the
+    /// member confirms that, at most [`ASSIGN_ATTEMPTS_MAX`] times.
     fn send_assignment(&self, record: MemberRecord) {
         let LocalIdentity { cluster_id, epoch, .. } = *self.0.context.local_identity;
-        let (channel, _announced) =
-            self.0.context.node.peers.links.channel_to(&record.peer_address);
+        let (channel, _announced) = self.node().peers.links.channel_to(&record.peer_address);
         let founders = BTreeMap::from([(record.directory_id, record)]);
         let notice = ClusterAssignment { cluster_id, epoch, founders };
         #[expect(clippy::disallowed_methods, reason = "a task for one call")]
@@ -549,8 +567,9 @@ impl MembershipChanger {
     }
 }
 
-/// The old and the new voters together, if `change` replaces them. openraft would leave that step
-/// out for a single voter; with it, the old voters also commit every change (ADR 1).
+/// The joint configuration of the old and the new voters, if `change` replaces the voters. openraft
+/// would skip that step for a change of a single voter; with it, the old voters also commit every
+/// change (ADR 1).
 fn joint_configuration(
     membership: &StoredMembership,
     change: &ChangeMembers<u64, MemberRecord>,

@@ -38,21 +38,28 @@ const HEARD_LATELY: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(crate) struct MemberDowntimes {
     durations: BTreeMap<u64, Duration>,
-    /// The term and time of the last update.
-    known: Option<(u64, Duration)>,
+    last_update: Option<Update>,
     /// The last check at which a quorum responded, by this leader or the one that it continues from.
     checked: Option<Duration>,
     /// Until when this leader accepts reminders.
     reminded_until: Duration,
 }
 
+/// When the downtimes were updated, and in the term of which leader.
+#[derive(Debug, Clone, Copy)]
+struct Update {
+    term: u64,
+    at: Duration,
+}
+
 impl MemberDowntimes {
-    /// Continues, on a new leader, from what is known. `heard` says when this node itself last
-    /// heard a member.
+    /// Called on a newly elected leader. If it has a recent report, it continues to count from
+    /// that, except for members that it has heard since. Otherwise it starts from zero, and accepts
+    /// reminders from followers for a while. `heard` says when this node last heard a member.
     pub(crate) fn take_over(&mut self, now: Duration, heard: impl Fn(u64) -> Option<Duration>) {
-        match self.known {
-            Some((_term, at)) if now.saturating_sub(at) <= KNOWN_FOR => {
-                self.durations.retain(|id, _lasted| is_unheard_since(at, heard(*id)));
+        match self.last_update {
+            Some(Update { at, .. }) if now.saturating_sub(at) <= KNOWN_FOR => {
+                self.durations.retain(|id, _downtime| is_unheard_since(at, heard(*id)));
                 self.checked = Some(at);
                 self.reminded_until = Duration::ZERO;
             }
@@ -63,8 +70,10 @@ impl MemberDowntimes {
         }
     }
 
-    /// Stores, on a new leader without a report, what another member knows.
-    pub(crate) fn remind(
+    /// On a new leader that had no recent report, adopts the downtimes of which a follower reminds
+    /// it. Reminders that are late or old are ignored, and so are members that have responded
+    /// since. `heard` says when this node last heard a member.
+    pub(crate) fn on_reminder(
         &mut self,
         now: Duration,
         report: &DowntimeReport,
@@ -74,32 +83,36 @@ impl MemberDowntimes {
         if now > self.reminded_until || age > KNOWN_FOR {
             return;
         }
-        let at = now.saturating_sub(age);
-        for (id, lasted_ms) in &report.members {
-            let responded = self.checked.is_some() && !self.durations.contains_key(id);
-            if !responded && is_unheard_since(at, heard(*id)) {
-                let durations = self.durations.entry(*id).or_default();
-                *durations = Duration::from_millis(*lasted_ms).max(*durations);
+        let reported_at = now.saturating_sub(age);
+        for (id, downtime_ms) in &report.members {
+            let has_responded = self.checked.is_some() && !self.durations.contains_key(id);
+            if !has_responded && is_unheard_since(reported_at, heard(*id)) {
+                let downtime = self.durations.entry(*id).or_default();
+                *downtime = Duration::from_millis(*downtime_ms).max(*downtime);
             }
         }
     }
 
-    /// The reminder for the new leader of `term`, if there is one.
+    /// What this follower tells the new leader of `term`: the last report of an earlier leader,
+    /// without the members that it has `heard` since. `None` if that report is too old, or no
+    /// member is left.
     pub(crate) fn reminder(
         &self,
         now: Duration,
         term: u64,
         heard: impl Fn(u64) -> Option<Duration>,
     ) -> Option<DowntimeReport> {
-        let (known_in, at) = self.known.filter(|(known_in, _at)| *known_in < term)?;
-        let age = now.saturating_sub(at);
-        let mut report = self.report(known_in);
+        let update = self.last_update.filter(|update| update.term < term)?;
+        let age = now.saturating_sub(update.at);
+        let mut report = self.report(update.term);
         report.age_ms = whole_ms(age);
-        report.members.retain(|(id, _lasted_ms)| is_unheard_since(at, heard(*id)));
+        report.members.retain(|(id, _downtime_ms)| is_unheard_since(update.at, heard(*id)));
         (age <= KNOWN_FOR && !report.members.is_empty()).then_some(report)
     }
 
-    /// Records a check by this leader: which members did not respond, and whether a quorum did.
+    /// Records a check by the leader of `term`. Members that responded are cleared. If a quorum
+    /// responded, the time since the previous check, at most [`STEP_MAX`], is added to the downtime
+    /// of each `silent` member.
     pub(crate) fn check(
         &mut self,
         now: Duration,
@@ -108,10 +121,10 @@ impl MemberDowntimes {
         has_quorum: bool,
     ) {
         // Another node has led since this check began.
-        if self.known.is_some_and(|(known_in, _at)| term < known_in) {
+        if self.last_update.is_some_and(|update| term < update.term) {
             return;
         }
-        self.durations.retain(|id, _lasted| silent.contains(id));
+        self.durations.retain(|id, _downtime| silent.contains(id));
         let before = self.checked.take();
         if !has_quorum {
             return;
@@ -120,35 +133,37 @@ impl MemberDowntimes {
         for id in silent {
             // A member that is silent for the first time starts at zero: it responded to the
             // previous check.
-            self.durations.entry(*id).and_modify(|durations| *durations += step).or_default();
+            self.durations.entry(*id).and_modify(|downtime| *downtime += step).or_default();
         }
         self.checked = Some(now);
-        self.known = Some((term, now));
+        self.last_update = Some(Update { term, at: now });
     }
 
-    /// Stores a report of the leader of `report.term`. `heard` is as in [`Self::take_over`].
+    /// On a follower, replaces the downtimes with those in a leader's `report`, unless one of a
+    /// later term is known. Members that this node has just heard are left out; `heard` says when
+    /// it last heard a member.
     pub(crate) fn on_report(
         &mut self,
         now: Duration,
         report: &DowntimeReport,
         heard: impl Fn(u64) -> Option<Duration>,
     ) {
-        if self.known.is_some_and(|(known_in, _at)| report.term < known_in) {
+        if self.last_update.is_some_and(|update| report.term < update.term) {
             return;
         }
         let is_silent =
             |id: u64| heard(id).is_none_or(|heard| now.saturating_sub(heard) >= HEARD_LATELY);
-        let members = report.members.iter().filter(|(id, _lasted_ms)| is_silent(*id));
+        let members = report.members.iter().filter(|(id, _downtime_ms)| is_silent(*id));
         self.durations =
-            members.map(|(id, lasted_ms)| (*id, Duration::from_millis(*lasted_ms))).collect();
-        self.known = Some((report.term, now));
+            members.map(|(id, downtime_ms)| (*id, Duration::from_millis(*downtime_ms))).collect();
+        self.last_update = Some(Update { term: report.term, at: now });
         self.checked = None;
     }
 
     /// Forgets everything.
     pub(crate) fn forget(&mut self) {
         self.durations.clear();
-        self.known = None;
+        self.last_update = None;
         self.checked = None;
     }
 
@@ -157,9 +172,9 @@ impl MemberDowntimes {
         &self.durations
     }
 
-    /// The report of the leader of `term`.
+    /// The current downtimes, as the leader of `term` sends them to the other members.
     pub(crate) fn report(&self, term: u64) -> DowntimeReport {
-        let members = self.durations.iter().map(|(id, durations)| (*id, whole_ms(*durations)));
+        let members = self.durations.iter().map(|(id, downtime)| (*id, whole_ms(*downtime)));
         DowntimeReport { term, age_ms: 0, members: members.collect() }
     }
 }
@@ -279,21 +294,21 @@ mod tests {
         // The clock of a process that has just started begins at zero.
         started.take_over(at(2), unheard);
         started.check(at(2), 2, &dead(), true);
-        started.remind(at(3), &reminder, unheard);
+        started.on_reminder(at(3), &reminder, unheard);
         started.check(at(3), 2, &dead(), true);
         assert_eq!(durations(&started), Some(401));
         started.check(at(4), 2, &BTreeSet::new(), true);
-        started.remind(at(5), &reminder, unheard);
+        started.on_reminder(at(5), &reminder, unheard);
         assert_eq!(durations(&started), None, "it has answered");
         started.check(at(6), 2, &dead(), true);
-        started.remind(at(13), &reminder, unheard);
+        started.on_reminder(at(13), &reminder, unheard);
         assert_eq!(durations(&started), Some(0), "only in the beginning");
     }
 
     #[test]
     fn a_follower_ignores_reports_about_members_that_it_hears_and_of_former_leaders() {
-        let report = |term, lasted_ms| {
-            let members = vec![(DEAD, lasted_ms)];
+        let report = |term, downtime_ms| {
+            let members = vec![(DEAD, downtime_ms)];
             DowntimeReport { term, age_ms: 0, members }
         };
         let mut downtimes = MemberDowntimes::default();

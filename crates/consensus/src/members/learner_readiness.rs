@@ -44,26 +44,24 @@ struct LearnerProgress {
 }
 
 impl LearnerReadiness {
-    /// Records the end of the leader's log, and the positions of its learners.
+    /// Records that the leader's log ends at the index `end`, and judges each of the `learners`. A
+    /// learner keeps up if it has no other problem, and has every entry that the leader had
+    /// [`BEHIND_MAX`] ago; on a slow link it gets longer.
     pub(crate) fn check(&mut self, now: Duration, end: u64, learners: Vec<LearnerSample>) {
         self.ends.push_back((now, end));
         if self.ends.len() > SAMPLES_MAX {
             self.ends.pop_front();
         }
         let before = std::mem::take(&mut self.learners);
-        for check in learners {
-            let behind_max = BEHIND_MAX.max(check.catch_up);
-            let old_enough = |(at, _end): &&(Duration, u64)| now.saturating_sub(*at) >= behind_max;
-            let target = self.ends.iter().rev().find(old_enough).map(|(_at, end)| *end);
-            let keeps_up =
-                check.problem.is_none() && target.is_some_and(|end| check.matched >= end);
-            let since = before.get(&check.id).and_then(|learner| learner.keeps_up_since);
-            let learner = LearnerProgress {
-                keeps_up_since: keeps_up.then(|| since.unwrap_or(now)),
-                behind: end.saturating_sub(check.matched),
-                problem: check.problem,
-            };
-            self.learners.insert(check.id, learner);
+        for LearnerSample { id, matched, catch_up, problem } in learners {
+            let behind_max = BEHIND_MAX.max(catch_up);
+            let required =
+                self.ends.iter().rfind(|(at, _end)| now.saturating_sub(*at) >= behind_max);
+            let keeps_up = problem.is_none() && required.is_some_and(|(_at, end)| matched >= *end);
+            let since = before.get(&id).and_then(|learner| learner.keeps_up_since);
+            let keeps_up_since = keeps_up.then(|| since.unwrap_or(now));
+            let behind = end.saturating_sub(matched);
+            self.learners.insert(id, LearnerProgress { keeps_up_since, behind, problem });
         }
     }
 
@@ -73,7 +71,8 @@ impl LearnerReadiness {
         self.learners.clear();
     }
 
-    /// Why the learner cannot be promoted yet, as a clause.
+    /// Why the learner `id` cannot be promoted yet, as a clause for a message. `None` once it has
+    /// kept up for the time `stable` without interruption.
     pub(crate) fn not_ready_reason(
         &self,
         id: u64,
@@ -91,7 +90,8 @@ impl LearnerReadiness {
         };
         let kept_up = now.saturating_sub(since);
         (kept_up < stable).then(|| {
-            let (kept_up, stable) = (kept_up.as_secs_f64(), stable.as_secs_f64());
+            let kept_up = kept_up.as_secs_f64();
+            let stable = stable.as_secs_f64();
             format!("it has kept up for {kept_up:.1} s of the {stable:.0} s that are asked for")
         })
     }

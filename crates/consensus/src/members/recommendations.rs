@@ -12,10 +12,13 @@ use mainstay_peer::{
     message::{AutopilotAction, Recommendation},
 };
 
-use crate::members::rules::{ChangeRequest, ClusterView, MembershipPlan, decide};
+use crate::members::rules::{
+    ChangeRequest, ClusterView, MembershipDecision, MembershipPlan, decide,
+};
 
-/// The recommended changes, most urgent first. `silent` says for how long members have not
-/// responded; after `dead_after` a member counts as dead.
+/// One recommendation for each learner and for each voter that does not respond, most urgent first.
+/// `silent` says for how long members have not responded; after `dead_after` a member counts as
+/// dead.
 pub(crate) fn advise(
     view: &ClusterView,
     silent: &BTreeMap<u64, Duration>,
@@ -34,7 +37,9 @@ pub(crate) fn advise(
     advice
 }
 
-/// What a learner that was added through etcd's API waits for, unless autopilot promotes it.
+/// The recommendation to wait, for a member that was added through etcd's API and that autopilot
+/// must not promote: no node has claimed its id yet, or it was added as a learner on purpose.
+/// `None` for any other member.
 fn on_reservation(record: &MemberRecord) -> Option<Recommendation> {
     let MemberRecord { name, peer_address, .. } = record;
     let why = if record.is_unclaimed() {
@@ -49,36 +54,44 @@ fn on_reservation(record: &MemberRecord) -> Option<Recommendation> {
     } else {
         return None;
     };
-    let (id, name) = (record.directory_id, name.clone());
-    Some(Recommendation { action: AutopilotAction::Wait, id, name, replaces: None, why })
+    let id = record.directory_id;
+    Some(Recommendation {
+        action: AutopilotAction::Wait,
+        id,
+        name: name.clone(),
+        replaces: None,
+        why,
+    })
 }
 
+/// Recommends to promote the learner `id` if the rules allow it, in place of a silent voter of the
+/// same name if there is one. Otherwise it recommends to wait, with the reason for the refusal.
 fn on_learner(view: &ClusterView, id: u64) -> Recommendation {
-    let (action, replaces, why) = match decide(view, &ChangeRequest::Promote(id), false) {
-        Ok(decision) => {
-            let replaces = match decision.plan {
-                MembershipPlan::Promote { replaces, .. } => replaces,
-                _ => None,
-            };
-            let action = match replaces {
-                Some(_) => AutopilotAction::Replace,
-                None => AutopilotAction::Promote,
-            };
-            let (before, after) = (decision.before, decision.after);
-            let effect = match replaces {
-                Some(old) => format!("takes the place of node {old}, which does not answer"),
-                None => "gets a vote".to_owned(),
-            };
-            let why = format!(
-                "it keeps up and {effect}; failures tolerated: {before} before, {after} after"
-            );
-            (action, replaces, why)
+    let name = view.name(id);
+    let decision = decide(view, &ChangeRequest::Promote(id), false);
+    let MembershipDecision { plan, before, after } = match decision {
+        Ok(decision) => decision,
+        Err(refusal) => {
+            let why = refusal.to_string();
+            return Recommendation { action: AutopilotAction::Wait, id, name, replaces: None, why };
         }
-        Err(refusal) => (AutopilotAction::Wait, None, refusal.to_string()),
     };
-    Recommendation { action, id, name: view.name(id), replaces, why }
+    let replaces =
+        if let MembershipPlan::Promote { replaces, .. } = plan { replaces } else { None };
+    let action =
+        if replaces.is_some() { AutopilotAction::Replace } else { AutopilotAction::Promote };
+    let effect = match replaces {
+        Some(old) => format!("takes the place of node {old}, which does not answer"),
+        None => "gets a vote".to_owned(),
+    };
+    let why =
+        format!("it keeps up and {effect}; failures tolerated: {before} before, {after} after");
+    Recommendation { action, id, name, replaces, why }
 }
 
+/// Recommends to remove the voter `id`, which has not responded for `silence`, if that has lasted
+/// for `dead_after` and the cluster would then tolerate more failures. Otherwise it recommends to
+/// wait, as it does when a member of the same name is about to replace the voter.
 fn on_silent_voter(
     view: &ClusterView,
     id: u64,
@@ -92,17 +105,12 @@ fn on_silent_voter(
         seconds => format!("it has not responded to the leader for {seconds} s"),
     };
     let wait = |why: String| (AutopilotAction::Wait, why);
-    let namesake = view
-        .members
-        .iter()
-        .find(|(other, member)| **other != id && member.record.name == name)
-        .map(|(other, _member)| *other);
+    let namesake = view.of_name(&name).find(|other| *other != id);
     let (action, why) = match (namesake, decide(view, &ChangeRequest::Remove(id), false)) {
         (Some(other), _) => {
             wait(format!("it does not answer; node {other} takes its place when it keeps up"))
         }
-        (None, Ok(decision)) if decision.after > decision.before => {
-            let (before, after) = (decision.before, decision.after);
+        (None, Ok(MembershipDecision { before, after, .. })) if after > before => {
             let why = format!(
                 "{silent}, and a replacement has a vote; failures \
                  tolerated: {before} before, {after} after"

@@ -44,7 +44,9 @@ pub(crate) enum RelocationRefusal {
     OriginalRuns { name: String, from: String },
 }
 
-/// Reads the new addresses into `own`, unless a node at `own_address` must not start with them.
+/// Loads the new peer addresses that an operator has written to the data directory into `own`.
+/// Refuses the start if this node, at `own_address`, is not at its new address, or if a member
+/// still runs at its former one.
 pub(crate) async fn load(
     world: &World,
     own: &LocalIdentity,
@@ -55,8 +57,8 @@ pub(crate) async fn load(
     if let Some(change) = changes.iter().find(|change| change.node_id == own.node_id)
         && change.to != own_address
     {
-        let (own, to) = (own_address.to_owned(), change.to.clone());
-        return Err(RelocationRefusal::OtherAddress { own, to });
+        let own = own_address.to_owned();
+        return Err(RelocationRefusal::OtherAddress { own, to: change.to.clone() });
     }
     let checks = changes.iter().map(|change| check_has_left(world, own, change));
     join_all(checks).await.into_iter().collect::<Result<(), _>>()?;
@@ -64,6 +66,8 @@ pub(crate) async fn load(
     Ok(())
 }
 
+/// Checks that the member which `change` moves no longer runs at its former address. If it does,
+/// this data directory may be a copy of a cluster that is still running.
 async fn check_has_left(
     world: &World,
     own: &LocalIdentity,
@@ -76,18 +80,22 @@ async fn check_has_left(
     match channel.call(&PeerRequest::BootstrapQuery).await {
         // The former address may be another name of the new one.
         Ok(PeerResponse::Bootstrap(state))
-            if (state.cluster_id, state.node_id) == (own.cluster_id, change.node_id)
+            if state.cluster_id == own.cluster_id
+                && state.node_id == change.node_id
                 && state.record.peer_address != change.to =>
         {
-            let (name, from) = (state.record.name, change.from.clone());
-            Err(RelocationRefusal::OriginalRuns { name, from })
+            Err(RelocationRefusal::OriginalRuns {
+                name: state.record.name,
+                from: change.from.clone(),
+            })
         }
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
-/// Forgets each address that the cluster has stored, so that the member can return to its former one
-/// later. Ends when none is left.
+/// Drops each pending address change, in memory and on disk, once the applied membership no longer
+/// has the former address. The member can then return to that address later. Ends when no change is
+/// left.
 pub(crate) async fn forget_when_stored(
     moved: MovedMembers,
     peers: Peers,
@@ -106,7 +114,8 @@ pub(crate) async fn forget_when_stored(
         }
         let before = changes.len();
         changes.retain(|change| {
-            membership.record(change.node_id).is_some_and(|it| it.peer_address == change.from)
+            let record = membership.record(change.node_id);
+            record.is_some_and(|record| record.peer_address == change.from)
         });
         if changes.len() == before {
             continue;

@@ -119,7 +119,9 @@ pub(crate) struct MembershipDecision {
     pub(crate) after: i64,
 }
 
-/// Decides on a request. `force` only allows that fewer failures are tolerated.
+/// Plans the change that `request` asks for, or refuses it. No change is made during a joint
+/// configuration or without a quorum, and none may leave the cluster without one. A change after
+/// which fewer failures are tolerated needs `force`.
 pub(crate) fn decide(
     view: &ClusterView,
     request: &ChangeRequest,
@@ -155,7 +157,8 @@ pub(crate) fn decide(
 }
 
 impl ClusterView {
-    /// Voters that respond minus quorum.
+    /// How many more voters may fail: those that respond, minus the quorum. Negative without a
+    /// quorum.
     pub(crate) fn failures_tolerated(&self) -> i64 {
         failures_tolerated(&self.voters, |id| self.responds(id))
     }
@@ -167,13 +170,16 @@ impl ClusterView {
 
     /// The node's name for messages.
     pub(crate) fn name(&self, id: u64) -> String {
-        self.members.get(&id).map_or_else(|| format!("node {id}"), |m| m.record.name.clone())
+        self.members
+            .get(&id)
+            .map_or_else(|| format!("node {id}"), |member| member.record.name.clone())
     }
 
     fn responds(&self, id: u64) -> bool {
         self.members.get(&id).is_some_and(|member| member.responds)
     }
 
+    /// The member `id`, or an error that says whether it was removed or never existed.
     fn member(&self, id: u64) -> Result<&MemberView, MembershipError> {
         if self.removed.contains(&id) {
             return Err(MembershipError::Removed { id });
@@ -186,7 +192,8 @@ impl ClusterView {
     fn check_compatible(&self, candidate: &JoiningNode) -> Result<(), MembershipError> {
         let name = || candidate.record.name.clone();
         if candidate.cluster_id != 0 && candidate.cluster_id != self.cluster_id {
-            let (ours, theirs) = (self.cluster_id, candidate.cluster_id);
+            let ours = self.cluster_id;
+            let theirs = candidate.cluster_id;
             return Err(MembershipError::OtherCluster { name: name(), ours, theirs });
         }
         let (oldest, newest) = candidate.formats;
@@ -197,6 +204,9 @@ impl ClusterView {
         Ok(())
     }
 
+    /// Plans to add `candidate` as a learner; if it is a member already, its record is updated. Its
+    /// name may be that of members that do not respond: such learners are removed with this change,
+    /// and such a voter is replaced when the candidate is promoted.
     fn add(&self, candidate: &JoiningNode) -> Result<MembershipPlan, MembershipError> {
         let record = &candidate.record;
         let id = record.directory_id;
@@ -208,25 +218,27 @@ impl ClusterView {
         if self.members.contains_key(&id) {
             return self.describe(record);
         }
-        // The node is about to store the id that it has claimed.
-        if self.members.values().any(|member| reservations::is_claimed_by(&member.record, id)) {
+        // The node has claimed a reserved id, and is about to become a member under that one.
+        if self.members.values().any(|member| member.record.is_claimed_by(id)) {
             let address = record.peer_address.clone();
             return Err(MembershipError::AddressTaken { address, name: name() });
         }
-        let of_name: Vec<u64> = self.of_name(&record.name).collect();
-        if let Some(id) = of_name.iter().copied().find(|id| self.responds(*id)) {
+        let namesakes: Vec<u64> = self.of_name(&record.name).collect();
+        if let Some(id) = namesakes.iter().copied().find(|id| self.responds(*id)) {
             return Err(MembershipError::NameTaken { name: name(), id });
         }
-        self.check_address(record, &of_name)?;
+        self.check_address(record, &namesakes)?;
         let instead_of: BTreeSet<u64> =
-            of_name.iter().copied().filter(|id| !self.is_voter(*id)).collect();
+            namesakes.iter().copied().filter(|id| !self.is_voter(*id)).collect();
         if self.members.len() - instead_of.len() >= MEMBERS_MAX {
             return Err(MembershipError::TooMany { max: MEMBERS_MAX });
         }
-        let replaces = of_name.into_iter().find(|id| self.is_voter(*id));
+        let replaces = namesakes.into_iter().find(|id| self.is_voter(*id));
         Ok(MembershipPlan::Add { record: record.clone(), instead_of, replaces })
     }
 
+    /// Plans to make the learner `id` a voter. It must respond and keep up with the log. A voter of
+    /// the same name is replaced by it, provided that this voter does not respond.
     fn promote(&self, id: u64) -> Result<MembershipPlan, MembershipError> {
         let member = self.member(id)?;
         if self.is_voter(id) {
@@ -247,6 +259,7 @@ impl ClusterView {
         Ok(MembershipPlan::Promote { id, replaces: replaces.first().copied() })
     }
 
+    /// Plans to remove the member `id`, unless it is the last voter.
     fn remove(&self, id: u64) -> Result<MembershipPlan, MembershipError> {
         let member = self.member(id)?;
         let voter = self.is_voter(id);
@@ -256,6 +269,8 @@ impl ClusterView {
         Ok(MembershipPlan::Remove { id, voter, leads: self.leader == id })
     }
 
+    /// Plans to update a member's record with what the member says about itself, such as its
+    /// addresses. Its name cannot change.
     fn describe(&self, record: &MemberRecord) -> Result<MembershipPlan, MembershipError> {
         let id = record.directory_id;
         let known = &self.member(id)?.record;
@@ -271,7 +286,8 @@ impl ClusterView {
         Ok(MembershipPlan::Describe(record))
     }
 
-    /// Two members cannot have the same address, unless one replaces the other.
+    /// Refuses `record` if another member has one of its addresses. The members in `same_name` are
+    /// exempt: they are the member itself, or are replaced by it.
     fn check_address(
         &self,
         record: &MemberRecord,
@@ -289,7 +305,8 @@ impl ClusterView {
         }
     }
 
-    /// Failures tolerated after `plan`, which must leave a quorum that responds.
+    /// How many failures the cluster tolerates after `plan`. Fails if the voters that respond would
+    /// be no quorum.
     fn tolerated_after(&self, plan: &MembershipPlan) -> Result<i64, MembershipError> {
         let (MembershipPlan::Promote { id, .. } | MembershipPlan::Remove { id, .. }) = plan else {
             return Ok(self.failures_tolerated());
@@ -297,8 +314,8 @@ impl ClusterView {
         self.tolerated_by(&self.voters_after(plan), *id, |id| self.responds(id))
     }
 
-    /// Failures that `voters` tolerate after a change of the member `changed`; refused if those
-    /// that respond are no quorum.
+    /// How many failures a cluster of `voters` tolerates. Fails if those that respond are no
+    /// quorum; the error names the member `changed`, whose change would cause that.
     fn tolerated_by(
         &self,
         voters: &BTreeSet<u64>,
@@ -336,11 +353,13 @@ impl ClusterView {
         voters
     }
 
-    fn of_name<'a>(&'a self, name: &'a str) -> impl Iterator<Item = u64> + 'a {
+    /// The ids of the members with this name. There are two while one replaces the other.
+    pub(crate) fn of_name<'a>(&'a self, name: &'a str) -> impl Iterator<Item = u64> + 'a {
         let named = self.members.iter().filter(move |(_id, member)| member.record.name == name);
         named.map(|(id, _member)| *id)
     }
 
+    /// Names the change in `plan` for an error message.
     fn description(&self, plan: &MembershipPlan) -> String {
         match plan {
             MembershipPlan::Remove { id, .. } => format!("the removal of {}", self.name(*id)),

@@ -34,9 +34,13 @@ pub(crate) struct SecretDistributor {
 }
 
 impl SecretDistributor {
+    /// Runs until the node stops. The leader has the members agree on a cluster secret if none is
+    /// in force, and then informs each member of it, once in each term. Every node supplies the
+    /// secret to voters that have called without it.
     pub(crate) async fn run(self) {
         // The members that are known to demand the secret, in the present term.
-        let (mut term, mut informed) = (0, BTreeSet::new());
+        let mut informed = BTreeSet::new();
+        let mut term = 0;
         let mut changes = ClusterChanges::of(&self.node);
         loop {
             if self.is_settled(term, &informed) {
@@ -51,7 +55,8 @@ impl SecretDistributor {
                 continue;
             }
             if term != leadership.term {
-                (term, informed) = (leadership.term, BTreeSet::new());
+                term = leadership.term;
+                informed.clear();
             }
             if self.secret.is_in_force() {
                 for id in &self.others() - &informed {
@@ -69,7 +74,8 @@ impl SecretDistributor {
         }
     }
 
-    /// Whether nobody has to be told of the secret, after those in `informed` were told in `term`.
+    /// Whether there is nothing to do: the secret is in force, no peer has called without it and,
+    /// if this node leads, it has `informed` all members in its current `term`.
     fn is_settled(&self, term: u64, informed: &BTreeSet<u64>) -> bool {
         let leadership = *self.node.leadership.borrow();
         let has_informed_all = || term == leadership.term && self.others().is_subset(informed);
@@ -85,7 +91,8 @@ impl SecretDistributor {
         started.map(|(id, _record)| *id).filter(|id| *id != self.node.peers.node_id).collect()
     }
 
-    /// The other members, if all of them respond and can prove that they know a secret.
+    /// The ids of the other members, if all of them respond and run a version that authenticates
+    /// with a secret.
     fn able_others(&self) -> Option<BTreeSet<u64>> {
         let others = self.others();
         let links = &self.node.peers.links;
@@ -94,7 +101,9 @@ impl SecretDistributor {
         others.iter().all(can_prove).then_some(others)
     }
 
-    /// Lets this node and `others`, which are all members, choose a secret; whether it is in force.
+    /// Has this node and all `others` choose a secret, in one round of Paxos with `term` as its
+    /// ballot and every member as its quorum. A secret that any member has accepted before is
+    /// reused. Returns whether the secret is now in force on this node.
     async fn agree(&self, term: u64, others: &BTreeSet<u64>) -> bool {
         let mut accepted = BTreeSet::new();
         for response in self.query_all(others, &ClusterSecretRequest::Prepare { term }).await {
@@ -118,8 +127,9 @@ impl SecretDistributor {
             == ClusterSecretResponse::Accepted(true)
     }
 
-    /// Informs the voters that have called without the secret. A follower does this, too: if a
-    /// majority has lost the secret, so has the leader. A learner only leaves `informed`.
+    /// Sends the secret to each voter whose call was refused for lack of it. A follower does this
+    /// too: if a majority has lost the secret, so has the leader. A refused learner is only removed
+    /// from `informed`, so that the leader informs it again.
     ///
     /// The secret goes to the recorded address, not to the caller, who may be anybody.
     async fn inform_refused_voters(&self, informed: &mut BTreeSet<u64>) {
@@ -127,7 +137,7 @@ impl SecretDistributor {
             let id = link.node_id;
             if link.is_healthy() && link.take_failed_proof() {
                 informed.remove(&id);
-                let is_voter = self.node.peers.membership.borrow().voter_ids().any(|it| it == id);
+                let is_voter = self.node.peers.membership.borrow().is_voter(id);
                 if is_voter {
                     self.inform(id, informed).await;
                 }
@@ -135,13 +145,11 @@ impl SecretDistributor {
         }
     }
 
-    /// Tells a member that the secret is in force, and supplies it if it does not know it.
+    /// Tells the member `id` that the secret is in force, and supplies the secret if the member
+    /// does not know it. On success the member is added to `informed`.
     async fn inform(&self, id: u64, informed: &mut BTreeSet<u64>) {
-        let (Some((term, secret)), Some(fingerprint)) =
-            (self.secret.accepted(), self.secret.fingerprint())
-        else {
-            return;
-        };
+        let Some((term, secret)) = self.secret.accepted() else { return };
+        let Some(fingerprint) = self.secret.fingerprint() else { return };
         let mut response = self.call(id, ClusterSecretRequest::Enforce { fingerprint }).await;
         if response == Some(ClusterSecretResponse::Accepted(false)) {
             response = self.call(id, ClusterSecretRequest::Supply { term, secret }).await;
@@ -153,7 +161,8 @@ impl SecretDistributor {
         }
     }
 
-    /// The responses of this node and all others, in no particular order.
+    /// Sends `call` to all `others`, then handles it on this node. Returns all responses, with
+    /// `None` for each call that failed.
     async fn query_all(
         &self,
         others: &BTreeSet<u64>,
@@ -164,6 +173,7 @@ impl SecretDistributor {
         responses
     }
 
+    /// Sends a request about the secret to the member `id`; `None` if the call fails.
     async fn call(&self, id: u64, call: ClusterSecretRequest) -> Option<ClusterSecretResponse> {
         let link = self.node.peers.links.find(id)?;
         match link.control.call(&PeerRequest::Secret(call)).await {

@@ -13,7 +13,8 @@ use mainstay_peer::{
 
 use super::{ClusterView, JoiningNode, MEMBERS_MAX, MembershipPlan};
 
-/// The record of a reservation. Its name is a placeholder until a node claims it.
+/// The record that reserves the member id `id` for a node that will start at `peer_address`. Its
+/// name is a placeholder until that node claims it.
 pub(crate) fn reserved(
     id: u64,
     peer_address: &str,
@@ -30,7 +31,9 @@ pub(crate) fn reserved(
     }
 }
 
-/// The member whose id the new data directory `directory` at `address` may take.
+/// Finds the member at `address` whose id a new node may take; `directory` is the id of that node's
+/// data directory. The member must be an unclaimed reservation, or a learner that is this
+/// directory's already.
 ///
 /// A directory may repeat its claim, since it can miss the response or crash before it has stored
 /// the id. A voter has stored it, so a directory that claims a voter has lost data.
@@ -41,7 +44,7 @@ pub(crate) fn claimable<'a>(
     directory: u64,
 ) -> Result<&'a MemberRecord, MembershipError> {
     let is_own = |record: &MemberRecord| {
-        let is_named = record.directory_id == directory || is_claimed_by(record, directory);
+        let is_named = record.directory_id == directory || record.is_claimed_by(directory);
         is_named && !is_voter(record.directory_id)
     };
     let mut refusal = MembershipError::NoReservation { address: address.to_owned() };
@@ -49,17 +52,15 @@ pub(crate) fn claimable<'a>(
         if record.is_unclaimed() || is_own(record) {
             return Ok(record);
         }
-        let (id, name) = (record.directory_id, record.name.clone());
-        refusal = MembershipError::AlreadyClaimed { id, name };
+        let id = record.directory_id;
+        refusal = MembershipError::AlreadyClaimed { id, name: record.name.clone() };
     }
     Err(refusal)
 }
 
-pub(super) fn is_claimed_by(record: &MemberRecord, directory: u64) -> bool {
-    record.reservation.is_some_and(|reservation| reservation.claimed_by == Some(directory))
-}
-
 impl ClusterView {
+    /// Plans to add the reservation `record` as a learner, if its id and address are free and the
+    /// cluster has room.
     pub(super) fn reserve(&self, record: &MemberRecord) -> Result<MembershipPlan, MembershipError> {
         let id = record.directory_id;
         if self.removed.contains(&id) || self.members.contains_key(&id) {
@@ -74,8 +75,9 @@ impl ClusterView {
         Ok(MembershipPlan::Add { record: record.clone(), instead_of, replaces: None })
     }
 
-    /// Plans an entry even for a repeated claim: only its commit proves that the first one was not
-    /// lost with a former leader.
+    /// Plans to give `node` the member id that is reserved for its address, by updating that
+    /// member's record. An entry is planned even for a repeated claim: only its commit proves that
+    /// the first one was not lost with a former leader.
     pub(super) fn claim(&self, node: &JoiningNode) -> Result<MembershipPlan, MembershipError> {
         self.check_compatible(node)?;
         let MemberRecord { name, directory_id: directory, peer_address, .. } = &node.record;
@@ -93,6 +95,9 @@ impl ClusterView {
         }))
     }
 
+    /// Plans to record a new peer address and URLs for the member `id`. The address at which the
+    /// member last ran is kept as its former one. A change of address is refused if the voters
+    /// would have no quorum without that member.
     pub(super) fn set_peer_urls(
         &self,
         id: u64,
