@@ -94,6 +94,8 @@ impl RequestRejection {
 }
 
 impl From<ProposalFailure> for ProposeError {
+    /// Tells a failure after which nothing was appended, and a retry is safe, from one whose
+    /// outcome is unknown.
     fn from(failure: ProposalFailure) -> Self {
         match failure {
             ProposalFailure::NotLeader => RequestRejection::NoLeader.into(),

@@ -43,9 +43,8 @@ use crate::{
         log_stream::{IdleReplicationConnection, LogStreamError},
     },
     raft::{
-        append_encoding::AppendOutcome,
         messages::{Convert, append_outcome, vote_request},
-        type_config::{RpcError, TypeConfig, Vote},
+        type_config::{AppendOutcome, RpcError, TypeConfig, Vote},
     },
     repair_queue::{RepairInput, RepairQueue},
     write_trace::{LogTraceEvent, WriteRecorder},
@@ -88,6 +87,8 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
 }
 
 impl PeerNetworkFactory {
+    /// The client through which openraft reaches the member `target`, for replication or for
+    /// heartbeats.
     fn network(
         &self,
         target: u64,
@@ -147,7 +148,9 @@ struct Follower {
 }
 
 impl Follower {
-    /// Notes that it lacks the entry `index`, and reports that if it had acknowledged the entry.
+    /// Handles the follower's response that it lacks the entry `index`. If it had acknowledged that
+    /// entry in `term` `before` the request was sent, its disk has lost data, and the operator is
+    /// told.
     fn note_conflict(&self, before: FollowerLog, term: u64, index: u64) {
         if let Some(had) = self.acknowledged.note_conflict(self.id, before, term, index) {
             let text = format!(
@@ -161,15 +164,19 @@ impl Follower {
 }
 
 impl PeerNetwork {
+    /// The current link to the member, which changes when the member moves to another address.
     fn link(&self) -> PeerLink {
         current_link(&self.links, &self.link)
     }
 
-    /// openraft's time limits are ignored: it counts a late response, too.
+    /// Sends a request on the control connection and waits for the response. openraft's own time
+    /// limits are not applied, because a late response still counts.
     async fn call(&self, call: PeerRequest) -> Result<PeerResponse, RpcError> {
         self.link().control.call(&call).await.map_err(rpc_error)
     }
 
+    /// Sends a vote or pre-vote request, depending on the constructor `call`. It also dials the log
+    /// connection already, so that a winner can replicate immediately.
     async fn request_vote(
         &self,
         call: fn(message::VoteRequest) -> PeerRequest,
@@ -193,13 +200,18 @@ impl PeerNetwork {
 impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     type SnapshotData = SnapshotData;
 
+    /// Sends one append as a call on the control connection; that is how Raft's heartbeats travel.
+    /// Unless the follower responds with a higher vote, its response also confirms this leader for
+    /// linearizable reads.
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<AppendOutcome, RpcError> {
-        let (term, number) = (rpc.vote.leader_id.term, self.links.read_acks.next_number());
-        let (before, previous) = (self.follower.acknowledged.of(self.follower.id), rpc.prev_log_id);
+        let term = rpc.vote.leader_id.term;
+        let number = self.links.read_acks.next_number();
+        let before = self.follower.acknowledged.of(self.follower.id);
+        let previous = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
         match self.call(PeerRequest::Append(rpc.into_message())).await? {
             PeerResponse::Append(response) => {
@@ -215,6 +227,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         }
     }
 
+    /// Sends a stream of appends and returns the stream of their outcomes. Replication is pipelined
+    /// on the log connection, and what the follower acknowledges is recorded on the way. Heartbeats
+    /// are sent as single calls instead.
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -227,8 +242,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             return stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            let (links, first_link) = (&self.links, &self.link);
-            let link = || current_link(links, first_link);
+            let links = &self.links;
+            let link = || current_link(links, &self.link);
             let follower = &self.follower;
             let term = self.storage.vote().map_or(0, |vote| vote.term);
             let before = follower.acknowledged.of(follower.id);
@@ -236,7 +251,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let responses = log_stream::run(&mut self.connection, links, link, purged, input)
                 .await
                 .map_err(stream_error)?;
-            let (recorder, synced) = (&self.recorder, LogTraceEvent::SyncedBy(self.link.node_id));
+            let recorder = &self.recorder;
+            let synced = LogTraceEvent::SyncedBy(self.link.node_id);
             let responses = responses.inspect(move |response| match response {
                 Ok(Ok(Some(last))) => {
                     follower.acknowledged.note(follower.id, before, term, last.index);
@@ -269,6 +285,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         self.request_vote(PeerRequest::PreVote, rpc).await
     }
 
+    /// Sends this node's snapshot file to the member on a connection of its own, unless openraft
+    /// cancels first. It is sent only after another voter has confirmed the hash of that state, if
+    /// one can. Failures are recorded on the link.
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -317,6 +336,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         }
     }
 
+    /// Tells the member of a leadership transfer, with its cause. If the target has not caught up,
+    /// the request names no last entry, so that the target campaigns without waiting for it.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
@@ -338,11 +359,14 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 }
 
-/// openraft keeps its clients when a member moves to another address, and so gets another link.
+/// The present link to the member that `first` led to. openraft keeps its clients when a member
+/// moves to another address, which gives that member a new link.
 fn current_link(links: &PeerLinks, first: &PeerLink) -> PeerLink {
     links.find(first.node_id).unwrap_or_else(|| first.clone())
 }
 
+/// Converts a failed call to openraft's error: `Unreachable` if the member did not take the
+/// request, and `Network` if it may have.
 fn rpc_error(error: RpcFailure) -> RpcError {
     match error {
         RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed => {
@@ -352,6 +376,8 @@ fn rpc_error(error: RpcFailure) -> RpcError {
     }
 }
 
+/// Converts the failure of a log stream to openraft's error. `Unreachable` makes openraft back off
+/// before it tries again.
 fn stream_error(error: LogStreamError) -> RpcError {
     match error {
         LogStreamError::Unreachable(_) | LogStreamError::Timeout { .. } => {

@@ -1,8 +1,8 @@
 //! The adapters to openraft that need nothing else of this crate.
 //!
 //! [`type_config`] names its types, [`runtime`] supplies time and tasks, [`log_store`] stores its
-//! log and vote. [`entry`] and [`encoding`] define the bytes of entries, votes and memberships. Its
-//! state machine is in `apply`, its network in `peer::raft_network`.
+//! log and vote. [`entry`], [`messages`] and [`append_encoding`] convert its entries and messages
+//! to what is stored and sent. Its state machine is in `apply`, its network in `network`.
 
 pub(crate) mod append_encoding;
 pub(crate) mod entry;

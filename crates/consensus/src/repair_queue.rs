@@ -36,12 +36,14 @@ impl RepairQueue {
         (Self(sender), receiver)
     }
 
-    /// Drops `input` if the queue is full, or the node has no repair.
+    /// Passes `input` to the repair task. It is dropped if the queue is full, or the node runs no
+    /// repair.
     pub(crate) fn push(&self, input: RepairInput) {
         drop(self.0.try_send(input));
     }
 
-    /// The repair's response to a call of `peer`.
+    /// Passes a request of `peer` to the repair task and waits for its response. The request is
+    /// refused if the node runs no repair.
     pub(crate) async fn call(&self, peer: u64, request: PeerRequest) -> PeerResponse {
         let (response, responded) = oneshot::channel();
         let call = RepairInput::Call { peer, request: Box::new(request), response };

@@ -85,7 +85,7 @@ impl ReadOnlyReason {
         Self::Disputed,
     ];
 
-    /// What follows for the data and for reads, as a clause.
+    /// What this reason means for the data and for reads, as a clause for an error message.
     pub(crate) const fn consequence(self) -> &'static str {
         match self {
             Self::NoQuorum => "the data is safe if the voters keep theirs, only stale reads go on",
@@ -95,7 +95,7 @@ impl ReadOnlyReason {
         }
     }
 
-    /// What happened, as a clause.
+    /// Why writes are refused, as a clause for an error message.
     #[must_use]
     pub const fn why(self) -> &'static str {
         match self {
@@ -112,7 +112,7 @@ impl ReadOnlyReason {
         }
     }
 
-    /// What to do, as a clause.
+    /// What an operator can do about it, as a clause for an error message.
     #[must_use]
     pub const fn remedy(self) -> &'static str {
         match self {
@@ -199,7 +199,8 @@ pub struct ReplicationFailure {
 
 impl fmt::Display for ReplicationFailure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (address, seconds) = (&self.address, self.failing_for.as_secs());
+        let address = &self.address;
+        let seconds = self.failing_for.as_secs();
         if self.loses_large_messages {
             write!(
                 formatter,

@@ -95,10 +95,18 @@ pub struct WriteRecorder {
 
 #[derive(Debug, Default)]
 struct WriteRecorderState {
-    milestones: VecDeque<(LogTraceEvent, u64, Instant)>,
+    milestones: VecDeque<Milestone>,
     replicating: VecDeque<TracedWrite>,
     spans: Vec<TraceSpan>,
     spans_dropped: u64,
+}
+
+/// The time at which `event` happened to the log up to the index `upto`.
+#[derive(Debug, Clone, Copy)]
+struct Milestone {
+    event: LogTraceEvent,
+    upto: u64,
+    at: Instant,
 }
 
 /// A traced write that was applied. Followers outside of its quorum report later.
@@ -125,8 +133,14 @@ pub struct WriteStopwatch {
     trace: Option<WriteTrace>,
     /// The client's span.
     parent_id: [u8; 8],
-    /// The end of the last stage, and the times so far.
-    laps: Mutex<(Instant, StageTimes)>,
+    laps: Mutex<Laps>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Laps {
+    /// When the last stage ended.
+    last_end: Instant,
+    times: StageTimes,
 }
 
 impl WriteRecorder {
@@ -158,19 +172,20 @@ impl WriteRecorder {
         self.recorded.lock().spans_dropped
     }
 
-    /// Notes that the log up to `index` has reached a milestone.
-    pub(crate) fn reached(&self, milestone: LogTraceEvent, index: u64) {
+    /// Records that the log up to `index` has been synced or committed, and makes a span for each
+    /// traced write whose sync that completes. Does nothing while no write is timed.
+    pub(crate) fn reached(&self, event: LogTraceEvent, index: u64) {
         if self.interested.load(Relaxed) == 0 {
             return;
         }
-        let reached = (milestone, index, Instant::now());
+        let reached = Milestone { event, upto: index, at: Instant::now() };
         let mut recorded = self.recorded.lock();
         if recorded.milestones.len() == MILESTONES_MAX {
             recorded.milestones.pop_front();
         }
         recorded.milestones.push_back(reached);
-        let is_over = |write: &mut TracedWrite| reached.2.since(write.sent) > REPLICATING_FOR;
-        while recorded.replicating.pop_front_if(is_over).is_some() {
+        let has_expired = |write: &mut TracedWrite| reached.at.since(write.sent) > REPLICATING_FOR;
+        while recorded.replicating.pop_front_if(has_expired).is_some() {
             self.interested.fetch_sub(1, Relaxed);
         }
         let writes = recorded.replicating.iter_mut();
@@ -178,6 +193,8 @@ impl WriteRecorder {
         recorded.keep(spans);
     }
 
+    /// Starts a stopwatch. If `request` is given, the write is traced under that span, whose parent
+    /// is `parent_id`.
     fn stopwatch(
         self: &Arc<Self>,
         request: Option<SpanContext>,
@@ -187,11 +204,12 @@ impl WriteRecorder {
         let began = Instant::now();
         let trace =
             request.map(|request| WriteTrace { request, began, began_unix_ns: wall_clock_ns() });
-        let laps = Mutex::new((began, StageTimes::default()));
+        let laps = Mutex::new(Laps { last_end: began, times: StageTimes::default() });
         Arc::new(WriteStopwatch { recorder: Arc::clone(self), trace, parent_id, laps })
     }
 
-    /// Makes spans of the syncs of a write: now for those that are done, later for the others.
+    /// Makes a span for each node that has synced `write` so far, and remembers the write, so that
+    /// followers that sync later get their spans too.
     fn trace_syncs(&self, mut write: TracedWrite) {
         let mut recorded = self.recorded.lock();
         let milestones = recorded.milestones.iter();
@@ -205,16 +223,19 @@ impl WriteRecorder {
         recorded.replicating.push_back(write);
     }
 
-    /// When the entry that was sent at `sent` reached a milestone.
+    /// When the `wanted` event first covered the entry `index`, which was handed to openraft at
+    /// `sent`. `None` if that has not been recorded.
     fn time_of(&self, wanted: LogTraceEvent, index: u64, sent: Instant) -> Option<Instant> {
         let recorded = self.recorded.lock();
-        let since_sent = recorded.milestones.iter().filter(|(.., at)| *at >= sent);
-        let covering = since_sent.filter(|(kind, upto, _at)| *kind == wanted && *upto >= index);
-        covering.map(|(.., at)| *at).next()
+        let since_sent = recorded.milestones.iter().filter(|milestone| milestone.at >= sent);
+        let mut wanted = since_sent.filter(|milestone| milestone.event == wanted);
+        wanted.find(|milestone| milestone.upto >= index).map(|milestone| milestone.at)
     }
 }
 
 impl WriteRecorderState {
+    /// Buffers finished spans until they are taken. Those beyond [`SPANS_MAX`] are dropped and
+    /// counted.
     fn keep(&mut self, spans: impl IntoIterator<Item = TraceSpan>) {
         for span in spans {
             if self.spans.len() < SPANS_MAX {
@@ -227,12 +248,10 @@ impl WriteRecorderState {
 }
 
 impl TracedWrite {
-    /// The span that a milestone ends, if it is a node's first sync of this write.
-    fn span_of(
-        &mut self,
-        (milestone, upto, at): (LogTraceEvent, u64, Instant),
-    ) -> Option<TraceSpan> {
-        let (name, member) = match milestone {
+    /// The span from sending this write until a node has synced it, if the milestone is that node's
+    /// first sync that covers the write.
+    fn span_of(&mut self, Milestone { event, upto, at }: Milestone) -> Option<TraceSpan> {
+        let (name, member) = match event {
             LogTraceEvent::Synced => ("leader_sync", None),
             LogTraceEvent::SyncedBy(member) => ("follower_sync", Some(member)),
             LogTraceEvent::Committed => return None,
@@ -247,6 +266,7 @@ impl TracedWrite {
 }
 
 impl WriteTrace {
+    /// A new child span of the request, with `start` and `end` converted to wall-clock time.
     fn span(&self, name: &'static str, start: Instant, end: Instant) -> TraceSpan {
         let unix_ns = |at: Instant| {
             let since = u64::try_from(at.since(self.began).as_nanos()).unwrap_or(u64::MAX);
@@ -267,15 +287,16 @@ impl WriteTrace {
 }
 
 impl WriteStopwatch {
-    /// The write was admitted or refused.
+    /// Ends the admission stage: the write has been admitted or refused.
     pub fn admitted(&self) {
         self.lap(WriteStage::Admission);
     }
 
-    /// The response to the request is ready; returns the times of the stages.
+    /// Ends the last stage, because the response is ready. Emits the span of the whole request if
+    /// it is traced, and returns the time of each stage.
     pub fn finish(&self, operation: &'static str, failed: bool) -> StageTimes {
         self.lap(WriteStage::PeerResponse);
-        let (end, times) = *self.laps.lock();
+        let Laps { last_end: end, times } = *self.laps.lock();
         self.emit(|trace| TraceSpan {
             span_id: trace.request.span_id,
             parent_id: self.parent_id,
@@ -291,16 +312,19 @@ impl WriteStopwatch {
         self.trace.map(|trace| trace.request)
     }
 
-    /// Ends a stage now.
+    /// Ends `stage` now: the time since the previous stage is counted for it, and becomes a span if
+    /// the write is traced.
     pub(crate) fn lap(&self, stage: WriteStage) {
         let now = Instant::now();
         let start = self.add(stage, now);
         self.emit(|trace| trace.span(WRITE_STAGES[stage as usize], start, now));
     }
 
-    /// The write was applied as the entry at `index`, which ends all stages after the queue.
+    /// Called when the write has been applied as the entry `index`. Splits the time since it left
+    /// the queue into the stages sync, replication and apply, by when the log was synced and
+    /// committed up to that index.
     pub(crate) fn applied(&self, index: u64) {
-        let sent = self.laps.lock().0;
+        let sent = self.laps.lock().last_end;
         let time_of = |milestone| self.recorder.time_of(milestone, index, sent);
         let committed = time_of(LogTraceEvent::Committed).unwrap_or_else(Instant::now);
         self.add(
@@ -314,13 +338,15 @@ impl WriteStopwatch {
         }
     }
 
-    /// Counts the time up to `end` for `stage`; returns when that time began.
+    /// Counts the time from the end of the previous stage until `end` for `stage`. Returns when
+    /// that time began.
     fn add(&self, stage: WriteStage, end: Instant) -> Instant {
-        let (last, times) = &mut *self.laps.lock();
-        times[stage as usize] += end.since(*last);
-        std::mem::replace(last, end)
+        let Laps { last_end, times } = &mut *self.laps.lock();
+        times[stage as usize] += end.since(*last_end);
+        std::mem::replace(last_end, end)
     }
 
+    /// Builds a span and buffers it, if this write is traced.
     fn emit(&self, span: impl FnOnce(&WriteTrace) -> TraceSpan) {
         if let Some(trace) = &self.trace {
             self.recorder.recorded.lock().keep([span(trace)]);

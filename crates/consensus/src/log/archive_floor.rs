@@ -34,7 +34,8 @@ impl ArchiveFloor {
         self.0.archived.fetch_max(index, Ordering::Relaxed);
     }
 
-    /// Asks for the entries up to `index` to be archived without a delay.
+    /// Asks for the entries up to `index` to be archived without delay, because they are to be
+    /// purged soon.
     pub fn hurry(&self, index: u64) {
         self.0.awaited.fetch_max(index, Ordering::Relaxed);
     }
@@ -51,7 +52,8 @@ impl ArchiveFloor {
         self.0.bytes_max
     }
 
-    /// The last entry that need not be kept; `None` if there is no archive.
+    /// The last index that the archive has, after which entries must be kept. `None` if no log is
+    /// kept for an archive.
     pub fn archived(&self) -> Option<u64> {
         (self.0.bytes_max > 0).then(|| self.0.archived.load(Ordering::Relaxed))
     }

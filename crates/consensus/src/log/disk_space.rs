@@ -48,7 +48,8 @@ enum DiskReserveState {
 }
 
 impl LowDiskWritePolicy {
-    /// What a leader accepts with this `reserve`, depending on whether a quorum has space.
+    /// Which proposals a leader accepts, given the state of its own disk `reserve`, and whether a
+    /// quorum of the voters has free space.
     const fn of(reserve: DiskReserveState, has_quorum_with_space: bool) -> Self {
         match (reserve, has_quorum_with_space) {
             (DiskReserveState::Unused | DiskReserveState::InUse, true) => Self::All,
@@ -74,8 +75,8 @@ struct DiskSpaceState {
 impl DiskSpace {
     pub(crate) fn new(storage: Storage) -> Self {
         let space = storage.space();
-        let (write_policy, used_since) =
-            (watch::Sender::new(LowDiskWritePolicy::All), Mutex::default());
+        let write_policy = watch::Sender::new(LowDiskWritePolicy::All);
+        let used_since = Mutex::default();
         Self(Arc::new(DiskSpaceState { storage, space, write_policy, used_since }))
     }
 
@@ -84,18 +85,19 @@ impl DiskSpace {
         *self.0.space.borrow() != FreeSpaceState::Ok
     }
 
-    /// Whether no more log may be written until a snapshot covers some.
+    /// Whether the disk is nearly full and its reserve is used up, so that no more log may be
+    /// written until a snapshot covers some.
     pub(crate) fn is_exhausted(&self) -> bool {
         self.is_nearly_full() && self.reserve(true) == DiskReserveState::Exhausted
     }
 
-    /// What is accepted if this node leads, as of the last check.
+    /// A receiver of which proposals this node accepts as the leader, as of the last check.
     pub(crate) fn write_policy(&self) -> watch::Receiver<LowDiskWritePolicy> {
         self.0.write_policy.subscribe()
     }
 
-    /// Checks the disk; `has_quorum_with_space` says whether a quorum has space. Returns the
-    /// shortage to report to the other nodes.
+    /// Checks this node's disk, and publishes which proposals it accepts; only a leader restricts
+    /// them. Returns the shortage to report to the other nodes.
     pub(crate) fn check(&self, leads: bool, has_quorum_with_space: bool) -> DiskPressure {
         let is_nearly_full = self.is_nearly_full();
         let reserve = self.reserve(is_nearly_full);
@@ -110,6 +112,9 @@ impl DiskSpace {
         DiskPressure { is_nearly_full, rejects_writes: write_policy != LowDiskWritePolicy::All }
     }
 
+    /// How much of the disk reserve is left. It is in use from the moment at which the disk is
+    /// nearly full, and exhausted once the log that was written since then, and that no snapshot
+    /// covers, reaches [`RESERVE_BYTES_MAX`].
     fn reserve(&self, is_nearly_full: bool) -> DiskReserveState {
         let mut used_since = self.0.used_since.lock();
         if !is_nearly_full {
@@ -129,12 +134,13 @@ impl DiskSpace {
     }
 }
 
-/// Whether an encoded proposal is accepted from the reserve.
+/// Whether an encoded proposal is accepted while disks are nearly full.
 pub(crate) fn is_allowed_on_full_disk(proposal: &[u8]) -> bool {
     Proposal::from_bytes(proposal).is_ok_and(|proposal| frees_space(&proposal.command))
 }
 
-/// Whether a command frees space, or keeps something alive and needs hardly any.
+/// Whether a command is accepted while disks are nearly full: it frees space, or it is needed to
+/// keep leases, sessions and the cluster working and takes hardly any.
 #[must_use]
 pub fn frees_space(command: &Command) -> bool {
     match command {
@@ -156,6 +162,7 @@ pub fn frees_space(command: &Command) -> bool {
     }
 }
 
+/// Whether a transaction has no put in either branch, including its nested transactions.
 fn writes_nothing_new(txn: &Txn) -> bool {
     txn.success.iter().chain(&txn.failure).all(|operation| match operation {
         Operation::Range(_) | Operation::Delete(_) => true,

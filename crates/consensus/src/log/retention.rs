@@ -28,6 +28,7 @@ use std::{
     time::Duration,
 };
 
+use mainstay_kv::Store;
 use mainstay_replica::values::snapshots::own_snapshot_bytes;
 use mainstay_world::{self as world, planted, with_causes};
 use openraft::async_runtime::WatchReceiver as _;
@@ -91,7 +92,7 @@ pub(crate) struct LogRetention {
 }
 
 impl LogRetention {
-    /// Starts the policy.
+    /// Spawns the task that takes snapshots and purges the log when they are due.
     pub(crate) fn start(task: RetentionTask) -> Arc<Self> {
         let snapshot_bytes = task.node.storage.snapshot().map_or(0, |info| info.content_bytes);
         let retention = Arc::new(Self {
@@ -104,30 +105,35 @@ impl LogRetention {
         retention
     }
 
-    /// Runs the periodic checks until the node stops.
+    /// Once a second, takes a snapshot if one is due and purges the log, until the node stops. A
+    /// node whose log has forked keeps everything.
     async fn run(self: Arc<Self>) {
-        // The largest size of the store since a member is full, and the end of the log a check ago.
-        let (mut largest, mut earlier_end) = (0, 0);
+        let NodeHandle { store, storage, .. } = &self.task.node;
+        // The largest size of the store since the disk of a member became nearly full.
+        let mut peak_bytes = 0;
+        let mut previous_log_end = 0;
         loop {
             world::sleep_aligned(INTERVAL).await;
-            if self.task.node.store.damage().is_forked() {
+            if store.damage().is_forked() {
                 continue;
             }
-            let bytes = self.task.node.store.read(|store| store.space().bytes);
-            let matched = self.matched_by_full_members();
-            largest = matched.map_or(0, |_index| largest.max(bytes));
-            let has_shrunk =
-                matched.is_some_and(|index| index < earlier_end) && frees_enough(0, largest, bytes);
-            earlier_end = self.task.node.storage.last().map_or(0, |last| last.index);
-            if (has_shrunk || self.is_snapshot_due())
+            let bytes = store.read(|store| store.space().bytes);
+            let matched_by_full = self.matched_by_full_members();
+            peak_bytes = if matched_by_full.is_some() { peak_bytes.max(bytes) } else { 0 };
+            // Such a member may have no room for the entries that have shrunk the store. If it
+            // lags, they are purged, so that it gets the smaller store as a snapshot instead.
+            let full_member_lags = matched_by_full.is_some_and(|index| index < previous_log_end);
+            let forces_snapshot = full_member_lags && frees_enough(0, peak_bytes, bytes);
+            previous_log_end = storage.last().map_or(0, |last| last.index);
+            if (forces_snapshot || self.is_snapshot_due())
                 && let Err(error) = self.take_snapshot().await
             {
                 warn!(error = %with_causes(&error), "no snapshot could be taken; the log is kept");
                 world::sleep(PAUSE_AFTER_FAILURE).await;
             }
-            self.purge(has_shrunk).await;
-            if has_shrunk {
-                largest = bytes;
+            self.purge(forces_snapshot).await;
+            if forces_snapshot {
+                peak_bytes = bytes;
             }
         }
     }
@@ -139,32 +145,29 @@ impl LogRetention {
         let replication = metrics.borrow_watched().replication.clone();
         let full =
             replication.into_iter().flatten().filter(|(id, _)| (self.task.is_member_full)(*id));
-        full.map(|(_id, matched)| matched.map_or(0, |it| it.index)).min()
+        full.map(|(_id, matched)| matched.map_or(0, |last| last.index)).min()
     }
 
-    /// Takes a snapshot of everything applied; its last log index.
+    /// Writes a snapshot of everything applied, tells openraft of it, and waits until openraft
+    /// reports it. Returns the last log index that it covers.
     ///
     /// # Errors
     /// The error of the disk, or the node is stopping.
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
         let _guard = self.one_at_a_time.lock().await;
-        let state_bytes = self.task.node.store.read(own_snapshot_bytes);
-        let saved_bytes = self.task.node.store.saved_log_bytes();
-        let work = self
-            .task
-            .node
-            .raft
-            .with_state_machine(|machine| {
-                let work = machine.begin_snapshot();
-                Box::pin(async move { work })
-            })
-            .await
-            .map_err(io::Error::other)?;
-        let index = work?.write().await?;
+        let NodeHandle { store, raft, .. } = &self.task.node;
+        let state_bytes = store.read(own_snapshot_bytes);
+        let saved_bytes = store.saved_log_bytes();
+        let beginning = raft.with_state_machine(|machine| {
+            let pending = machine.begin_snapshot();
+            Box::pin(async move { pending })
+        });
+        let pending = beginning.await.map_err(io::Error::other)?;
+        let index = pending?.write().await?;
         self.snapshot_state_bytes.store(state_bytes, Ordering::Relaxed);
         self.saved_before_snapshot.store(saved_bytes, Ordering::Relaxed);
-        self.task.node.raft.trigger().snapshot().await.map_err(io::Error::other)?;
-        let mut metrics = self.task.node.raft.data_metrics();
+        raft.trigger().snapshot().await.map_err(io::Error::other)?;
+        let mut metrics = raft.data_metrics();
         let noticed = world::timeout(NOTICE_DEADLINE, async {
             // openraft does not report a snapshot that covers no entry.
             while metrics.borrow_watched().snapshot.map_or(0, |last| last.index) < index {
@@ -180,48 +183,44 @@ impl LogRetention {
         Ok(index)
     }
 
+    /// Whether a snapshot should be taken now. It is due if the log after the last one has entries
+    /// of an old format, too many bytes or too many entries; if too many value files are unused; or
+    /// if it would free enough space on a nearly full disk.
     fn is_snapshot_due(&self) -> bool {
-        if self.task.node.store.read(|store| store.fill_progress().is_some()) {
+        let NodeHandle { store, storage, .. } = &self.task.node;
+        // A standby that is still receiving its first copy of the data cannot take one.
+        if store.read(|store| store.fill_progress().is_some()) {
             return false;
         }
-        let since = self
-            .task
-            .node
-            .storage
-            .snapshot()
-            .and_then(|info| info.last)
-            .map_or(0, |last| last.index);
-        let (state_bytes, cold_bytes, versions) = self.task.node.store.read(|store| {
-            (own_snapshot_bytes(store), store.cold_value_bytes(), store.version_count())
-        });
+        let covered = storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
+        let state_bytes = store.read(own_snapshot_bytes);
+        let unused_bytes = self.unused_bytes(covered, state_bytes);
+        let freed_bytes = storage.bytes_since(covered) + unused_bytes;
         let saved_before = self.saved_before_snapshot.load(Ordering::Relaxed);
-        let saved_bytes = self.task.node.store.saved_log_bytes().saturating_sub(saved_before);
-        let log_bytes =
-            self.task.node.storage.bytes_since(since) + self.unused_bytes(since, state_bytes);
-        let entries =
-            self.task.node.storage.last().map_or(0, |last| last.index.saturating_sub(since));
-        let before = self.snapshot_state_bytes.load(Ordering::Relaxed);
-        // The snapshot of a wrong store would outlast a restart, and be sent to others.
-        let factor = if self.task.node.store.agreement().awaits_confirmation() {
-            UNCONFIRMED_FACTOR
-        } else {
-            1
-        };
-        since < self.task.node.store.old_format_upto()
-            || (log_bytes + saved_bytes) / factor
-                > self.task.node.storage.log_bytes_between_snapshots(state_bytes, cold_bytes)
-            || entries / factor > ENTRIES_MIN.max(versions)
-            || self.unused_bytes(since, state_bytes) > 0
-                && self.task.node.storage.unused_value_files() >= UNUSED_FILES_MAX
-            || self.task.disk_space.is_nearly_full() && frees_enough(log_bytes, before, state_bytes)
+        let uncompressed_bytes = freed_bytes + store.saved_log_bytes().saturating_sub(saved_before);
+        let cold_bytes = store.read(Store::cold_value_bytes);
+        let bytes_max = storage.log_bytes_between_snapshots(state_bytes, cold_bytes);
+        let entries = storage.last().map_or(0, |last| last.index.saturating_sub(covered));
+        let entries_max = ENTRIES_MIN.max(store.read(Store::version_count));
+        let state_bytes_before = self.snapshot_state_bytes.load(Ordering::Relaxed);
+        // The snapshot of a wrong store would outlast a restart, and be sent to others. So it is
+        // put off while no other voter has confirmed the state.
+        let factor = if store.agreement().awaits_confirmation() { UNCONFIRMED_FACTOR } else { 1 };
+        covered < store.old_format_upto()
+            || uncompressed_bytes / factor > bytes_max
+            || entries / factor > entries_max
+            || (unused_bytes > 0 && storage.unused_value_files() >= UNUSED_FILES_MAX)
+            || (self.task.disk_space.is_nearly_full()
+                && frees_enough(freed_bytes, state_bytes_before, state_bytes))
     }
 
-    /// What a snapshot would free besides log: unused value files, and a last snapshot that is much
-    /// larger because its values have been moved out since.
-    fn unused_bytes(&self, since: u64, state_bytes: u64) -> u64 {
+    /// The bytes that a new snapshot of `state_bytes` would free besides log: value files that only
+    /// the last snapshot refers to, and what that snapshot has beyond twice the new size because
+    /// values have moved to files since. `covered` is the last index of the last snapshot.
+    fn unused_bytes(&self, covered: u64, state_bytes: u64) -> u64 {
         let NodeHandle { store, storage, .. } = &self.task.node;
         // The last snapshot was received and not installed; no own one can replace it yet.
-        if *store.applied_index().borrow() < since {
+        if self.task.node.applied_index() < covered {
             return 0;
         }
         let has_cold = store.read(|store| store.cold_value_bytes() > 0);
@@ -241,7 +240,8 @@ impl LogRetention {
         matched.chain(self.task.node.peers.links.snapshots_in_flight()).min()
     }
 
-    /// Entries up to this index are never kept for the archive: they exceed its byte limit.
+    /// The index up to which the log is purged even if the archive lacks it, because keeping more
+    /// would exceed the byte limit. That limit is lower while the disk is nearly full.
     fn longest_for_archive(&self) -> u64 {
         let kept = self.task.archive_floor.bytes_max();
         let kept =
@@ -249,40 +249,43 @@ impl LogRetention {
         self.task.node.storage.index_at_bytes_from_end(kept).unwrap_or(0)
     }
 
+    /// Purges old entries that the newest snapshot covers. A tail of the log is kept for followers
+    /// that were away briefly. More is kept, up to a bound, for members that lag and for the
+    /// archive. With `keeps_nothing`, only the archive is considered.
     async fn purge(&self, keeps_nothing: bool) {
-        let (state_bytes, sent_bytes) =
-            self.task.node.store.read(|store| (own_snapshot_bytes(store), store.space().bytes));
-        let (keep, keep_for_peers) = if keeps_nothing {
-            (0, 0)
-        } else if self.task.disk_space.is_nearly_full() {
-            (0, SHORT_BYTES_MIN)
-        } else {
-            let keep = self.task.log_bytes_min.max(state_bytes / 2);
-            // A member that is further behind is sent the cold values, too.
-            (keep, keep.max(sent_bytes / 2).saturating_mul(KEPT_FOR_PEERS))
-        };
-        let Some(snapshot) = self.task.node.storage.snapshot().and_then(|info| info.last) else {
-            return;
-        };
-        // openraft ignores a received snapshot whose entries it has, but the file is the newest.
-        let is_applied = *self.task.node.store.applied_index().borrow() >= snapshot.index;
-        if is_applied && self.snapshot_known_to_raft() < snapshot.index {
-            let _ = self.task.node.raft.trigger().snapshot().await;
+        let RetentionTask { node, disk_space, archive_floor, log_bytes_min, .. } = &self.task;
+        let mut tail_bytes = 0;
+        let mut bytes_for_lagging = 0;
+        if !keeps_nothing && disk_space.is_nearly_full() {
+            bytes_for_lagging = SHORT_BYTES_MIN;
+        } else if !keeps_nothing {
+            tail_bytes = (node.store.read(own_snapshot_bytes) / 2).max(*log_bytes_min);
+            // A member that is further behind is sent the whole store, with its cold values.
+            let sent_bytes = node.store.read(|store| store.space().bytes);
+            bytes_for_lagging = tail_bytes.max(sent_bytes / 2).saturating_mul(KEPT_FOR_PEERS);
         }
-        let by_size = self.task.node.storage.index_at_bytes_from_end(keep).unwrap_or(0);
-        let upto = by_size.max(self.task.node.store.old_format_upto());
-        let mut longest = self.task.node.storage.index_at_bytes_from_end(keep_for_peers);
-        planted!(self.task.node.buggify, KeepLogForSlowMember, longest = None);
-        let upto = purge_upto(upto.min(snapshot.index), self.needed(), longest.unwrap_or(0));
-        let upto = purge_upto(upto, self.task.archive_floor.archived(), self.longest_for_archive());
+        let Some(covered) = node.storage.snapshot().and_then(|info| info.last) else { return };
+        // openraft ignores a received snapshot whose entries it has, but the file is the newest.
+        if node.applied_index() >= covered.index && self.snapshot_known_to_raft() < covered.index {
+            let _ = node.raft.trigger().snapshot().await;
+        }
+        let by_size = node.storage.index_at_bytes_from_end(tail_bytes).unwrap_or(0);
+        let upto = by_size.max(node.store.old_format_upto()).min(covered.index);
+        let mut bound = node.storage.index_at_bytes_from_end(bytes_for_lagging);
+        planted!(node.buggify, KeepLogForSlowMember, bound = None);
+        let upto = purge_upto(upto, self.needed(), bound.unwrap_or(0));
+        let upto = purge_upto(upto, archive_floor.archived(), self.longest_for_archive());
+        assert!(upto <= covered.index, "only entries that a snapshot covers are purged");
         self.purge_now(upto).await;
     }
 
+    /// The last index of the newest snapshot that openraft has been told of; 0 if there is none.
     fn snapshot_known_to_raft(&self) -> u64 {
         self.task.node.raft.data_metrics().borrow_watched().snapshot.map_or(0, |last| last.index)
     }
 
-    /// Purges the log up to an entry that a snapshot covers, whoever still needs it.
+    /// Purges the log up to the index `upto`, even if a member still needs those entries, but not
+    /// beyond the snapshot that openraft knows.
     pub(crate) async fn purge_now(&self, upto: u64) {
         // openraft purges no further. It would go on sending the entries in between, on streams that
         // are ended at once, and so replicate nothing.
@@ -297,15 +300,16 @@ impl LogRetention {
     }
 }
 
-/// Whether a snapshot now would free enough space on a disk that is nearly full: `log_bytes` are
-/// not covered by the last one, and the state had `before` bytes then.
+/// Whether a snapshot is worth writing on a nearly full disk. It would free `log_bytes`, and as
+/// much as the state has shrunk from `before` to `state_bytes`. That must be at least
+/// [`SHORT_BYTES_MIN`], and a sixteenth of the state.
 fn frees_enough(log_bytes: u64, before: u64, state_bytes: u64) -> bool {
     log_bytes.saturating_add(before.saturating_sub(state_bytes))
         >= SHORT_BYTES_MIN.max(state_bytes / 16)
 }
 
-/// The last index to purge. `upto` is the limit by size. Entries after `needed` are kept for
-/// members or the archive, but only those after `longest`, which bounds how much is kept for them.
+/// Lowers `upto`, the last index to purge, for a member or archive that has the log only up to
+/// `needed`. It is not lowered below `longest`, which bounds how much is kept for them.
 fn purge_upto(upto: u64, needed: Option<u64>, longest: u64) -> u64 {
     match needed {
         Some(needed) if needed < upto => needed.max(longest.min(upto)),

@@ -13,29 +13,40 @@ pub(crate) struct Acknowledged(Arc<Mutex<BTreeMap<u64, FollowerLog>>>);
 /// What is known of one follower's log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct FollowerLog {
-    /// The term of this leader, and the last entry that was acknowledged in it.
-    last: Option<(u64, u64)>,
+    /// The last entry that the follower has acknowledged.
+    last: Option<Acknowledgement>,
     /// How often the log has gone back.
     reversions: u64,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Acknowledgement {
+    /// The term of this leader at that time, not that of the entry.
+    term: u64,
+    index: u64,
+}
+
 impl Acknowledged {
-    /// What is known before a request is sent.
+    /// What is known of the log of `follower`. Read it before sending a request, and pass it along
+    /// with the response.
     pub(crate) fn of(&self, follower: u64) -> FollowerLog {
         self.0.lock().get(&follower).copied().unwrap_or_default()
     }
 
-    /// Notes a response to a request that was sent after `before`, unless the log has gone back since.
+    /// Records that `follower` has acknowledged the log up to `index` to the leader of `term`.
+    /// `before` is what was known when the request was sent; if the follower has been found to have
+    /// lost entries since, the response is outdated and ignored.
     pub(crate) fn note(&self, follower: u64, before: FollowerLog, term: u64, index: u64) {
         let mut all = self.0.lock();
         let log = all.entry(follower).or_default();
         if log.reversions == before.reversions {
-            log.last = log.last.max(Some((term, index)));
+            log.last = log.last.max(Some(Acknowledgement { term, index }));
         }
     }
 
-    /// Notes that the follower lacks the entry `index`. If it had acknowledged that `before`, its
-    /// log has gone back, and the last entry that it had is returned once.
+    /// Records that `follower` lacks the entry `index`. If it had acknowledged that entry in `term`
+    /// `before` the request was sent, it has lost entries. The last index that it had is then
+    /// returned, once for each such loss.
     pub(crate) fn note_conflict(
         &self,
         follower: u64,
@@ -43,7 +54,7 @@ impl Acknowledged {
         term: u64,
         index: u64,
     ) -> Option<u64> {
-        let (_term, had) = before.last.filter(|last| last.0 == term && index <= last.1)?;
+        let had = before.last.filter(|last| last.term == term && index <= last.index)?.index;
         let mut all = self.0.lock();
         let log = all.get_mut(&follower).filter(|log| log.reversions == before.reversions)?;
         *log = FollowerLog { last: None, reversions: log.reversions + 1 };

@@ -41,6 +41,7 @@ pub async fn decode_frames(stream: Stream) -> usize {
     valid
 }
 
+/// Whether `body` decodes as a `T`. If so, it must also survive being encoded and decoded again.
 fn round_trip<T: Serialize + DeserializeOwned>(body: &[u8]) -> bool {
     let Ok(message) = mainstay_codec::decode::<T>(body, FRAME_BYTES_MAX) else { return false };
     let again = mainstay_codec::encode(&message).expect("a message can be encoded");
@@ -48,6 +49,8 @@ fn round_trip<T: Serialize + DeserializeOwned>(body: &[u8]) -> bool {
     true
 }
 
+/// Whether `body` decodes as an append. If so, it must also survive being encoded and decoded
+/// again.
 fn round_trip_append(body: Bytes) -> bool {
     let Ok(append) = take_append(body) else { return false };
     let mut again = Vec::new();

@@ -23,9 +23,9 @@ pub(crate) struct CalledLeader {
 }
 
 impl CalledLeader {
-    /// Awaits the response to `call`. Once the node is deposed, `when_deposed` runs, and the
-    /// response is awaited for at most `deposed_grace`; without one the outcome is unknown, as
-    /// after a lost connection.
+    /// Waits for the response to `call`. If the called leader is deposed meanwhile, `when_deposed`
+    /// runs, and the response gets another `deposed_grace`. After that the call fails as lost,
+    /// which means that its outcome is unknown.
     pub(crate) async fn response(
         self,
         call: impl Future<Output = Result<PeerResponse, RpcFailure>>,

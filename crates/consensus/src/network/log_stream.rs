@@ -30,8 +30,8 @@ use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
 use crate::raft::{
-    append_encoding::{AppendOutcome, put_append, take_append_outcome},
-    type_config::TypeConfig,
+    append_encoding::{put_append, take_append_outcome},
+    type_config::{AppendOutcome, TypeConfig},
 };
 
 /// Unacknowledged bytes of one stream, in KiB.
@@ -43,7 +43,7 @@ const REQUESTS_MAX: usize = 256;
 /// The time without a request after which the connection is pinged.
 const PING_AFTER: Duration = Duration::from_secs(2);
 
-/// The same after a failure. It is longer than openraft's backoff.
+/// The time until the first ping after a failure. It is longer than openraft's backoff.
 const PING_AFTER_FAILURE: Duration = Duration::from_millis(600);
 
 /// A connection that is not in use by a stream.
@@ -91,11 +91,13 @@ struct LogStreamState<'a> {
     force_purge: watch::Receiver<u64>,
     /// The last entry that the peer is known to have, or that it cannot be sent any more.
     matched: u64,
-    over: bool,
+    has_ended: bool,
 }
 
-/// Sends `requests` over the connection in `idle`, dialling one if there is none, and streams the
-/// responses. The log has been purged up to the index `purged`.
+/// Pipelines `requests` to a follower, and returns the stream of their outcomes. It takes the
+/// connection in `idle`, or dials one, and puts it back if the stream ends cleanly. A spawned task
+/// writes the requests, while the returned stream reads the responses. `purged` is the index up to
+/// which the leader's log has been purged.
 pub(crate) async fn run<'a, S>(
     idle: &'a mut Option<IdleReplicationConnection>,
     links: &Arc<PeerLinks>,
@@ -111,7 +113,8 @@ where
     // repeat a refused connection again and again without a pause. A stream that has ended must not
     // be polled again.
     let Some(first) = outgoing.next().await else { return Ok(stream::empty().left_stream()) };
-    let (outgoing, link) = (stream::iter([first]).chain(outgoing), current_link());
+    let outgoing = stream::iter([first]).chain(outgoing);
+    let link = current_link();
     let IdleReplicationConnection { reader, writer } = match idle.take() {
         Some(connection) => connection,
         None => {
@@ -121,7 +124,8 @@ where
         }
     };
     let speaks = |since| links.peer_versions().speaks(link.node_id, since);
-    let (takes_notices, reports_progress) = (speaks(COMMIT_NOTICES_SINCE), speaks(PROGRESS_SINCE));
+    let takes_notices = speaks(COMMIT_NOTICES_SINCE);
+    let reports_progress = speaks(PROGRESS_SINCE);
     // The peer may have gone back to an older release since the first ping was due.
     let outgoing = outgoing.filter(move |next| {
         std::future::ready(reports_progress || matches!(next, Outgoing::Append(_)))
@@ -139,12 +143,13 @@ where
         force_purge: links.forced_purges(),
         // A request that only carries the commit may begin before the log, and holds back no purge.
         matched: purged,
-        over: false,
+        has_ended: false,
     };
     Ok(stream::unfold(session, LogStreamState::next).right_stream())
 }
 
-/// The requests, with a ping in each long pause between them if the peer knows pings.
+/// Passes on `requests`, and inserts a ping into each long pause between them, if the peer's
+/// version knows pings. After a failure the first ping comes sooner.
 fn with_pings<S>(requests: S, link: PeerLink, links: Arc<PeerLinks>) -> impl Stream<Item = Outgoing>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
@@ -167,6 +172,7 @@ where
     })
 }
 
+/// Records on `link` why replication has failed, for status reports and health checks.
 fn record_failure(link: &PeerLink, error: &LogStreamError) {
     link.replication_failures.failed(error.to_string().into());
     if matches!(error, LogStreamError::Timeout { .. }) {
@@ -175,8 +181,10 @@ fn record_failure(link: &PeerLink, error: &LogStreamError) {
 }
 
 impl LogStreamState<'_> {
+    /// Yields the outcome of the oldest unanswered append, and skips the responses to pings. The
+    /// stream ends after the first failure or rejection, or when all requests are answered.
     async fn next(mut self) -> Option<(Result<AppendOutcome, LogStreamError>, Self)> {
-        if self.over {
+        if self.has_ended {
             return None;
         }
         let outcome = loop {
@@ -191,18 +199,23 @@ impl LogStreamState<'_> {
             }
         };
         // After a conflict or a higher vote the other end closes the connection too.
-        self.over = !matches!(outcome, Ok(Ok(_)));
+        self.has_ended = !matches!(outcome, Ok(Ok(_)));
         Some((outcome, self))
     }
 
-    /// The response to an append, or `None` for that to a ping.
+    /// Reads the response to the frame `awaited`: the outcome of an append, or `None` for a ping.
+    /// Each progress report of the follower restarts the timeout. Fails if the connection is silent
+    /// or breaks, or if entries that the follower still needs are purged.
     async fn response(
         &mut self,
         awaited: &Awaited,
     ) -> Result<Option<AppendOutcome>, LogStreamError> {
-        let (is_ping, bytes) = (awaited.previous.is_none(), awaited.bytes);
+        let is_ping = awaited.previous.is_none();
+        let bytes = awaited.bytes;
         self.matched = self.matched.max(awaited.previous.unwrap_or(0));
-        let (matched, times) = (self.matched, self.link.times());
+        let matched = self.matched;
+        let times = self.link.times();
+        // An older follower does not report progress, so it gets time for the whole transfer.
         let transfer =
             if self.reports_progress { Duration::ZERO } else { unreported_transfer(bytes) };
         let silence = times.append_timeout() + transfer;
@@ -232,7 +245,8 @@ impl LogStreamState<'_> {
         }
     }
 
-    /// The requests ended and all are served.
+    /// Ends the stream after the writing task has ended and every request is answered. If that task
+    /// succeeded, the connection is kept for the next stream; otherwise its error is the last item.
     async fn finish(mut self) -> Option<(Result<AppendOutcome, LogStreamError>, Self)> {
         match (&mut self.writing.0).await {
             Ok(Ok(writer)) => {
@@ -242,7 +256,7 @@ impl LogStreamState<'_> {
             Ok(Err(error)) => {
                 let error = LogStreamError::Broken(with_causes(&error));
                 record_failure(&self.link, &error);
-                self.over = true;
+                self.has_ended = true;
                 Some((Err(error), self))
             }
             Err(_aborted) => None,
@@ -250,6 +264,10 @@ impl LogStreamState<'_> {
     }
 }
 
+/// Writes appends and pings to the connection, with at most [`WINDOW_KIB`] unanswered. Each frame
+/// that gets a response is announced to the reader through `sent`. If the follower `takes_notices`,
+/// an append that only advances the commit index is sent as a notice, which gets none. Returns the
+/// writer when `outgoing` ends.
 async fn write(
     mut outgoing: impl Stream<Item = Outgoing> + Unpin,
     mut writer: FrameWriter,
@@ -268,7 +286,9 @@ async fn write(
                 None
             }
             Outgoing::Append(request) => {
-                if !std::mem::take(&mut is_first) && takes_notices && only_commits(&request) {
+                let is_notice = !is_first && takes_notices && only_commits(&request);
+                is_first = false;
+                if is_notice {
                     push_append(&mut writer, COMMIT_NOTICE, request)?;
                     writer.flush().await.map_err(io::Error::other)?;
                     continue;
@@ -290,6 +310,7 @@ async fn write(
     Ok(writer)
 }
 
+/// Encodes `request` into the writer's buffer, as a frame of this `kind`.
 fn push_append(
     writer: &mut FrameWriter,
     kind: u8,
@@ -300,8 +321,9 @@ fn push_append(
     encoded
 }
 
-/// Whether `request` only commits entries that were sent before it. One for a follower that is
-/// behind has no entries either if they cannot be read.
+/// Whether `request` has no entries, and only commits entries that were sent before it. Being empty
+/// is not enough: a request for a follower that is behind is also empty if its entries cannot be
+/// read.
 fn only_commits(request: &AppendEntriesRequest<TypeConfig>) -> bool {
     request.entries.is_empty() && request.leader_commit <= request.prev_log_id
 }

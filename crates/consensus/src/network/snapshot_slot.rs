@@ -23,7 +23,8 @@ pub(crate) struct SnapshotPermit<'a> {
 }
 
 impl SnapshotSlot {
-    /// The permit for the leader of `term`, if the slot is free.
+    /// Takes the slot for a snapshot from the leader of `term`; `None` if it is in use. A running
+    /// transfer from an earlier term is told to end, so that a retry succeeds.
     pub(crate) fn try_acquire(&self, term: u64) -> Option<SnapshotPermit<'_>> {
         self.newest_term.send_modify(|newest| *newest = term.max(*newest));
         let newest_term = self.newest_term.subscribe();

@@ -77,13 +77,14 @@ impl DirectoryOwner {
 }
 
 impl Founding {
-    /// Writes snapshot, log and vote of the founder `node_id`, in the place of those of an earlier
-    /// attempt. Starts tasks in the caller's scope, which have ended on return.
+    /// Writes the snapshot, log and vote of the founding member `node_id`, replacing those of an
+    /// earlier attempt. Starts tasks in the caller's scope, which have ended on return.
     ///
-    /// `build` makes the store, which is returned, and may move its values into the directory.
+    /// `build` makes the store, and may move its values into files of the directory. That store is
+    /// returned.
     ///
     /// # Errors
-    /// [`NewClusterError`], also if the directory has a record.
+    /// [`NewClusterError`], also if the directory has the record of a node already.
     pub fn write<'a>(
         &'a self,
         disk: &'a Arc<dyn Disk>,
@@ -122,7 +123,8 @@ impl Founding {
         })
     }
 
-    /// Makes the directory on `disk` that of the founder `node_id`, after [`Self::write`].
+    /// Writes the record that assigns the directory on `disk` to the member `node_id`. Call it
+    /// after [`Self::write`]: from then on a node can start there.
     ///
     /// # Errors
     /// The error of the disk.

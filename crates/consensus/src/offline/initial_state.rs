@@ -77,11 +77,15 @@ impl InitialState {
         options: StorageOptions,
         buggify: Buggify,
     ) -> Result<Storage, NewClusterError> {
-        let (log, side) = (Arc::clone(disk), Arc::clone(disk));
-        Ok(Storage::open(log, side, self.identity, options, buggify).await?.0)
+        let opening =
+            Storage::open(Arc::clone(disk), Arc::clone(disk), self.identity, options, buggify);
+        let (storage, _recovered) = opening.await?;
+        Ok(storage)
     }
 
-    /// As [`Self::write`], to the result of [`Self::open`].
+    /// Writes `store` as the snapshot of an empty `storage`, lets the log begin after it, and saves
+    /// the vote and the commit index. `on_written` is told of the store's bytes as they are
+    /// written.
     pub(super) async fn write_to(
         self,
         storage: &Storage,

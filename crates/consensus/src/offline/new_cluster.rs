@@ -54,8 +54,9 @@ pub struct NewCluster {
 }
 
 impl NewCluster {
-    /// Writes the directory on `disk`, which must be empty. `on_written` is notified of the store's
-    /// bytes as they are written.
+    /// Writes a new cluster with one member and the store of `seed` to the empty directory on
+    /// `disk`. It gets new ids, the next epoch, and a term and revision above all that the old
+    /// cluster can have used. `on_written` is told of the store's bytes as they are written.
     ///
     /// Starts tasks in the caller's scope, which have ended on return.
     ///

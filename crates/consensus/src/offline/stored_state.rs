@@ -120,7 +120,7 @@ impl OfflineStateError {
 }
 
 impl OfflineState {
-    /// Applies everything in the directory.
+    /// Rebuilds the state of a stopped node: loads its snapshot, and applies its whole log.
     ///
     /// # Errors
     /// [`OfflineStateError`]: then nothing in the directory may be used.
@@ -131,10 +131,11 @@ impl OfflineState {
         })
     }
 
-    /// As [`Self::of`], up to the first entry that needs a value which cannot be read.
+    /// Rebuilds the state of a stopped node from its snapshot and log, but stops without an error
+    /// before the first entry that needs a value which cannot be read.
     ///
     /// # Errors
-    /// As [`Self::of`].
+    /// Any other [`OfflineStateError`]: then nothing in the directory may be used.
     pub fn up_to_lost_value(
         reading: &OfflineReader,
     ) -> BoxFuture<'_, Result<Self, OfflineStateError>> {
@@ -147,6 +148,8 @@ impl OfflineState {
         })
     }
 
+    /// The state in the directory's snapshot, before any entry is applied; an empty store if there
+    /// is no snapshot.
     async fn of_snapshot(reading: &OfflineReader) -> Result<Self, OfflineStateError> {
         let last = reading.last().ok_or(OfflineStateError::Nothing)?;
         let mut state = Self {
@@ -167,6 +170,7 @@ impl OfflineState {
         Ok(state)
     }
 
+    /// Applies every entry after the snapshot, committed or not. Fails if one is missing.
     async fn apply_log(&mut self, reading: &OfflineReader) -> Result<(), OfflineStateError> {
         // A log begins at index 0 with the membership of the founders.
         let covered = reading.snapshot().and_then(|snapshot| snapshot.last);
@@ -187,7 +191,7 @@ impl OfflineState {
         Ok(())
     }
 
-    /// Reads and verifies every cold value.
+    /// Reads and verifies every value that the store keeps in a value file.
     ///
     /// # Errors
     /// [`OfflineStateError::Value`] for the first that is damaged.
@@ -199,8 +203,8 @@ impl OfflineState {
         Ok(())
     }
 
-    /// Refills `batch` with as many cold values as are verified at a time, and returns them; `None`
-    /// after the last.
+    /// Returns the next few megabytes of the values that the store keeps in value files; `None`
+    /// after the last. `batch` remembers the position between calls.
     pub fn next_cold_values(&self, batch: &mut ValueBatch) -> Option<MissingValues> {
         if batch.is_at_end() {
             return None;
@@ -224,6 +228,8 @@ impl OfflineState {
         has_quorum(&self.voters, |id| ids.contains(&id))
     }
 
+    /// Applies one log entry to the store or to the members. Fails if this version cannot decode or
+    /// apply it.
     async fn apply(&mut self, stored: LogEntry) -> Result<(), OfflineStateError> {
         let index = stored.index;
         let term = stored.term;

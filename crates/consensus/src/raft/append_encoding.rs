@@ -20,10 +20,11 @@ use openraft::raft::{AppendEntriesRequest, AppendError, ConflictHint};
 
 use crate::raft::{
     entry::{entry_of, stored_entry},
-    type_config::{LogId, TypeConfig, Vote, log_id, position},
+    type_config::{AppendOutcome, LogId, TypeConfig, Vote, log_id, position},
 };
 
-/// Appends an append request in its own layout.
+/// Encodes an append request at the end of `buffer`, in the layout that this module's comment
+/// shows.
 pub(crate) fn put_append(
     request: AppendEntriesRequest<TypeConfig>,
     buffer: &mut Vec<u8>,
@@ -45,20 +46,20 @@ pub(crate) fn put_append(
     Ok(())
 }
 
-/// Reads an append request; payloads are slices of `body`.
+/// Decodes an append request. The payloads of its entries are slices of `body`, not copies.
 pub(crate) fn take_append(mut body: Bytes) -> io::Result<AppendEntriesRequest<TypeConfig>> {
     let vote = take_vote(&mut body)?;
     let prev_log_id = take_log_id(&mut body)?;
     let leader_commit = take_log_id(&mut body)?;
-    let count = need(&mut body, 4)?.get_u32_le();
-    let first = need(&mut body, 8)?.get_u64_le();
+    let count = take_bytes(&mut body, 4)?.get_u32_le();
+    let first = take_bytes(&mut body, 8)?.get_u64_le();
     // Each entry has at least twelve bytes: a bogus count cannot cause a huge allocation.
     let mut entries = Vec::with_capacity((count as usize).min(body.len() / 12 + 1));
     for offset in 0..u64::from(count) {
-        let mut head = need(&mut body, 12)?;
+        let mut head = take_bytes(&mut body, 12)?;
         let term = head.get_u64_le();
         let len = head.get_u32_le() as usize;
-        let payload = need(&mut body, len)?;
+        let payload = take_bytes(&mut body, len)?;
         let index = first.checked_add(offset).ok_or_else(malformed)?;
         entries.push(entry_of(LogEntry { index, term, payload })?);
     }
@@ -68,10 +69,8 @@ pub(crate) fn take_append(mut body: Bytes) -> io::Result<AppendEntriesRequest<Ty
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-/// The outcome of one append.
-pub(crate) type AppendOutcome = Result<Option<LogId>, AppendError<TypeConfig>>;
-
-/// Appends the response to an append.
+/// Encodes the response to an append at the end of `buffer`. Its first byte is 0 for a success, 1
+/// for a conflict, and 2 for a higher vote.
 pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) {
     match outcome {
         Ok(last) => {
@@ -97,9 +96,10 @@ pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) 
     }
 }
 
-/// Reads the response to an append.
+/// Decodes the response to an append. The outer error means malformed bytes; the inner one is the
+/// follower's rejection, a conflict or a higher vote.
 pub(crate) fn take_append_outcome(mut body: Bytes) -> io::Result<AppendOutcome> {
-    match need(&mut body, 1)?.get_u8() {
+    match take_bytes(&mut body, 1)?.get_u8() {
         0 => Ok(Ok(take_log_id(&mut body)?)),
         1 => {
             let log_id = take_log_id(&mut body)?.ok_or_else(malformed)?;
@@ -111,13 +111,16 @@ pub(crate) fn take_append_outcome(mut body: Bytes) -> io::Result<AppendOutcome> 
     }
 }
 
+/// Decodes the follower's log ids that follow a conflict, which help the leader to find where the
+/// two logs diverge.
 fn take_hint(body: &mut Bytes) -> io::Result<ConflictHint<TypeConfig>> {
-    let count = need(body, 1)?.get_u8();
-    // openraft adds one to an index.
+    let count = take_bytes(body, 1)?.get_u8();
+    // openraft adds one to an index, which must not overflow.
     let take = |_number| take_log_id(body)?.filter(|id| id.index < u64::MAX).ok_or_else(malformed);
     Ok(ConflictHint::new((0..count).map(take).collect::<io::Result<_>>()?))
 }
 
+/// Encodes an optional log id in 17 bytes: whether it is present, its term, and its index.
 fn put_log_id(id: Option<&LogId>, buffer: &mut Vec<u8>) {
     buffer.put_u8(u8::from(id.is_some()));
     let position = id.map_or(LogPosition { index: 0, term: 0 }, position);
@@ -125,10 +128,13 @@ fn put_log_id(id: Option<&LogId>, buffer: &mut Vec<u8>) {
     buffer.put_u64_le(position.index);
 }
 
+/// Decodes an optional log id from the next 17 bytes: whether it is present, its term, and its
+/// index.
 fn take_log_id(body: &mut Bytes) -> io::Result<Option<LogId>> {
-    let mut head = need(body, 17)?;
+    let mut head = take_bytes(body, 17)?;
     let present = head.get_u8();
-    let (term, index) = (head.get_u64_le(), head.get_u64_le());
+    let term = head.get_u64_le();
+    let index = head.get_u64_le();
     match present {
         0 => Ok(None),
         1 => Ok(Some(log_id(LogPosition { index, term }))),
@@ -136,9 +142,11 @@ fn take_log_id(body: &mut Bytes) -> io::Result<Option<LogId>> {
     }
 }
 
+/// Decodes a vote from the next 17 bytes: its term, its node, and whether it is committed.
 fn take_vote(body: &mut Bytes) -> io::Result<Vote> {
-    let mut head = need(body, 17)?;
-    let (term, node_id) = (head.get_u64_le(), head.get_u64_le());
+    let mut head = take_bytes(body, 17)?;
+    let term = head.get_u64_le();
+    let node_id = head.get_u64_le();
     Ok(if head.get_u8() == 0 {
         Vote::new(term, node_id)
     } else {
@@ -146,8 +154,8 @@ fn take_vote(body: &mut Bytes) -> io::Result<Vote> {
     })
 }
 
-/// The next `len` bytes, taken off `body`.
-fn need(body: &mut Bytes, len: usize) -> io::Result<Bytes> {
+/// Splits the next `len` bytes off `body`; fails if it has fewer.
+fn take_bytes(body: &mut Bytes, len: usize) -> io::Result<Bytes> {
     if body.len() < len { Err(malformed()) } else { Ok(body.split_to(len)) }
 }
 

@@ -58,7 +58,8 @@ impl LogStore {
         Self { damage, ..self }
     }
 
-    /// openraft ends on this error; if it is reported as damage, the node then starts again.
+    /// Reports a failed read as damage, and converts its error. openraft stops on that error; the
+    /// damage report makes the node restart and repair the log.
     fn read_failed(&self, error: ReadError) -> io::Error {
         self.damage.report_read(&error);
         io::Error::other(error)
@@ -68,13 +69,16 @@ impl LogStore {
         self.storage.committed().map(|committed| committed.index)
     }
 
+    /// Reads entries from `start` up to, but not including, `end`. It may return fewer, to stay
+    /// near `bytes_max`.
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let stored = self.storage.read(start..end, bytes_max).await;
         let stored = stored.map_err(|error| self.read_failed(error))?;
         stored.into_iter().map(entry_of).collect()
     }
 
-    /// Every entry of the range that the log has.
+    /// Reads all entries that the log has from `start` up to, but not including, `end`, in as many
+    /// reads as that takes.
     async fn read_all(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let mut entries = self.read(start, end, usize::MAX).await?;
         while let Some(last) = entries.last() {
@@ -103,6 +107,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read_all(start.max(purged), end).await
     }
 
+    /// Reads the entries for one replication request, up to [`REPLICATION_BYTES_MAX`]. Returns none
+    /// if they cannot be read.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -120,6 +126,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         }
     }
 
+    /// Streams the entries in `range`, reading up to [`STREAM_BYTES_MAX`] at a time.
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
@@ -158,13 +165,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         self.clone()
     }
 
+    /// Makes `vote` durable. Panics if it goes back to an earlier term, or is a second vote in the
+    /// same term.
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote = stored_vote(vote);
         if let Some(before) = self.storage.vote() {
             // A committed vote follows the winner of the term, whoever this node voted for.
             let is_consistent = vote.node_id == before.node_id || vote.committed;
             assert!(
-                vote.term > before.term || vote.term == before.term && is_consistent,
+                vote.term > before.term || (vote.term == before.term && is_consistent),
                 "{vote:?} contradicts {before:?}"
             );
         }
@@ -178,6 +187,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
+    /// Passes the new commit index to the storage. Panics if it is lower than the previous one.
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), io::Error> {
         if let Some(committed) = committed {
             let before = self.committed_index();
@@ -192,6 +202,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(self.storage.committed().map(log_id))
     }
 
+    /// Hands `entries` to the storage, where they can be read immediately. `callback` is called
+    /// once they are synced. Calls of `buggify.note` only inform the simulator.
     async fn append<I>(
         &mut self,
         entries: I,
@@ -217,7 +229,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         for entry in &entries {
             self.buggify.note(|| NodeEvent::Appended(entry_mark(entry)));
         }
-        let (buggify, recorder) = (self.buggify.clone(), Arc::clone(&self.recorder));
+        let buggify = self.buggify.clone();
+        let recorder = Arc::clone(&self.recorder);
         self.storage.append(
             entries,
             Box::new(move |outcome| {
@@ -231,10 +244,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
+    /// Removes the entries after `last`. Panics if one of them is committed.
     async fn truncate_after(&mut self, last: Option<LogId>) -> Result<(), io::Error> {
         self.buggify
             .note(|| NodeEvent::Truncated { from: last.as_ref().map_or(0, |last| last.index + 1) });
-        let (last, committed) = (last.map(|last| last.index), self.committed_index());
+        let last = last.map(|last| last.index);
+        let committed = self.committed_index();
         assert!(committed <= last, "the log is cut after {last:?}, {committed:?} is committed");
         self.storage.truncate_after(last).await.map_err(failure)
     }
@@ -256,6 +271,8 @@ struct EntryStream {
 }
 
 impl EntryStream {
+    /// Yields the next entry, reading another piece of the range when the last one is used up. The
+    /// stream ends after an error.
     async fn next(mut self) -> Option<(io::Result<Entry>, Self)> {
         if self.failed {
             return None;
@@ -275,6 +292,7 @@ impl EntryStream {
     }
 }
 
+/// The ids of the voters, learners and reservations in `membership`, for the simulator's checks.
 fn member_sets(membership: &Membership<u64, MemberRecord>) -> MemberSets {
     let reserved = membership.nodes().filter(|(_id, record)| record.reservation.is_some());
     MemberSets {
@@ -284,6 +302,7 @@ fn member_sets(membership: &Membership<u64, MemberRecord>) -> MemberSets {
     }
 }
 
+/// The first index of `range`, and the index after its last.
 fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,

@@ -8,12 +8,9 @@ use std::collections::BTreeMap;
 use mainstay_peer::{entry::Payload, membership, message};
 use openraft::{entry::RaftEntry as _, raft};
 
-use crate::raft::{
-    append_encoding::AppendOutcome,
-    type_config::{
-        EncodedCommand, Entry, EntryPayload, LogId, Membership, StoredMembership, TypeConfig, Vote,
-        log_id, position, stored_vote, vote,
-    },
+use crate::raft::type_config::{
+    AppendOutcome, EncodedCommand, Entry, EntryPayload, LogId, Membership, StoredMembership,
+    TypeConfig, Vote, log_id, position, stored_vote, vote,
 };
 
 /// A type of openraft that has a form in the peer protocol. Neither is defined in this crate, so
@@ -151,8 +148,8 @@ pub(crate) fn append_response(outcome: AppendOutcome) -> message::AppendResponse
     }
 }
 
-/// The outcome of a request with the entries after `previous` up to `last`; `None` if this cannot
-/// be the `response` to it.
+/// Converts a follower's `response` to openraft's outcome, for a request with the entries after
+/// `previous` up to `last`. `None` if the response does not fit that request.
 pub(crate) fn append_outcome(
     response: message::AppendResponse,
     previous: Option<LogId>,
@@ -162,7 +159,10 @@ pub(crate) fn append_outcome(
         message::AppendResponse::Success => Ok(last),
         message::AppendResponse::PartialSuccess(upto) => {
             let upto = Convert::from_message(upto);
-            Ok((previous..=last).contains(&upto).then_some(upto)?)
+            if !(previous..=last).contains(&upto) {
+                return None;
+            }
+            Ok(upto)
         }
         message::AppendResponse::Conflict => {
             Err(raft::AppendError::Conflict { log_id: previous?, hint: None })
@@ -173,7 +173,7 @@ pub(crate) fn append_outcome(
     })
 }
 
-/// The request that a candidate sends.
+/// Converts openraft's vote request to the message that a candidate sends.
 pub(crate) fn vote_request(request: raft::VoteRequest<TypeConfig>) -> message::VoteRequest {
     let raft::VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
     message::VoteRequest {
@@ -183,8 +183,9 @@ pub(crate) fn vote_request(request: raft::VoteRequest<TypeConfig>) -> message::V
     }
 }
 
-/// The request for a voter whose vote is `own`. A transfer ends the lease only of the leader that
-/// handed over; for the followers of any other, this is an ordinary request.
+/// Converts a candidate's `request` to openraft's form, on a voter whose current vote is `own`. A
+/// request that follows a leadership transfer overrides the leader lease, but only on voters that
+/// follow the leader of the term before. For all others it is an ordinary request.
 pub(crate) fn for_voter(
     request: &message::VoteRequest,
     own: Vote,

@@ -25,7 +25,8 @@ tokio::task_local! {
     static TIMEOUTS: SharedTimeouts;
 }
 
-/// Runs a call to openraft, and the tasks that it starts, with its times stretched to `timeouts`.
+/// Wraps a `call` to openraft, so that it and the tasks that it spawns scale openraft's fixed
+/// timeouts to the measured ones in `timeouts`.
 pub(crate) fn with_timeouts<F: Future>(
     timeouts: &SharedTimeouts,
     call: F,
@@ -33,7 +34,8 @@ pub(crate) fn with_timeouts<F: Future>(
     TIMEOUTS.scope(timeouts.clone(), call)
 }
 
-/// What one of openraft's configured times stands for now.
+/// Scales one of openraft's fixed durations by the factor by which the current leader lease exceeds
+/// its configured minimum. Outside [`with_timeouts`] it is returned unchanged.
 fn stretched(duration: Duration) -> Duration {
     match TIMEOUTS.try_with(|timeouts| timeouts.get().lease_per_mille()) {
         Ok(per_mille @ 1_001..) => duration.saturating_mul(per_mille) / 1_000,
@@ -58,6 +60,7 @@ impl AsyncRuntime for RaftAsyncRuntime {
     type Oneshot = TokioOneshot;
     type Mutex<T: OptionalSend + 'static> = TokioMutex<T>;
 
+    /// Spawns a task of openraft, which inherits the caller's timeouts. Its panic ends the node.
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
         T: Future + OptionalSend + 'static,

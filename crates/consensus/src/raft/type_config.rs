@@ -52,6 +52,9 @@ pub(crate) type StoredMembership = openraft::alias::StoredMembershipOf<TypeConfi
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type RpcError = openraft::errors::RPCError<TypeConfig>;
 
+/// The outcome of one append: the follower's last matching entry, or its rejection.
+pub(crate) type AppendOutcome = Result<Option<LogId>, openraft::raft::AppendError<TypeConfig>>;
+
 /// The encoded envelope, as it is stored in the log.
 #[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct EncodedCommand(pub(crate) Bytes);
