@@ -1,99 +1,24 @@
-//! Diagnoses a cluster: queries the state of every member, judges the responses by documented
-//! thresholds, and says what to do about each problem.
+//! Examines a cluster: queries the state of every member, and has [`mainstay_diagnosis::doctor`] judge
+//! the responses and say what to do about each problem.
 //!
 //! Every member is asked directly, because only a node knows the state of its own disk, clock and
 //! links. Start at [`examine`], whose result the commands and the console show. Nothing is changed.
 
-mod checks;
 mod examination;
-mod findings;
 mod older_nodes;
 mod probing;
 
 use std::time::Duration;
 
-use mainstay_diagnosis::Severity;
+pub use mainstay_diagnosis::doctor::{ClockOffset, Finding, Verdict};
+use mainstay_diagnosis::{
+    NodeView,
+    doctor::{Observation, judge},
+};
 use mainstay_world::{BoxFuture, whole_ms};
 
 pub use self::examination::{Examination, examine};
 use crate::{Backup, Client, Cluster, Endpoint, FailureDetector, NodeReport};
-
-/// The severity of a finding.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Verdict {
-    /// No problem.
-    Ok,
-    /// A problem that does not yet cause any refusals.
-    Warn,
-    /// Something does not work, or data is in danger.
-    Fail,
-}
-
-impl Verdict {
-    /// The verdict in one word.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Warn => "warn",
-            Self::Fail => "fail",
-        }
-    }
-}
-
-/// The result of one check.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
-    /// How bad it is.
-    pub verdict: Verdict,
-    /// The name of the check, in one word.
-    pub check: &'static str,
-    /// The node or file that was checked; `-` for the whole cluster.
-    pub subject: String,
-    /// The observed state.
-    pub found: String,
-    /// What to do about it; empty if there is no problem.
-    pub remedy: String,
-}
-
-impl Finding {
-    /// A finding without a problem.
-    #[must_use]
-    pub fn ok(check: &'static str, subject: &str, found: String) -> Self {
-        let subject = subject.to_owned();
-        Self { verdict: Verdict::Ok, check, subject, found, remedy: String::new() }
-    }
-
-    /// A problem that does not yet cause any refusals.
-    #[must_use]
-    pub fn warn(check: &'static str, subject: &str, found: String, remedy: &str) -> Self {
-        let (subject, remedy) = (subject.to_owned(), remedy.to_owned());
-        Self { verdict: Verdict::Warn, check, subject, found, remedy }
-    }
-
-    /// Something does not work, or data is in danger.
-    #[must_use]
-    pub fn fail(check: &'static str, subject: &str, found: String, remedy: &str) -> Self {
-        let (subject, remedy) = (subject.to_owned(), remedy.to_owned());
-        Self { verdict: Verdict::Fail, check, subject, found, remedy }
-    }
-
-    /// The finding about a measurement that [`thresholds`](mainstay_diagnosis::thresholds) has judged.
-    #[must_use]
-    pub fn judged(
-        severity: Severity,
-        check: &'static str,
-        subject: &str,
-        found: String,
-        remedy: &str,
-    ) -> Self {
-        match severity {
-            Severity::Ok | Severity::Notice => Self::ok(check, subject, found),
-            Severity::Warning => Self::warn(check, subject, found, remedy),
-            Severity::Critical => Self::fail(check, subject, found, remedy),
-        }
-    }
-}
 
 /// The responses of all nodes.
 #[derive(Debug)]
@@ -128,24 +53,19 @@ pub struct NodeObservation {
     pub backup: Option<Backup>,
 }
 
-/// The difference between a node's wall clock and this machine's.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ClockOffset {
-    /// How far the node's clock is ahead, in milliseconds.
-    pub offset_ms: i64,
-    /// The maximum error of the offset: half of the round trip.
-    pub uncertainty_ms: u64,
+/// The offset of a clock that showed `node_ms` in a response. The request was sent at `before_ms`,
+/// and the response arrived `took` later.
+fn clock_offset(node_ms: u64, before_ms: u64, took: Duration) -> ClockOffset {
+    let half_ms = whole_ms(took) / 2;
+    let middle_ms = before_ms.saturating_add(half_ms);
+    let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
+    ClockOffset { offset_ms: signed(node_ms) - signed(middle_ms), uncertainty_ms: half_ms + 1 }
 }
 
-impl ClockOffset {
-    /// Computed from a response that arrived `took` after the request, which was sent at
-    /// `before_ms`.
-    fn of(report: &NodeReport, before_ms: u64, took: Duration) -> Self {
-        let half_ms = whole_ms(took) / 2;
-        let middle_ms = before_ms.saturating_add(half_ms);
-        let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
-        let offset_ms = signed(report.wall_clock_ms) - signed(middle_ms);
-        Self { offset_ms, uncertainty_ms: half_ms + 1 }
+impl NodeObservation {
+    /// The form that the diagnosis takes.
+    fn with_view(&self, view: NodeView) -> Observation {
+        Observation::new(view, self.node.clone(), self.clock)
     }
 }
 
@@ -165,7 +85,7 @@ impl ClusterProbe {
     /// Judges the responses. [`examine`] also asks for the state of sites, and so judges them better.
     #[must_use]
     pub fn findings(&self) -> Vec<Finding> {
-        examination::judge(self, &older_nodes::views_of(self)).findings
+        judge(&older_nodes::responses_of(self), self.now_ms).findings
     }
 }
 
@@ -173,4 +93,15 @@ impl ClusterProbe {
 /// to respond.
 pub fn probe_cluster(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, ClusterProbe> {
     Box::pin(async move { probing::ask_members(client, endpoints).await.0 })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_offset_is_measured_from_the_middle_of_the_round_trip() {
+        let clock = clock_offset(10_600, 10_000, Duration::from_millis(200));
+        assert_eq!(clock, ClockOffset { offset_ms: 500, uncertainty_ms: 101 });
+    }
 }

@@ -40,6 +40,8 @@ pub struct Condition {
     pub consequences: Vec<String>,
     /// What to do; `None` if there is nothing to do.
     pub advice: Option<Advice>,
+    /// The doctor's check that it is a result of; otherwise empty.
+    pub(crate) check: &'static str,
 }
 
 /// What to do about a condition.
@@ -72,6 +74,27 @@ impl Condition {
             headline: headline.into(),
             consequences: Vec::new(),
             advice: None,
+            check: "",
+        }
+    }
+
+    /// The result of one of the doctor's checks. Its headline and its advice are clauses instead of
+    /// sentences, because they stand in a table.
+    pub(crate) fn of_check(
+        check: &'static str,
+        severity: Severity,
+        found: impl Into<String>,
+    ) -> Self {
+        let state = if severity == Severity::Ok { State::Healthy } else { State::CheckFailed };
+        Self { check, ..Self::new(state, severity, found) }
+    }
+
+    /// The advice for the result of a check, followed by `; docs/PAGE` if there is a page.
+    pub(crate) fn remedy(&self) -> String {
+        match &self.advice {
+            Some(Advice { text, page: Some(page), .. }) => format!("{text}; {page}"),
+            Some(Advice { text, .. }) => text.clone(),
+            None => String::new(),
         }
     }
 

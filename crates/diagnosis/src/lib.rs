@@ -7,6 +7,8 @@
 //! - [`Deployment::of`] merges what nodes report, their [`NodeView`]s, into one model: sites,
 //!   members, links, witness and archive. [`diagnose`] then names each root cause once, with its
 //!   consequences and the advice, for `mainstay status`, `doctor` and the console.
+//! - [`doctor::judge`] does both, checks the measurements of the nodes too, and lists the result as
+//!   findings.
 //! - [`alert_conditions`] gives the alerts that follow from the view of one node.
 //! - [`thresholds`] say from which value on a measurement is a warning or critical.
 //!
@@ -20,6 +22,7 @@ mod alerts;
 mod condition;
 mod connectivity;
 mod deployment;
+pub mod doctor;
 mod health;
 mod merge;
 mod older_nodes;

@@ -4,13 +4,15 @@
 //! This file has the rules about the whole deployment, `cluster` those about one cluster and its
 //! members, `integrity` those about damage, `warnings` those about what has not failed yet,
 //! `ceilings` those about links and disks that are too slow, `replication` those about a log that does
-//! not flow, `facts` those that are rows of the table, `options` those about options that differ, and
-//! `sites` those about two sites, the witness and the archive. When no site takes writes, `way_out` puts
-//! the command that ends the outage at the head of the advice.
+//! not flow, `facts` those that are rows of the table, `options` those about options that differ,
+//! `failed_checks` the one about the doctor's checks, and `sites` those about two sites, the witness
+//! and the archive. When no site takes writes, `way_out` puts the command that ends the outage at the
+//! head of the advice.
 
 mod ceilings;
 mod cluster;
 mod facts;
+mod failed_checks;
 mod integrity;
 mod options;
 mod repairs;
@@ -21,22 +23,25 @@ mod tests;
 mod warnings;
 mod way_out;
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::{cmp::Reverse, collections::BTreeSet};
 
 pub(crate) use self::sites::FAILOVER_SHOWN_MS;
 use crate::{
-    condition::{Advice, Condition, Diagnosis},
+    condition::{Condition, Diagnosis},
     deployment::{Deployment, FailedCheck, MemberState, Site, SiteRole},
     state::{Severity, State},
-    text::{agree, capitalised, count, duration, list},
+    text::{agree, count, duration, list},
 };
 
 /// Says what is the case, why, and what to do.
 #[must_use]
 pub fn diagnose(deployment: &Deployment) -> Diagnosis {
+    let failed: Vec<_> = deployment.failed_checks.iter().map(FailedCheck::condition).collect();
+    diagnose_with(deployment, &failed)
+}
+
+/// The diagnosis, given the results of the doctor's checks that have `failed`.
+pub(crate) fn diagnose_with(deployment: &Deployment, failed: &[Condition]) -> Diagnosis {
     let mut conditions = Vec::new();
     if deployment.sites.is_empty() {
         conditions.push(without_cluster(deployment));
@@ -56,13 +61,13 @@ pub fn diagnose(deployment: &Deployment) -> Diagnosis {
     }
     let is_sound = conditions.is_empty();
     conditions.extend(facts::not_checked(deployment, is_sound));
-    let role = conditions.is_empty().then(|| sound(deployment));
-    conditions.extend(failed_checks(deployment, &conditions));
+    let role = conditions.is_empty().then(|| sound(deployment, failed));
+    conditions.extend(failed_checks::conditions(failed, &conditions));
     // A standby's role explains its refusals, whatever the measurements say.
     conditions.extend(role.filter(|role| role.state == State::Standby));
     conditions.sort_by_key(|condition| (Reverse(condition.severity), condition.state));
     let mut conditions = conditions.into_iter();
-    let main = conditions.next().unwrap_or_else(|| sound(deployment));
+    let main = conditions.next().unwrap_or_else(|| sound(deployment, failed));
     let main = way_out::add(deployment, main);
     let main = main.with_all(deployment.sites.iter().flat_map(repairs::kept_files));
     Diagnosis { main, others: conditions.collect() }
@@ -182,57 +187,8 @@ fn note_unanswered(deployment: &Deployment, conditions: &mut Vec<Condition>) {
     }));
 }
 
-/// One condition for each check with a serious result that no other condition explains.
-fn failed_checks(deployment: &Deployment, known: &[Condition]) -> Vec<Condition> {
-    let is_explained = |check: &str| {
-        known.iter().any(|condition| match condition.state {
-            State::Full => matches!(check, "quota" | "disk"),
-            State::ArchiveAway | State::Forked => check == "archive",
-            State::NoQuorum | State::MemberCutOff | State::SlowLinks => check == "link",
-            _ => false,
-        })
-    };
-    let mut by_check: BTreeMap<&str, Vec<&FailedCheck>> = BTreeMap::new();
-    let is_of_slow_disk = |failed: &FailedCheck| {
-        let is_named = |it: &Condition| it.state == State::SlowDisk && it.subject == failed.node;
-        failed.check == "sync" && known.iter().any(is_named)
-    };
-    for failed in deployment.failed_checks.iter().filter(|it| it.is_serious && !is_of_slow_disk(it))
-    {
-        by_check.entry(failed.check).or_default().push(failed);
-    }
-    by_check.retain(|check, _failed| !is_explained(check));
-    by_check.into_iter().filter_map(|(check, failed)| failed_check(check, &failed)).collect()
-}
-
-fn failed_check(check: &str, failed: &[&FailedCheck]) -> Option<Condition> {
-    let what = match check {
-        "sync" => "The disk is too slow".to_owned(),
-        "disk" => "The disk is nearly full".to_owned(),
-        "processor" => "The processors are overloaded".to_owned(),
-        "link" => "Links between members are slow or down".to_owned(),
-        "clock" => "The clocks are far apart".to_owned(),
-        "certificate" => "A certificate has to be renewed now".to_owned(),
-        _ => format!("The check of the {check} fails"),
-    };
-    let nodes = failed.iter().map(|failed| failed.node.as_str()).filter(|node| !node.is_empty());
-    let nodes = list(nodes.collect::<BTreeSet<_>>());
-    let headline = if nodes.is_empty() { what } else { format!("{what} on {nodes}") };
-    let found = failed.iter().map(|FailedCheck { node, found, .. }| {
-        if node.is_empty() { format!("Found: {found}.") } else { format!("{node}: {found}.") }
-    });
-    let remedy = &failed.first()?.remedy;
-    let (text, page) = match remedy.rsplit_once("; docs/") {
-        Some((text, page)) => (text, Some(format!("docs/{page}"))),
-        None => (remedy.as_str(), None),
-    };
-    let advice = Some(Advice { text: format!("{}.", capitalised(text)), command: None, page });
-    let condition = Condition::new(State::CheckFailed, Severity::Warning, headline).with_all(found);
-    Some(Condition { advice, ..condition })
-}
-
 /// The diagnosis if no rule applies. It claims only what the model shows.
-fn sound(deployment: &Deployment) -> Condition {
+fn sound(deployment: &Deployment, failed: &[Condition]) -> Condition {
     let with_role = |role| deployment.sites.iter().find(|site| site.role == role);
     let standby = with_role(SiteRole::Standby);
     let serving = deployment.sites.iter().find(|it| it.responded() && it.role != SiteRole::Standby);
@@ -298,7 +254,7 @@ fn sound(deployment: &Deployment) -> Condition {
             }
         }
     });
-    let checks: BTreeSet<&str> = deployment.failed_checks.iter().map(|it| it.check).collect();
+    let checks: BTreeSet<&str> = failed.iter().map(|result| result.check).collect();
     let checks = (!checks.is_empty())
         .then(|| format!("`mainstay doctor` has recommendations on: {}.", list(checks)));
     condition.with_all(loss).with_all(checks)

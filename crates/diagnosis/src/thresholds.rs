@@ -5,7 +5,7 @@
 
 use crate::state::Severity;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The limits of a measurement that is the worse the higher it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

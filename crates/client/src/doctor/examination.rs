@@ -1,11 +1,14 @@
-//! Examines a deployment: probes its nodes, merges their responses into one model, and diagnoses it.
+//! Examines a deployment: probes its nodes, and has their responses judged.
 
 use std::collections::BTreeMap;
 
-use mainstay_diagnosis::{Deployment, Diagnosis, FailedCheck, NodeView, Unanswered, diagnose};
+use mainstay_diagnosis::{
+    Deployment, Diagnosis, Unanswered,
+    doctor::{Judgement, Observation, judge},
+};
 use mainstay_world::BoxFuture;
 
-use super::{ClusterProbe, Finding, Verdict, checks, findings, older_nodes, probing};
+use super::{ClusterProbe, Finding, older_nodes, probing};
 use crate::{Client, Endpoint, Integrity, Repairs, SiteStatus, Warnings};
 
 /// The state of a deployment, from the responses to the diagnosis.
@@ -29,8 +32,8 @@ pub struct Examination {
 /// its report at the witness, which has an endpoint for the next examination.
 pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Examination> {
     Box::pin(async move {
-        let (probe, views) = probing::ask_members(client, endpoints).await;
-        Examination::of_views(probe, &views)
+        let (probe, responses) = probing::ask_members(client, endpoints).await;
+        Examination::judged(probe, &responses)
     })
 }
 
@@ -44,49 +47,18 @@ impl Examination {
         integrity: &BTreeMap<String, Integrity>,
         repairs: &BTreeMap<String, Repairs>,
     ) -> Self {
-        let mut views = older_nodes::views_of(&probe);
-        for view in &mut views {
+        let mut responses = older_nodes::responses_of(&probe);
+        for Observation { view, .. } in responses.iter_mut().flatten() {
             view.site = sites.get(&view.endpoint).cloned();
             view.warnings = warnings.get(&view.endpoint).cloned();
             view.integrity = integrity.get(&view.endpoint).cloned();
             view.repairs = repairs.get(&view.endpoint).cloned();
         }
-        Self::of_views(probe, &views)
+        Self::judged(probe, &responses)
     }
 
-    fn of_views(probe: ClusterProbe, views: &[NodeView]) -> Self {
-        let Judgement { deployment, diagnosis, findings } = judge(&probe, views);
+    fn judged(probe: ClusterProbe, responses: &[Result<Observation, Unanswered>]) -> Self {
+        let Judgement { deployment, diagnosis, findings, .. } = judge(responses, probe.now_ms);
         Self { probe, deployment, diagnosis, findings }
-    }
-}
-
-pub(super) struct Judgement {
-    deployment: Deployment,
-    diagnosis: Diagnosis,
-    pub(super) findings: Vec<Finding>,
-}
-
-pub(super) fn judge(probe: &ClusterProbe, views: &[NodeView]) -> Judgement {
-    let unanswered = probe.probes.iter().filter_map(|asked| {
-        let error = asked.observation.as_ref().err()?.clone();
-        Some(Unanswered { endpoint: asked.endpoint.clone(), error })
-    });
-    let mut deployment = Deployment::of(views, &unanswered.collect::<Vec<_>>(), probe.now_ms);
-    let measured = checks::measure(probe, &deployment);
-    let failed = measured.iter().filter(|finding| finding.verdict != Verdict::Ok);
-    deployment.failed_checks = failed.map(failed_check).collect();
-    let diagnosis = diagnose(&deployment);
-    let mut findings = findings::of_state(probe, &deployment, &diagnosis);
-    findings.extend(measured);
-    Judgement { deployment, diagnosis, findings }
-}
-
-fn failed_check(finding: &Finding) -> FailedCheck {
-    FailedCheck {
-        check: finding.check,
-        node: if finding.subject == "-" { String::new() } else { finding.subject.clone() },
-        is_serious: finding.verdict == Verdict::Fail,
-        found: finding.found.clone(),
-        remedy: finding.remedy.clone(),
     }
 }

@@ -1,10 +1,10 @@
 //! Reads a node of a release that has no single report, with one call for each part of it.
 
-use mainstay_diagnosis::{Fact, FactKind, NodeView};
+use mainstay_diagnosis::{Fact, FactKind, NodeView, Unanswered, doctor::Observation};
 use mainstay_world::{Instant, wall_clock_ms};
 
 use super::{
-    ClockOffset, ClusterProbe, NodeObservation,
+    ClusterProbe, EndpointProbe, NodeObservation, clock_offset,
     probing::{NodeResponse, lacks_route, reason},
 };
 use crate::{CallError, Client, Cluster, Member, Response};
@@ -17,7 +17,7 @@ pub(super) async fn ask(client: &Client, endpoint: String) -> Result<NodeRespons
     let cluster = client.cluster().await?.value;
     let (before_ms, started) = (wall_clock_ms(), Instant::now());
     let node = client.node().await?.value;
-    let clock = ClockOffset::of(&node, before_ms, started.elapsed());
+    let clock = clock_offset(node.wall_clock_ms, before_ms, started.elapsed());
     let (detector, backup, site, warnings, integrity, repairs) = tokio::join!(
         Box::pin(client.failure_detector(ELECTIONS_MAX)),
         Box::pin(client.backup()),
@@ -51,10 +51,13 @@ fn part<T>(
     result.ok().map(|response| response.value)
 }
 
-/// The views that follow from the observations alone.
-pub(super) fn views_of(probe: &ClusterProbe) -> Vec<NodeView> {
-    let observed = probe.probes.iter().filter_map(|it| Some((it, it.observation.as_ref().ok()?)));
-    observed.map(|(asked, observed)| view_of(asked.endpoint.clone(), observed)).collect()
+/// The responses that follow from the probe alone.
+pub(super) fn responses_of(probe: &ClusterProbe) -> Vec<Result<Observation, Unanswered>> {
+    let response = |EndpointProbe { endpoint, observation }: &EndpointProbe| match observation {
+        Ok(observed) => Ok(observed.with_view(view_of(endpoint.clone(), observed))),
+        Err(error) => Err(Unanswered { endpoint: endpoint.clone(), error: error.clone() }),
+    };
+    probe.probes.iter().map(response).collect()
 }
 
 fn view_of(endpoint: String, observed: &NodeObservation) -> NodeView {

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_diagnosis::NodeView;
+use mainstay_diagnosis::{NodeView, Unanswered, doctor::Observation};
 use mainstay_world::{Instant, spawn, wall_clock_ms};
 
-use super::{ClockOffset, ClusterProbe, EndpointProbe, NodeObservation, older_nodes};
+use super::{ClusterProbe, EndpointProbe, NodeObservation, clock_offset, older_nodes};
 use crate::{CallError, Client, Endpoint, Failure};
 
 /// What one node has said, in the forms that programs and the diagnosis take.
@@ -18,40 +18,50 @@ pub(super) struct NodeResponse {
 pub(super) async fn ask_members(
     client: &Client,
     endpoints: Vec<Endpoint>,
-) -> (ClusterProbe, Vec<NodeView>) {
-    let (mut probes, mut views) = ask_all(client, endpoints).await;
+) -> (ClusterProbe, Vec<Result<Observation, Unanswered>>) {
+    let (mut probes, mut responses) = ask_all(client, endpoints).await;
     let members = probes.iter().filter_map(EndpointProbe::cluster).flat_map(|it| &it.members);
     let silent = members.filter(|member| probes.iter().all(|it| it.id() != Some(member.id)));
     let more: BTreeSet<Endpoint> = silent
         .filter_map(|member| client.endpoint_of(member.client_urls.first()?))
         .filter(|endpoint| probes.iter().all(|it| it.endpoint != endpoint.to_string()))
         .collect();
-    let (more_probes, more_views) = ask_all(client, more.into_iter().collect()).await;
+    let (more_probes, more_responses) = ask_all(client, more.into_iter().collect()).await;
     probes.extend(more_probes);
-    views.extend(more_views);
-    (ClusterProbe { probes, now_ms: wall_clock_ms() }, views)
+    responses.extend(more_responses);
+    (ClusterProbe { probes, now_ms: wall_clock_ms() }, responses)
 }
 
 /// Asks all at once, so that the timeouts of silent ones do not add up.
-async fn ask_all(client: &Client, endpoints: Vec<Endpoint>) -> (Vec<EndpointProbe>, Vec<NodeView>) {
+async fn ask_all(
+    client: &Client,
+    endpoints: Vec<Endpoint>,
+) -> (Vec<EndpointProbe>, Vec<Result<Observation, Unanswered>>) {
     let start = |endpoint: Endpoint| {
         let (name, client) = (endpoint.to_string(), client.only(endpoint));
         (name.clone(), spawn(async move { ask(&client, name).await }))
     };
     let calls: Vec<_> = endpoints.into_iter().map(start).collect();
-    let (mut probes, mut views) = (Vec::new(), Vec::new());
+    let (mut probes, mut responses) = (Vec::new(), Vec::new());
     for (endpoint, call) in calls {
-        let observation = match call.await {
-            Ok(Ok(NodeResponse { observation, view })) => {
-                views.push(view);
+        let response = match call.await {
+            Ok(response) => response.map_err(|error| reason(&error)),
+            Err(error) => Err(error.to_string()),
+        };
+        let observation = match response {
+            Ok(NodeResponse { observation, view }) => {
+                responses.push(Ok(observation.with_view(view)));
                 Ok(observation)
             }
-            Ok(Err(error)) => Err(reason(&error)),
-            Err(error) => Err(error.to_string()),
+            Err(error) => {
+                responses
+                    .push(Err(Unanswered { endpoint: endpoint.clone(), error: error.clone() }));
+                Err(error)
+            }
         };
         probes.push(EndpointProbe { endpoint, observation });
     }
-    (probes, views)
+    (probes, responses)
 }
 
 async fn ask(client: &Client, endpoint: String) -> Result<NodeResponse, CallError> {
@@ -63,7 +73,7 @@ async fn ask(client: &Client, endpoint: String) -> Result<NodeResponse, CallErro
         }
         Err(error) => return Err(error),
     };
-    let clock = ClockOffset::of(&report.node, before_ms, started.elapsed());
+    let clock = clock_offset(report.node.wall_clock_ms, before_ms, started.elapsed());
     let view = NodeView::of(endpoint, &report);
     let observation = NodeObservation {
         cluster: report.cluster.into(),

@@ -22,6 +22,7 @@ async fn a_part_whose_call_fails_is_unknown_and_one_without_a_route_is_not() {
         let examination = examine(&client(&[&node.endpoint]), vec![node.endpoint.clone()]).await;
         let (diagnosis, probe) = (examination.diagnosis, examination.probe);
         assert!(probe.probes[0].observation.is_ok(), "{probe:?}");
+        assert!(probe.findings().iter().any(|finding| finding.found == "all run 0.1.0"));
         let mut conditions = std::iter::once(&diagnosis.main).chain(&diagnosis.others);
         assert_eq!(conditions.any(|it| it.state == State::Unknown), is_unknown, "{diagnosis:?}");
     }

@@ -1,30 +1,56 @@
-//! The diagnosis as a list of findings: one for each condition, and one for each part of the state
-//! that is as it should be.
+//! The diagnosis as a list of findings: one for each condition, one for each part of the state that
+//! is as it should be, and one for each result of a check.
 
-use mainstay_diagnosis::{
-    Condition, Deployment, Diagnosis, FactKind, MemberState, Severity, Site, SiteRole, State,
-    text::{self, count},
+use super::{
+    checks,
+    finding::{Finding, Verdict},
+    observation::Observation,
 };
-
-use super::{ClusterProbe, Finding, Verdict, checks};
+use crate::{
+    condition::{Condition, Diagnosis},
+    deployment::{Deployment, MemberState, Site, SiteRole},
+    state::{Severity, State},
+    table::FactKind,
+    text::{self, count},
+    view::Unanswered,
+};
 
 const BRING_BACK: &str = "bring the missing voters back; docs/runbook/lost-node.md";
 const START_IT: &str = "start the node, or correct the address; docs/runbook/lost-node.md";
 
-/// The findings of the checks that follow from the diagnosis, such as `reach` and `quorum`.
-pub(super) fn of_state(
-    probe: &ClusterProbe,
+/// The findings that follow from the diagnosis, such as `reach` and `quorum`, and then the `results`
+/// of the checks.
+pub(super) fn list(
+    responses: &[Result<Observation, Unanswered>],
     deployment: &Deployment,
     diagnosis: &Diagnosis,
+    results: &[Condition],
 ) -> Vec<Finding> {
     let mut findings: Vec<Finding> = diagnosis.conditions().filter_map(of_condition).collect();
-    findings.extend(reach(probe, deployment, diagnosis));
+    findings.extend(reach(responses, deployment, diagnosis));
     for site in deployment.sites.iter().filter(|site| site.responded()) {
         findings.extend(of_site(deployment, site, diagnosis));
         findings.extend(history(deployment, site));
         findings.extend(verified(site, deployment.now_ms));
     }
+    findings.extend(results.iter().map(of_result));
     findings
+}
+
+/// What the table shows for a subject, which is empty for the whole cluster.
+fn or_dash(subject: &str) -> &str {
+    if subject.is_empty() { "-" } else { subject }
+}
+
+fn of_result(result: &Condition) -> Finding {
+    let found = result.headline.clone();
+    Finding::judged(
+        result.severity,
+        result.check,
+        or_dash(&result.subject),
+        found,
+        &result.remedy(),
+    )
 }
 
 fn of_condition(condition: &Condition) -> Option<Finding> {
@@ -60,33 +86,37 @@ fn of_condition(condition: &Condition) -> Option<Finding> {
     Some(Finding {
         verdict,
         check,
-        subject: if condition.subject.is_empty() { "-" } else { &condition.subject }.to_owned(),
+        subject: or_dash(&condition.subject).to_owned(),
         found: condition.description(),
         remedy: condition.advice.as_ref().map(ToString::to_string).unwrap_or_default(),
     })
 }
 
 /// The nodes that respond, and those that do not and have no condition of their own.
-fn reach(probe: &ClusterProbe, deployment: &Deployment, diagnosis: &Diagnosis) -> Vec<Finding> {
+fn reach(
+    responses: &[Result<Observation, Unanswered>],
+    deployment: &Deployment,
+    diagnosis: &Diagnosis,
+) -> Vec<Finding> {
     let members = || deployment.sites.iter().flat_map(|site| &site.members);
     let mut findings = Vec::new();
-    for asked in &probe.probes {
-        match &asked.observation {
+    for response in responses {
+        match response {
             Ok(observed) => {
-                let found = format!("answers at {}", asked.endpoint);
-                findings.push(Finding::ok("reach", &checks::name(observed), found));
+                let found = format!("answers at {}", observed.view.endpoint);
+                findings.push(Finding::ok("reach", &observed.name(), found));
             }
-            Err(why) => {
+            Err(asked) => {
                 let member = members().find(|member| member.has_url(&asked.endpoint));
                 let subject = member.map_or(&asked.endpoint, |member| &member.name);
                 if diagnosis.conditions().all(|condition| condition.subject != *subject) {
-                    let found = format!("does not answer: {why}");
+                    let found = format!("does not answer: {}", asked.error);
                     findings.push(Finding::fail("reach", subject, found, START_IT));
                 }
             }
         }
     }
-    let responded = |id| probe.probes.iter().any(|asked| asked.id() == Some(id));
+    let responded = |id| responses.iter().flatten().any(|observed| observed.node.id == id);
     let unasked = members().filter(|it| it.state == MemberState::Up && !responded(it.id));
     findings.extend(unasked.map(|member| {
         let found = "is a member, and its client address cannot be used".to_owned();
@@ -102,7 +132,7 @@ fn history(deployment: &Deployment, site: &Site) -> Option<Finding> {
     let found = facts.find(|fact| FactKind::HistoryGrows.is(fact))?.detail.clone();
     let remedy = "set auto_compaction_retention, such as 1h, unless a client compacts regularly; \
                   docs/reference/configuration.md";
-    Some(Finding::warn("history", &checks::subject(deployment, site), found, remedy))
+    Some(Finding::warn("history", or_dash(&checks::subject(deployment, site)), found, remedy))
 }
 
 /// What each member without damage has verified.
@@ -138,11 +168,12 @@ fn quorum(site: &Site, subject: &str) -> Finding {
 /// The rows that every cluster has, whatever its conditions are: monitors select them by their check.
 fn of_site(deployment: &Deployment, site: &Site, diagnosis: &Diagnosis) -> Vec<Finding> {
     let subject = checks::subject(deployment, site);
+    let subject = or_dash(&subject);
     let conditions = || diagnosis.conditions().filter(|it| it.cluster_id == Some(site.cluster_id));
     let mut findings = Vec::new();
     if diagnosis.conditions().all(|condition| condition.state != State::SeveralClusters) {
         let found = format!("{} in epoch {}", site.cluster_id, site.epoch);
-        findings.push(Finding::ok("cluster", &subject, found));
+        findings.push(Finding::ok("cluster", subject, found));
     }
     let has_condition = |name: &str| conditions().any(|condition| condition.subject == name);
     if site.leader.is_none() {
@@ -153,10 +184,10 @@ fn of_site(deployment: &Deployment, site: &Site, diagnosis: &Diagnosis) -> Vec<F
         }));
         return findings;
     }
-    findings.push(quorum(site, &subject));
+    findings.push(quorum(site, subject));
     if let Some(mode) = site.manual_failover() {
         let found = format!("does not take over by itself: failover = {mode}");
-        findings.push(Finding::ok("failover", &subject, found));
+        findings.push(Finding::ok("failover", subject, found));
     }
     let found = match site.role {
         SiteRole::Standby => "serves stale reads, as a standby does",

@@ -1,9 +1,11 @@
 //! Checks whether the archive is encrypted, and whether every node can read what the others write.
 
-use super::Finding;
-use crate::Backup;
+use mainstay_api::Backup;
+
+use crate::{condition::Condition, state::Severity};
 
 const CHECK: &str = "encryption";
+const GUIDE: &str = "guides/encrypted-backups.md";
 
 /// The name by which a node reports the entry of its key file that stands for no encryption.
 const CLEAR_ENTRY: &str = "clear";
@@ -14,8 +16,10 @@ fn entries(backup: &Backup) -> Vec<&str> {
     if backup.keys.is_empty() { vec![CLEAR_ENTRY] } else { entries.collect() }
 }
 
-/// The finding about all nodes, each with its name; `None` if none has an archive.
-pub(super) fn encryption<'a>(nodes: impl Iterator<Item = (String, &'a Backup)>) -> Option<Finding> {
+/// The result for all nodes, each with its name; `None` if none has an archive.
+pub(super) fn encryption<'a>(
+    nodes: impl Iterator<Item = (String, &'a Backup)>,
+) -> Option<Condition> {
     let nodes = nodes.filter(|(_name, backup)| backup.archive.is_some());
     let nodes: Vec<_> = nodes.map(|(name, backup)| (name, entries(backup))).collect();
     let key = nodes.first()?.1[0];
@@ -23,16 +27,17 @@ pub(super) fn encryption<'a>(nodes: impl Iterator<Item = (String, &'a Backup)>) 
         if let Some((reader, _)) = nodes.iter().find(|(_, entries)| !entries.contains(&written)) {
             let found =
                 format!("its key file lacks the entry {written}, with which {writer} writes");
-            let remedy = "give every node the same archive_key_file and restart it; \
-                          docs/guides/encrypted-backups.md";
-            return Some(Finding::fail(CHECK, reader, found, remedy));
+            let advice = "give every node the same archive_key_file and restart it";
+            let result = Condition::of_check(CHECK, Severity::Critical, found).about(reader);
+            return Some(result.advise(advice, "", GUIDE));
         }
     }
     if nodes.iter().any(|(_name, entries)| entries[0] == CLEAR_ENTRY) {
-        let found = "the archive holds values and password hashes in the clear".to_owned();
-        let remedy = "make a key with mainstay backup key new FILE, and set archive_key_file; \
-                      docs/guides/encrypted-backups.md";
-        return Some(Finding::warn(CHECK, "-", found, remedy));
+        let found = "the archive holds values and password hashes in the clear";
+        let advice = "make a key with mainstay backup key new FILE, and set archive_key_file";
+        return Some(
+            Condition::of_check(CHECK, Severity::Warning, found).advise(advice, "", GUIDE),
+        );
     }
     let mut found = format!("new objects of the archive are encrypted with the key {key}");
     if nodes.iter().any(|(_name, entries)| entries[0] != key) {
@@ -41,36 +46,37 @@ pub(super) fn encryption<'a>(nodes: impl Iterator<Item = (String, &'a Backup)>) 
     if nodes.iter().any(|(_name, entries)| entries.contains(&CLEAR_ENTRY)) {
         found.push_str("; objects in the clear are read too, without authentication");
     }
-    Some(Finding::ok(CHECK, "-", found))
+    Some(Condition::of_check(CHECK, Severity::Ok, found))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::Verdict;
 
-    fn finding(files: [&str; 2]) -> (Verdict, String) {
+    fn result(files: [&str; 2]) -> (Severity, String) {
         let backups = files.map(|file| Backup {
             archive: Some("/backup".to_owned()),
             keys: file.split_whitespace().map(str::to_owned).collect(),
             ..Backup::default()
         });
         let found = encryption(["n1", "n2"].map(str::to_owned).into_iter().zip(&backups));
-        found.map(|found| (found.verdict, format!("{} {}", found.subject, found.found))).unwrap()
+        found
+            .map(|found| (found.severity, format!("{} {}", found.subject, found.headline)))
+            .unwrap()
     }
 
     #[test]
     fn a_clear_archive_warns_and_a_node_that_cannot_read_another_fails() {
-        for (files, verdict, words) in [
-            (["clear", ""], Verdict::Warn, "password hashes in the clear"),
-            (["a clear", "clear a"], Verdict::Warn, "password hashes in the clear"),
-            (["a clear", "a clear"], Verdict::Ok, "without authentication"),
-            (["a b", "b a"], Verdict::Ok, "rotation"),
-            (["a clear", "clear"], Verdict::Fail, "n2 its key file lacks the entry a"),
-            (["a", "b a"], Verdict::Fail, "n1 its key file lacks the entry b"),
+        for (files, severity, words) in [
+            (["clear", ""], Severity::Warning, "password hashes in the clear"),
+            (["a clear", "clear a"], Severity::Warning, "password hashes in the clear"),
+            (["a clear", "a clear"], Severity::Ok, "without authentication"),
+            (["a b", "b a"], Severity::Ok, "rotation"),
+            (["a clear", "clear"], Severity::Critical, "n2 its key file lacks the entry a"),
+            (["a", "b a"], Severity::Critical, "n1 its key file lacks the entry b"),
         ] {
-            let found = finding(files);
-            assert!(found.0 == verdict && found.1.contains(words), "{files:?}: {found:?}");
+            let found = result(files);
+            assert!(found.0 == severity && found.1.contains(words), "{files:?}: {found:?}");
         }
         assert!(encryption([("n1".to_owned(), &Backup::default())].into_iter()).is_none());
     }

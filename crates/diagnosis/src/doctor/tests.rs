@@ -1,15 +1,18 @@
 //! Tests every threshold from both sides.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::collections::BTreeMap;
 
-use super::*;
-use crate::{
-    Cluster, DiskReport, ElectionPhases, HeldUpFormat, Member, NodeReport, NodeState, PeerReport,
-    Span, StoreReport,
-    doctor::{ClockOffset, EndpointProbe, Verdict},
+use mainstay_api::{
+    Cluster, DiskReport, Election, ElectionPhases, FormatReport, HeldUpFormat, Member, NodeReport,
+    NodeState, PeerReport, Span, StoreReport,
 };
 
-fn status(id: u64) -> NodeObservation {
+use super::{checks::is_unplanned, *};
+use crate::{NodeView, diagnose};
+
+type Response = Result<Observation, Unanswered>;
+
+fn status(id: u64) -> Observation {
     let member = |id: u64| Member {
         id,
         name: format!("n{id}"),
@@ -18,6 +21,8 @@ fn status(id: u64) -> NodeObservation {
         peer_address: String::new(),
         client_urls: vec![format!("http://n{id}:2379")],
         zone: String::new(),
+        site: String::new(),
+        version: String::new(),
         healthy: true,
     };
     let peer = |id: u64| PeerReport {
@@ -29,60 +34,60 @@ fn status(id: u64) -> NodeObservation {
         protocol: Some(1),
         formats: Some(Span { oldest: 1, newest: 1 }),
     };
-    NodeObservation {
-        cluster: Cluster {
-            cluster_id: 7,
-            epoch: 1,
-            term: 2,
-            leader: Some(1),
-            revision: 100,
-            failures_tolerated: 1,
-            settings: BTreeMap::from([("heartbeat_ms".to_owned(), 50.into())]),
-            members: vec![member(1), member(2), member(3)],
-            node: NodeState {
-                id,
-                committed_index: 100,
-                applied_index: 100,
-                ..NodeState::default()
-            },
+    let cluster = Cluster {
+        cluster_id: 7,
+        epoch: 1,
+        term: 2,
+        leader: Some(1),
+        revision: 100,
+        failures_tolerated: 1,
+        settings: (),
+        members: vec![member(1), member(2), member(3)],
+        node: NodeState { id, committed_index: 100, applied_index: 100, ..NodeState::default() },
+    };
+    let node = NodeReport {
+        id,
+        name: Some(format!("n{id}")),
+        version: "1.0.0".to_owned(),
+        protocols: Some(Span { oldest: 1, newest: 1 }),
+        formats: Some(FormatReport { oldest: 1, newest: 1, in_force: 1, held_up: None }),
+        wall_clock_ms: 0,
+        disk: DiskReport {
+            syncs: 10,
+            sync_p99_ms: Some(1.0),
+            oldest_sync_ms: 0.0,
+            log_bytes: 1,
+            free_bytes: Some(1 << 40),
+            reserve_in_use: false,
         },
-        node: NodeReport {
-            id,
-            name: Some(format!("n{id}")),
-            version: "1.0.0".to_owned(),
-            protocols: Some(Span { oldest: 1, newest: 1 }),
-            formats: Some(FormatReport { oldest: 1, newest: 1, in_force: 1, held_up: None }),
-            wall_clock_ms: 0,
-            disk: DiskReport {
-                syncs: 10,
-                sync_p99_ms: Some(1.0),
-                oldest_sync_ms: 0.0,
-                log_bytes: 1,
-                free_bytes: Some(1 << 40),
-                reserve_in_use: false,
-            },
-            store: StoreReport { bytes: 1, quota_bytes: 100, keys: 1, warning: false, full: false },
-            peers: (1..=3).filter(|peer| *peer != id).map(peer).collect(),
-            certificates: Vec::new(),
-        },
-        clock: ClockOffset { offset_ms: 0, uncertainty_ms: 1 },
-        detector: None,
-        backup: None,
+        store: StoreReport { bytes: 1, quota_bytes: 100, keys: 1, warning: false, full: false },
+        peers: (1..=3).filter(|peer| *peer != id).map(peer).collect(),
+        certificates: Vec::new(),
+    };
+    let view = NodeView::new(format!("http://n{id}:2379"), cluster);
+    Observation::new(view, node, ClockOffset { offset_ms: 0, uncertainty_ms: 1 })
+}
+
+fn examined(change: impl FnOnce(&mut [Observation])) -> Vec<Response> {
+    let mut nodes: Vec<Observation> = (1..=3).map(status).collect();
+    change(&mut nodes);
+    for observed in &mut nodes {
+        observed.view.peers.clone_from(&observed.node.peers);
     }
+    nodes.into_iter().map(Ok).collect()
 }
 
-fn examined(change: impl FnOnce(&mut [NodeObservation])) -> ClusterProbe {
-    let mut status: Vec<NodeObservation> = (1..=3).map(status).collect();
-    change(&mut status);
-    let asked = status.into_iter().map(|status| EndpointProbe {
-        endpoint: format!("http://n{}:2379", status.node.id),
-        observation: Ok(status),
-    });
-    ClusterProbe { probes: asked.collect(), now_ms: 1_000_000_000 }
+fn silent(id: u64) -> Response {
+    Err(Unanswered {
+        endpoint: format!("http://n{id}:2379"),
+        error: "connection refused".to_owned(),
+    })
 }
 
-fn judge(examined: &ClusterProbe) -> Vec<Finding> {
-    examined.findings()
+fn findings_of(responses: &[Response]) -> Vec<Finding> {
+    let judgement = judge(responses, 1_000_000_000);
+    assert_eq!(diagnose(&judgement.deployment), judgement.diagnosis, "the model is complete");
+    judgement.findings
 }
 
 /// The worst verdict of a check.
@@ -92,8 +97,8 @@ fn verdict(findings: &[Finding], check: &str) -> Verdict {
 }
 
 #[track_caller]
-fn assert_verdict(check: &str, expected: Verdict, change: impl FnOnce(&mut [NodeObservation])) {
-    let findings = judge(&examined(change));
+fn assert_verdict(check: &str, expected: Verdict, change: impl FnOnce(&mut [Observation])) {
+    let findings = findings_of(&examined(change));
     assert_eq!(verdict(&findings, check), expected, "{findings:#?}");
     for finding in &findings {
         let is_ok = finding.verdict == Verdict::Ok;
@@ -104,7 +109,7 @@ fn assert_verdict(check: &str, expected: Verdict, change: impl FnOnce(&mut [Node
 
 #[test]
 fn a_healthy_cluster_passes_every_check() {
-    let findings = judge(&examined(|_told| {}));
+    let findings = findings_of(&examined(|_told| {}));
     assert!(findings.iter().all(|finding| finding.verdict == Verdict::Ok), "{findings:#?}");
     for check in ["reach", "cluster", "quorum", "version", "format", "clock", "elections"] {
         verdict(&findings, check);
@@ -133,9 +138,9 @@ fn slow_syncs_beside_busy_processors_do_not_blame_the_disk() {
             unknown_heartbeats: 0,
         };
         let (peers, elections) = Default::default();
-        status[1].detector = Some(mainstay_api::FailureDetector { node, peers, elections });
+        status[1].view.detector = Some(mainstay_api::FailureDetector { node, peers, elections });
     });
-    assert_eq!(verdict(&judge(&probe), "sync"), Verdict::Warn);
+    assert_eq!(verdict(&findings_of(&probe), "sync"), Verdict::Warn);
 }
 
 #[test]
@@ -158,7 +163,7 @@ fn numbers_are_judged_by_their_thresholds() {
     }
     for (behind, expected) in [(9_999, Ok), (10_000, Warn)] {
         assert_verdict("lag", expected, |status| {
-            status[0].cluster.node.committed_index = 100 + behind
+            status[0].view.cluster.node.committed_index = 100 + behind
         });
     }
     for (free_bytes, expected) in [(1 << 30, Ok), ((1 << 30) - 1, Warn)] {
@@ -178,19 +183,20 @@ fn problems_that_nodes_report_become_findings() {
     assert_verdict("version", Warn, |status| "1.1.0".clone_into(&mut status[0].node.version));
     assert_verdict("link", Fail, |status| status[0].node.peers[0].healthy = false);
     assert_verdict("serving", Fail, |status| {
-        status[0].cluster.node.trouble = Some("its directory is new".to_owned());
+        status[0].view.cluster.node.trouble = Some("its directory is new".to_owned());
     });
     assert_verdict("serving", Fail, |status| {
-        status[0].cluster.node.read_only = Some("disk_reserve".to_owned());
+        status[0].view.cluster.node.read_only = Some("disk_reserve".to_owned());
     });
     assert_verdict("serving", Warn, |status| {
-        status[0].cluster.node.read_only = Some("operator".to_owned());
+        status[0].view.cluster.node.read_only = Some("operator".to_owned());
     });
-    assert_verdict("cluster", Fail, |status| status[0].cluster.cluster_id += 1);
+    assert_verdict("cluster", Fail, |status| status[0].view.cluster.cluster_id += 1);
     assert_verdict("quorum", Warn, |status| {
-        status.iter_mut().for_each(|status| status.cluster.failures_tolerated = 0);
+        status.iter_mut().for_each(|status| status.view.cluster.failures_tolerated = 0);
     });
-    let findings = judge(&examined(|all| all.iter_mut().for_each(|it| it.cluster.leader = None)));
+    let findings =
+        findings_of(&examined(|all| all.iter_mut().for_each(|it| it.view.cluster.leader = None)));
     let wrong = findings.iter().filter(|finding| finding.verdict != Verdict::Ok);
     let wrong: Vec<_> = wrong.map(|finding| (finding.check, finding.verdict)).collect();
     assert_eq!(wrong, [("quorum", Fail), ("serving", Fail), ("serving", Fail), ("serving", Fail)]);
@@ -199,10 +205,10 @@ fn problems_that_nodes_report_become_findings() {
 #[test]
 fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
     use Verdict::{Fail, Ok, Warn};
-    let knows = |status: &mut NodeObservation, oldest, newest, in_force| {
+    let knows = |status: &mut Observation, oldest, newest, in_force| {
         status.node.formats = Some(FormatReport { oldest, newest, in_force, held_up: None });
     };
-    let all = |status: &mut [NodeObservation], oldest, newest, in_force| {
+    let all = |status: &mut [Observation], oldest, newest, in_force| {
         status.iter_mut().for_each(|status| knows(status, oldest, newest, in_force));
     };
     assert_verdict("format", Ok, |status| all(status, 1, 2, 2));
@@ -219,7 +225,7 @@ fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
         let held_up = Some(HeldUpFormat { newest: 2, for_ms: 7_200_000.0, by });
         status[0].node.formats.as_mut().expect("is there").held_up = held_up;
     });
-    let findings = judge(&held);
+    let findings = findings_of(&held);
     assert_eq!(verdict(&findings, "format"), Warn);
     let found = &findings.iter().find(|finding| finding.check == "format").expect("some").found;
     assert!(found.contains("n3 holds format 2 up, for 120 min"), "{found}");
@@ -227,35 +233,28 @@ fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
 
 #[test]
 fn a_silent_endpoint_fails_and_a_member_that_was_not_asked_warns() {
-    let mut silent = examined(|_told| {});
-    silent.probes[1].observation = Err("connection refused".to_owned());
-    let findings = judge(&silent);
+    let mut one_silent = examined(|_told| {});
+    one_silent[1] = silent(2);
+    let findings = findings_of(&one_silent);
     assert_eq!(verdict(&findings, "reach"), Verdict::Fail);
     let mut unknown = examined(|status| {
-        status[0].cluster.members[2].client_urls = vec!["http://elsewhere:1".to_owned()];
+        status[0].view.cluster.members[2].client_urls = vec!["http://elsewhere:1".to_owned()];
     });
-    unknown.probes.pop();
-    assert_eq!(verdict(&judge(&unknown), "reach"), Verdict::Warn);
-    let nobody = ClusterProbe {
-        probes: vec![EndpointProbe {
-            endpoint: "http://a".to_owned(),
-            observation: Err("no".to_owned()),
-        }],
-        now_ms: 0,
-    };
-    assert_eq!(judge(&nobody).len(), 1);
+    unknown.pop();
+    assert_eq!(verdict(&findings_of(&unknown), "reach"), Verdict::Warn);
+    assert_eq!(findings_of(&[silent(1)]).len(), 1);
 }
 
 #[test]
 fn a_dead_node_makes_one_finding_under_its_name_and_one_of_the_quorum() {
     let mut probe = examined(|status| {
         for status in &mut status[..2] {
-            status.cluster.failures_tolerated = 0;
-            (status.cluster.members[2].healthy, status.node.peers[1].healthy) = (false, false);
+            status.view.cluster.failures_tolerated = 0;
+            (status.view.cluster.members[2].healthy, status.node.peers[1].healthy) = (false, false);
         }
     });
-    probe.probes[2].observation = Err("connection refused".to_owned());
-    let mut findings = judge(&probe);
+    probe[2] = silent(3);
+    let mut findings = findings_of(&probe);
     findings.retain(|finding| finding.verdict != Verdict::Ok);
     let found: Vec<_> = findings.iter().map(|it| (it.verdict, it.check, &*it.subject)).collect();
     assert_eq!(found, [(Verdict::Fail, "reach", "n3"), (Verdict::Warn, "quorum", "-")]);
@@ -278,12 +277,4 @@ fn the_first_election_of_a_cluster_is_no_change_of_leader() {
     assert!(!is_unplanned(&election(None, "no_leader")));
     assert!(!is_unplanned(&election(Some(2), "operator")));
     assert!(is_unplanned(&election(Some(2), "silence")));
-}
-
-#[test]
-fn an_offset_is_measured_from_the_middle_of_the_round_trip() {
-    let mut report = status(1).node;
-    report.wall_clock_ms = 10_600;
-    let clock = ClockOffset::of(&report, 10_000, Duration::from_millis(200));
-    assert_eq!(clock, ClockOffset { offset_ms: 500, uncertainty_ms: 101 });
 }

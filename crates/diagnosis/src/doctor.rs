@@ -1,0 +1,54 @@
+//! Judges a deployment as `mainstay doctor` does: with the measurements of its nodes.
+//!
+//! Start at [`judge`]. The checks yield conditions, as the rules of the diagnosis do, and a
+//! [`Finding`] is a condition as a row of a table.
+
+mod checks;
+mod finding;
+mod findings;
+mod observation;
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    finding::{Finding, Verdict},
+    observation::{ClockOffset, Observation},
+};
+use crate::{
+    condition::Diagnosis,
+    deployment::{Deployment, FailedCheck},
+    rules::diagnose_with,
+    state::Severity,
+    view::Unanswered,
+};
+
+/// What follows from the responses of the nodes.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Judgement {
+    /// The model of the deployment.
+    pub deployment: Deployment,
+    /// The headline, the root causes and the advice.
+    pub diagnosis: Diagnosis,
+    /// The same as a list of checks, including those that passed.
+    pub findings: Vec<Finding>,
+}
+
+/// Judges the response of each endpoint that was asked, at `now_ms` since 1970.
+#[must_use]
+pub fn judge(responses: &[Result<Observation, Unanswered>], now_ms: u64) -> Judgement {
+    let nodes: Vec<&Observation> = responses.iter().flatten().collect();
+    let views: Vec<_> = nodes.iter().map(|observed| observed.view.clone()).collect();
+    let unanswered = responses.iter().filter_map(|response| response.as_ref().err().cloned());
+    let mut deployment = Deployment::of(&views, &unanswered.collect::<Vec<_>>(), now_ms);
+
+    let results = checks::conditions(&nodes, &deployment);
+    let failed = results.iter().filter(|result| result.severity > Severity::Ok);
+    let failed: Vec<_> = failed.cloned().collect();
+    let diagnosis = diagnose_with(&deployment, &failed);
+    let findings = findings::list(responses, &deployment, &diagnosis, &results);
+
+    // Programs may read these, and pass the model to `diagnose` again.
+    deployment.failed_checks = failed.iter().map(FailedCheck::of).collect();
+    Judgement { deployment, diagnosis, findings }
+}

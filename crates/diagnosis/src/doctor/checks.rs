@@ -1,0 +1,259 @@
+//! The checks of measurements against their [`thresholds`].
+//!
+//! Each check yields a condition for each of its subjects, which has [`Severity::Ok`] if it passes.
+
+mod archive;
+mod certificates;
+mod encryption;
+
+use std::collections::BTreeSet;
+
+use mainstay_api::{Election, FormatReport, PeerReport};
+
+use self::{archive::archive, certificates::certificates, encryption::encryption};
+use super::observation::Observation;
+use crate::{
+    condition::Condition,
+    deployment::{Deployment, MemberState, Site},
+    state::Severity,
+    text::count,
+    thresholds,
+};
+
+const FULL_DISK: &str = "runbook/full-disk.md";
+const ROLLING_UPGRADE: &str = "runbook/rolling-upgrade.md";
+const SLOW_DISK: &str = "runbook/slow-disk.md";
+
+/// The subject of a check of a whole cluster: its label if there are several, or else nothing.
+pub(super) fn subject(deployment: &Deployment, site: &Site) -> String {
+    let clusters = deployment.sites.iter().filter(|site| site.responded()).count();
+    if clusters > 1 { site.label() } else { String::new() }
+}
+
+/// The results of all checks.
+pub(super) fn conditions(nodes: &[&Observation], deployment: &Deployment) -> Vec<Condition> {
+    if nodes.is_empty() {
+        return Vec::new();
+    }
+    let mut conditions = vec![versions(nodes), clocks(nodes)];
+    for site in deployment.sites.iter().filter(|site| site.responded()) {
+        let mut nodes = nodes.to_vec();
+        nodes.retain(|observed| observed.view.cluster.cluster_id == site.cluster_id);
+        let of_cluster = [formats(&nodes), Some(elections(&nodes, deployment.now_ms)), lag(&nodes)];
+        let subject = subject(deployment, site);
+        conditions.extend(of_cluster.into_iter().flatten().map(|result| result.about(&subject)));
+        for observed in nodes {
+            let links = observed.node.peers.iter().filter_map(|peer| link(observed, peer, site));
+            conditions.extend(links.map(|result| result.about(&observed.name())));
+        }
+    }
+    for observed in nodes {
+        let of_node = [sync(observed), space(observed), quota(observed), scheduling(observed)];
+        let of_node = of_node.into_iter().chain(certificates(&observed.node));
+        conditions.extend(of_node.map(|result| result.about(&observed.name())));
+    }
+    let backups =
+        || nodes.iter().filter_map(|node| Some((node.name(), node.view.backup.as_ref()?)));
+    // All nodes share the archive, so its worst result stands for the others.
+    let archives = backups()
+        .filter_map(|(name, backup)| Some((archive(backup)?.about(&name), backup.archives)));
+    let worst = archives.max_by_key(|(result, writes)| (result.severity, *writes));
+    conditions.extend(worst.map(|(result, _writes)| result));
+    conditions.extend(encryption(backups()));
+    conditions
+}
+
+fn versions(nodes: &[&Observation]) -> Condition {
+    let versions: BTreeSet<&str> =
+        nodes.iter().map(|observed| observed.node.version.as_str()).collect();
+    let versions = versions.into_iter().collect::<Vec<_>>();
+    if let [version] = versions[..] {
+        return Condition::of_check("version", Severity::Ok, format!("all run {version}"));
+    }
+    let found = format!("versions {} run together", versions.join(" and "));
+    let result = Condition::of_check("version", Severity::Warning, found);
+    result.advise("finish the upgrade", "", ROLLING_UPGRADE)
+}
+
+/// Whether every node supports the format in force, and which nodes prevent a newer one.
+fn formats(nodes: &[&Observation]) -> Option<Condition> {
+    let known: Vec<(&Observation, &FormatReport)> = nodes
+        .iter()
+        .filter_map(|observed| Some((*observed, observed.node.formats.as_ref()?)))
+        .collect();
+    let in_force = known.iter().map(|(_observed, formats)| formats.in_force).max()?;
+    let newest = known.iter().map(|(_observed, formats)| formats.newest).max()?;
+    let behind: Vec<String> = known
+        .iter()
+        .filter(|(_observed, formats)| !(formats.oldest..=formats.newest).contains(&in_force))
+        .map(|(observed, _formats)| observed.name())
+        .collect();
+    let held_up = known.iter().find_map(|(_observed, formats)| formats.held_up.as_ref());
+    let result = |severity, detail: &str| {
+        Condition::of_check("format", severity, format!("format {in_force} is in force{detail}"))
+    };
+    Some(if !behind.is_empty() {
+        let detail = format!(", and {} cannot follow it", behind.join(", "));
+        let advice = "start these nodes with the version that the others run";
+        result(Severity::Critical, &detail).advise(advice, "", ROLLING_UPGRADE)
+    } else if let Some(held) = held_up {
+        let detail = format!(
+            "; {} holds format {} up, for {} min under this leader",
+            held.by.join(", "),
+            held.newest,
+            (held.for_ms / 60_000.0).floor(),
+        );
+        let advice = "finish the upgrade, or remove members that do not come back";
+        result(Severity::Warning, &detail).advise(advice, "", ROLLING_UPGRADE)
+    } else if newest > in_force {
+        let detail = format!(", and not all nodes know {newest}");
+        result(Severity::Warning, &detail).advise("finish the upgrade", "", ROLLING_UPGRADE)
+    } else {
+        result(Severity::Ok, ", which is the newest")
+    })
+}
+
+/// The minimum difference between the wall clocks of the nodes, given the error of each
+/// measurement.
+fn clocks(nodes: &[&Observation]) -> Condition {
+    let mut apart_ms = 0;
+    let mut found = "no two wall clocks are measurably apart".to_owned();
+    for one in nodes {
+        for other in nodes {
+            let between = one.clock.offset_ms.saturating_sub(other.clock.offset_ms);
+            let doubt = one.clock.uncertainty_ms.saturating_add(other.clock.uncertainty_ms);
+            let at_least = u64::try_from(between).unwrap_or(0).saturating_sub(doubt);
+            if at_least > apart_ms {
+                apart_ms = at_least;
+                found =
+                    format!("{} is at least {apart_ms} ms ahead of {}", one.name(), other.name());
+            }
+        }
+    }
+    let advice = "synchronise the clocks (NTP): nothing in the store depends on them, but log lines \
+                  and backups are told apart by them";
+    let severity = thresholds::CLOCK_DIFFERENCE_MS.judge(apart_ms);
+    Condition::of_check("clock", severity, found).advise(advice, "", "")
+}
+
+/// Whether a failure caused this change of leader. The first election of a cluster changes none.
+pub(super) fn is_unplanned(election: &Election) -> bool {
+    let is_first = election.previous.is_none() && election.cause == "no_leader";
+    !is_first && !["operator", "shutdown", "preferred_zone"].contains(&election.cause.as_str())
+}
+
+/// The unplanned changes of leader in the last 15 minutes.
+fn elections(nodes: &[&Observation], now_ms: u64) -> Condition {
+    let counts = |election: &&Election| {
+        let age_ms = now_ms.saturating_sub(election.at_ms);
+        age_ms < thresholds::ELECTIONS_PERIOD_MS && is_unplanned(election)
+    };
+    let detectors = nodes.iter().filter_map(|observed| observed.view.detector.as_ref());
+    let recent = detectors.map(|detector| detector.elections.iter().filter(counts).count());
+    let changes = recent.max().unwrap_or(0);
+    let found = format!("{} of leader in 15 min", count(changes, "unplanned change"));
+    let advice = "`mainstay detector` says why each was held: a disk, a link or a busy machine";
+    let severity = thresholds::UNPLANNED_ELECTIONS.judge(changes);
+    Condition::of_check("elections", severity, found).advise(advice, "", SLOW_DISK)
+}
+
+fn sync(observed: &Observation) -> Condition {
+    let disk = &observed.node.disk;
+    let advice = "give the data directory a faster disk of its own";
+    if disk.oldest_sync_ms >= thresholds::STALLED_SYNC_MS {
+        let found = format!("its disk has not answered for {:.0} ms", disk.oldest_sync_ms);
+        return Condition::of_check("sync", Severity::Critical, found)
+            .advise(advice, "", SLOW_DISK);
+    }
+    let Some(p99_ms) = disk.sync_p99_ms else {
+        return Condition::of_check("sync", Severity::Ok, "nothing was synced yet");
+    };
+    let found = format!("a sync takes up to {p99_ms:.1} ms (p99 of the last 1,000)");
+    let severity = thresholds::SYNC_MS.judge(p99_ms);
+    let is_busy = scheduling(observed).severity != Severity::Ok;
+    if severity != Severity::Ok && is_busy {
+        let advice =
+            "that includes the wait for a processor; check the disk once they are less busy";
+        return Condition::of_check("sync", Severity::Warning, found).advise(advice, "", "");
+    }
+    Condition::of_check("sync", severity, found).advise(advice, "", SLOW_DISK)
+}
+
+fn space(observed: &Observation) -> Condition {
+    let disk = &observed.node.disk;
+    let result = |severity, found: &str, advice| {
+        Condition::of_check("disk", severity, found).advise(advice, "", FULL_DISK)
+    };
+    let advice = "make room, or move the directory to a larger disk";
+    let Some(free_bytes) = disk.free_bytes else {
+        return result(Severity::Warning, "the free space is unknown", advice);
+    };
+    let found = format!("{} MiB are free", free_bytes >> 20);
+    if disk.reserve_in_use {
+        let advice =
+            "make room in bytes (df) and inodes (df -i), or move the directory to a larger disk";
+        return result(Severity::Critical, &format!("{found}; the reserve is in use"), advice);
+    }
+    result(thresholds::of_free_space(free_bytes, observed.node.store.bytes), &found, advice)
+}
+
+fn quota(observed: &Observation) -> Condition {
+    let store = &observed.node.store;
+    let percent = store.bytes.saturating_mul(100) / store.quota_bytes.max(1);
+    let found =
+        format!("{percent} % of {} MiB, {}", store.quota_bytes >> 20, count(store.keys, "key"));
+    let advice = "delete what is not needed, then compact, or raise quota_bytes";
+    let severity = if store.full {
+        Severity::Critical
+    } else if store.warning {
+        Severity::Warning
+    } else {
+        Severity::Ok
+    };
+    Condition::of_check("quota", severity, found).advise(advice, "", FULL_DISK)
+}
+
+fn scheduling(observed: &Observation) -> Condition {
+    let detector = observed.view.detector.as_ref();
+    let late_ms = detector.map_or(0.0, |detector| detector.node.scheduling_lag_ms);
+    let found = format!("its timers are {late_ms:.1} ms late");
+    let advice = "the machine is too busy: give the node processors of its own";
+    let severity = thresholds::SCHEDULING_LAG_MS.judge(late_ms);
+    Condition::of_check("processor", severity, found).advise(advice, "", "")
+}
+
+/// The round-trip time to a peer, or that the node does not hear the peer although both are up.
+fn link(observed: &Observation, peer: &PeerReport, site: &Site) -> Option<Condition> {
+    let to = peer.name.clone().unwrap_or_else(|| peer.id.to_string());
+    if peer.healthy {
+        let found = format!("{:.1} ms to {to} and back", peer.round_trip_ms);
+        let advice = "unless the machines are too busy, bring the nodes closer to each other";
+        let severity = thresholds::ROUND_TRIP_MS.judge(peer.round_trip_ms);
+        let result = Condition::of_check("link", severity, found);
+        return Some(result.advise(advice, "", "runbook/tuning.md"));
+    }
+    let is_up = |id| site.member(id).is_some_and(|member| member.state == MemberState::Up);
+    if site.leader.is_some() && !(is_up(peer.id) && is_up(observed.node.id)) {
+        // The diagnosis has a condition for that member.
+        return None;
+    }
+    let advice = "repair the network between their peer addresses";
+    let result = Condition::of_check("link", Severity::Critical, format!("does not hear {to}"));
+    Some(result.advise(advice, "", "runbook/failing-link.md"))
+}
+
+/// Which node lags behind the most.
+fn lag(nodes: &[&Observation]) -> Option<Condition> {
+    let committed = nodes.iter().map(|node| node.view.cluster.node.committed_index).max()?;
+    let behind =
+        |node: &Observation| committed.saturating_sub(node.view.cluster.node.applied_index);
+    let last = nodes.iter().max_by_key(|node| behind(node))?;
+    let found = match behind(last) {
+        0 => "no node is behind".to_owned(),
+        1 => format!("{} is 1 entry behind", last.name()),
+        entries => format!("{} is {entries} entries behind", last.name()),
+    };
+    let advice = "it catches up if its disk and link work; `mainstay status` shows how fast";
+    let severity = thresholds::LAG_ENTRIES.judge(behind(last));
+    Some(Condition::of_check("lag", severity, found).advise(advice, "", ""))
+}
