@@ -17,7 +17,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from slow_links import CLIENT, PEER, PROXY, SETTLE_S, Cluster
+from cluster import CLIENT, SETTLE_S, Cluster
 
 STEADY_S = 1
 ATTEMPT_INTERVAL_S = 0.002
@@ -35,13 +35,6 @@ def run(*command: str) -> str:
 
 class DirectCluster(Cluster):
     """A cluster whose members connect to each other without proxies."""
-
-    def port(self, member: int, kind: int) -> int:
-        return super().port(member, PEER if kind == PROXY else kind)
-
-    def command(self, member: int) -> list[str]:
-        # The kernel ends the member even if this script is killed.
-        return ["setpriv", "--pdeathsig=KILL", *super().command(member)]
 
     async def leadership(self) -> tuple[int, int | None]:
         """The highest term, and the member that reports that it leads in this term."""
@@ -204,14 +197,14 @@ async def main() -> None:
     port, nodes, amount = map(int, sys.argv[5:])
     program = [binary, "serve"] if system == "mainstay" else [binary]
     kind = DirectCluster if section == "kill" else RoutedCluster
-    cluster = kind(program, Path(work, f"{section}-{system}"), port, 0, 0, range(nodes))
+    cluster = kind(program, Path(work, f"{section}-{system}"), port, range(nodes))
     cluster.directory.mkdir()
     try:
         if isinstance(cluster, RoutedCluster):
             cluster.create_network()
         for member in cluster.members:
             # The option --keep-logs copies the logs that it finds in `work`.
-            log = cluster.directory / f"m{member}.log"
+            log = cluster.log_file(member)
             Path(work, f"{section}-{system}-{log.name}").symlink_to(log)
             cluster.start(member)
         for member in cluster.members:
@@ -228,8 +221,7 @@ async def main() -> None:
         if system == "mainstay":
             Path(work, "elections").write_text(await cluster.elections_after(first_term))
     finally:
-        for member in list(cluster.processes):
-            cluster.kill(member)
+        cluster.kill(*cluster.processes)
 
 
 if __name__ == "__main__":

@@ -16,4 +16,4 @@ use_ports 27620
 build_mainstay
 
 echo "$(machine); $("$etcd" --version | sed -n 1p)"
-python3 scripts/bench/swap.py killed "$etcd" "$mainstay" "$work" "$MAINSTAY_PORT" "$swaps"
+python3 -B scripts/bench/swap.py killed "$etcd" "$mainstay" "$work" "$MAINSTAY_PORT" "$swaps"

@@ -17,7 +17,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from slow_links import CLIENT, MEMBERS, PEER, PROXY, SETTLE_S, Cluster, relay
+from cluster import CLIENT, MEMBERS, PEER, PROXY, SETTLE_S
+from slow_links import ProxiedCluster, relay
 
 UNUSED = 3  # a port of a member on which nothing listens
 PACKET_BYTES = 1400
@@ -70,7 +71,7 @@ class Links:
 
 
 @dataclass
-class FaultyCluster(Cluster):
+class FaultyCluster(ProxiedCluster):
     """A cluster whose proxies follow `links`, and what its clients have seen."""
 
     links: Links = field(default_factory=Links)
@@ -195,8 +196,7 @@ class FaultyCluster(Cluster):
         except TimeoutError:
             return " | no cluster"
         finally:
-            for member in list(self.processes):
-                self.kill(member)
+            self.kill(*self.processes)
             for proxy in proxies:
                 proxy.close()
 
@@ -270,8 +270,8 @@ async def main() -> None:
         sys.exit(f"There is no fault {name}; choose among: {' '.join(FAULTS)}")
     fault, description = FAULTS[name]
     clusters = [
-        FaultyCluster([etcd], Path(work, "etcd"), int(port), 0, 0),
-        FaultyCluster([mainstay, "serve"], Path(work, "mainstay"), int(port) + 30, 0, 0),
+        FaultyCluster([etcd], Path(work, "etcd"), int(port)),
+        FaultyCluster([mainstay, "serve"], Path(work, "mainstay"), int(port) + 30),
     ]
     cells = await asyncio.gather(*(cluster.observe(fault, int(seconds)) for cluster in clusters))
     states = clusters[1].states

@@ -48,7 +48,9 @@ def frames(data: bytes) -> Iterator[str]:
 
 
 @dataclass
-class Cluster:
+class Tracer:
+    """Counts what the processes of running nodes do."""
+
     pids: list[int]
     client_ports: list[int]
     work: Path
@@ -117,7 +119,7 @@ class Cluster:
 
 def main() -> None:
     program, api, seconds, work, ports, pids = sys.argv[1:]
-    cluster = Cluster(list(map(int, pids.split())), list(map(int, ports.split())), Path(work))
+    tracer = Tracer(list(map(int, pids.split())), list(map(int, ports.split())), Path(work))
 
     def idle() -> int:
         time.sleep(float(seconds))
@@ -133,7 +135,7 @@ def main() -> None:
 
     rows: dict[tuple[str, str], list[float]] = {}
     for column, phase in enumerate([idle, load("put"), load("get")]):
-        for measure in (cluster.watch, cluster.trace):
+        for measure in (tracer.watch, tracer.trace):
             counts, took, requests = measure(phase)
             for key, count in counts.items():
                 row = rows.setdefault(key, [0.0] * 3)

@@ -41,7 +41,7 @@ section_failover() {
   echo "|---|---:|---:|---:|---:|---:|---:|"
   for condition in $conditions; do
     mkdir "$work/$condition"
-    python3 "$(dirname "$0")/bench/slow_links.py" "$etcd" "$mainstay" "$work/$condition" \
+    python3 -B "$(dirname "$0")/bench/slow_links.py" "$etcd" "$mainstay" "$work/$condition" \
       "$MAINSTAY_PORT" "$kills" "${condition%:*}" "${condition#*:}"
   done
 }

@@ -2,27 +2,17 @@
 
 import asyncio
 import contextlib
-import itertools
-import json
-import os
-import signal
 import statistics
-import subprocess
 import sys
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
-MEMBERS = range(3)
-CLIENT, PEER, PROXY = range(3)  # the ports of a member, from its first
+from cluster import PEER, PROXY, SETTLE_S, WAIT_MAX_S, Cluster
+
 QUIET_WRITES = 12
-REQUEST_TIMEOUT_S = 3
-WAIT_MAX_S = 30
-SETTLE_S = 3
 CHUNK_BYTES = 8192
-Json = dict[str, Any]
 # Waits until a link has taken so many bytes, and returns the seconds after which they arrive.
 Transmit = Callable[[int], Awaitable[float]]
 
@@ -53,59 +43,22 @@ async def relay(source: asyncio.StreamReader, sink: asyncio.StreamWriter, link: 
 
 
 @dataclass
-class Cluster:
-    """The members of one system, which all speak etcd's JSON gateway."""
+class ProxiedCluster(Cluster):
+    """A cluster with a proxy before each peer port, whose syncs strace can delay."""
 
-    program: list[str]
-    directory: Path
-    first_port: int
-    round_trip_ms: int
-    sync_ms: int
-    members: range = MEMBERS
-    processes: dict[int, subprocess.Popen[bytes]] = field(default_factory=dict)
+    round_trip_ms: int = 0
+    sync_ms: int = 0
 
-    def host(self, _member: int) -> str:
-        return "127.0.0.1"
-
-    def port(self, member: int, kind: int) -> int:
-        return self.first_port + 10 * member + kind
-
-    def flags(self, member: int) -> dict[str, str]:
-        is_native = self.program[-1] == "serve"
-
-        def address(of: int, kind: int) -> str:
-            return f"{'' if is_native else 'http://'}{self.host(of)}:{self.port(of, kind)}"
-
-        names = (
-            ["client-addr", "peer-addr", "advertise-peer-addr", "bootstrap"]
-            if is_native
-            else ["listen-client-urls", "listen-peer-urls", "initial-advertise-peer-urls"]
-            + ["initial-cluster", "advertise-client-urls"]
-        )
-        founders = ",".join(f"m{it}={address(it, PROXY)}" for it in self.members)
-        own = [address(member, kind) for kind in (CLIENT, PEER, PROXY)]
-        addresses = dict(zip(names, [*own, founders, own[CLIENT]], strict=False))
-        return {"name": f"m{member}", "data-dir": f"{self.directory}/m{member}", **addresses}
+    def advertised_port(self, member: int) -> int:
+        return self.port(member, PROXY)
 
     def command(self, member: int) -> list[str]:
-        return [*self.program, *(f"--{name}={it}" for name, it in self.flags(member).items())]
-
-    def start(self, member: int) -> None:
-        command = self.command(member)
-        if self.sync_ms:
-            syncs = "fsync,fdatasync"
-            command[:0] = ["strace", "--follow-forks", "--seccomp-bpf", "--output=/dev/null"]
-            command[4:4] = [f"--trace={syncs}", f"--inject={syncs}:delay_exit={self.sync_ms}ms"]
-        with open(self.directory / f"m{member}.log", "ab") as log:
-            self.processes[member] = subprocess.Popen(
-                command, env={"PATH": os.environ["PATH"]}, stdout=log, stderr=log, process_group=0
-            )
-
-    def kill(self, member: int) -> None:
-        process = self.processes.pop(member)
-        with contextlib.suppress(ProcessLookupError):
-            os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
+        if not self.sync_ms:
+            return super().command(member)
+        syncs = "fsync,fdatasync"
+        strace = ["strace", "--follow-forks", "--seccomp-bpf", "--output=/dev/null"]
+        strace += [f"--trace={syncs}", f"--inject={syncs}:delay_exit={self.sync_ms}ms"]
+        return [*strace, *super().command(member)]
 
     async def proxy(self, member: int) -> asyncio.Server:
         async def link(_size: int) -> float:
@@ -117,52 +70,6 @@ class Cluster:
                 await asyncio.gather(relay(reader, far[1], link), relay(far[0], writer, link))
 
         return await asyncio.start_server(connect, "127.0.0.1", self.port(member, PROXY))
-
-    async def call(
-        self, member: int, path: str, body: str = "{}", timeout_s: float = REQUEST_TIMEOUT_S
-    ) -> Json | None:
-        """The response of the gateway, if the call succeeds in time."""
-        with contextlib.suppress(OSError, ValueError):
-            async with asyncio.timeout(timeout_s):
-                port = self.port(member, CLIENT)
-                reader, writer = await asyncio.open_connection(self.host(member), port)
-                with contextlib.closing(writer):
-                    head = f"POST /v3/{path} HTTP/1.0\r\nContent-Length: {len(body)}\r\n\r\n"
-                    writer.write((head + body).encode())
-                    status, _, document = (await reader.read()).partition(b"\r\n\r\n")
-                    if b" 200 " in status[:16]:
-                        return dict(json.loads(document))
-        return None
-
-    async def write(self, member: int, timeout_s: float = REQUEST_TIMEOUT_S) -> bool:
-        return await self.call(member, "kv/put", '{"key": "aw=="}', timeout_s) is not None
-
-    async def seconds_to_write(
-        self, members: list[int], interval_s: float = 0.05, timeout_s: float = REQUEST_TIMEOUT_S
-    ) -> float:
-        """Begins a write every `interval_s`, at the members in turn, until one succeeds."""
-        began, written = time.monotonic(), asyncio.Event()
-
-        async def attempt(member: int) -> None:
-            if await self.write(member, timeout_s):
-                written.set()
-
-        async with asyncio.timeout(WAIT_MAX_S), asyncio.TaskGroup() as attempts:
-            for member in itertools.cycle(members):
-                attempts.create_task(attempt(member))
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(written.wait(), interval_s)
-                    break
-            return time.monotonic() - began
-
-    async def leader(self) -> int:
-        async with asyncio.timeout(WAIT_MAX_S):
-            while True:
-                for member in self.members:
-                    status = await self.call(member, "maintenance/status")
-                    if status and status.get("leader") == status["header"]["member_id"]:
-                        return member
-                await asyncio.sleep(0.1)
 
     async def failover_ms(self) -> float:
         """Kills the leader, and starts it again afterwards."""
@@ -195,8 +102,7 @@ class Cluster:
         except TimeoutError:
             return f"{writes} | over {WAIT_MAX_S} s"
         finally:
-            for member in list(self.processes):
-                self.kill(member)
+            self.kill(*self.processes)
             for proxy in proxies:
                 proxy.close()
 
@@ -206,7 +112,13 @@ async def main() -> None:
     port, kills, round_trip_ms, sync_ms = map(int, sys.argv[4:])
     systems = {"etcd": [etcd], "mainstay": [mainstay, "serve"], "as-etcd": [mainstay, "etcd"]}
     clusters = [
-        Cluster(program, Path(work, name), port + 30 * number, round_trip_ms, sync_ms)
+        ProxiedCluster(
+            program,
+            Path(work, name),
+            port + 30 * number,
+            round_trip_ms=round_trip_ms,
+            sync_ms=sync_ms,
+        )
         for number, (name, program) in enumerate(systems.items())
     ]
     cells = await asyncio.gather(*(cluster.measure(kills) for cluster in clusters))

@@ -1,7 +1,7 @@
 """The members and clients of `scripts/bench.sh killed-swaps` and `large-swap`, all on loopback."""
 
+import asyncio
 import base64
-import http.client
 import json
 import os
 import random
@@ -18,11 +18,11 @@ from contextlib import contextmanager
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TypeVar
 
-MEMBERS = range(3)
+from cluster import MEMBERS, Cluster, Json
+
 TIMEOUT_S = 300
-Json = dict[str, Any]
 T = TypeVar("T")
 
 
@@ -34,66 +34,41 @@ class Refused(Exception):
     """A member has ended by itself, or the cluster does not come up."""
 
 
-class Cluster:
-    def __init__(self, etcd: str, mainstay: str, work: Path, port: int) -> None:
-        self.etcd, self.mainstay, self.work, self.port = [etcd], [mainstay, "etcd"], work, port
-        self.processes: dict[int, subprocess.Popen[bytes]] = {}
-        self.flags: dict[int, list[str]] = {}
+class SwappedCluster(Cluster):
+    """A cluster of etcd whose members are replaced by `mainstay etcd`. Threads can call it."""
 
-    def start(self, program: list[str], members: Iterable[int], *flags: str) -> None:
-        def url(member: int, offset: int) -> str:
-            return f"http://127.0.0.1:{self.port + 10 * member + offset}"
+    def __init__(self, etcd: str, mainstay: str, directory: Path, first_port: int) -> None:
+        super().__init__([etcd], directory, first_port)
+        self.etcd, self.mainstay = [etcd], [mainstay, "etcd"]
 
+    def flags(self, member: int) -> list[str]:
+        return [*super().flags(member), "--quota-backend-bytes=8000000000"]
+
+    def run(self, program: list[str], members: Iterable[int], *flags: str) -> None:
+        self.program = program
         for member in members:
-            arguments = [
-                f"--name=m{member}",
-                f"--data-dir={self.work}/m{member}",
-                f"--listen-client-urls={url(member, 0)}",
-                f"--advertise-client-urls={url(member, 0)}",
-                f"--listen-peer-urls={url(member, 1)}",
-                f"--initial-advertise-peer-urls={url(member, 1)}",
-                "--initial-cluster=" + ",".join(f"m{it}={url(it, 1)}" for it in MEMBERS),
-                "--quota-backend-bytes=8000000000",
-            ]
-            self.flags[member] = arguments
-            with open(self.work / f"m{member}.log", "wb") as log:
-                command, environment = [*program, *arguments, *flags], {"PATH": os.environ["PATH"]}
-                self.processes[member] = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
-
-    def kill(self, members: Iterable[int]) -> None:
-        killed = [self.processes.pop(member) for member in list(members)]
-        for process in killed:
-            process.kill()
-        for process in killed:
-            process.wait()
+            self.log_file(member).unlink(missing_ok=True)
+            self.start(member, *flags)
 
     def replace(self, members: list[int]) -> None:
-        self.kill(members)
-        self.start(self.mainstay, members)
+        self.kill(*members)
+        self.run(self.mainstay, members)
 
     def estimate_pause_s(self, member: int) -> float:
-        check = [self.mainstay[0], "check-etcd", "--output=json", "--", *self.flags[member]]
+        check = [self.mainstay[0], "check-etcd", "--output=json", "--", *self.flags(member)]
         found = subprocess.run(check, stdout=subprocess.PIPE, check=True).stdout
         return int(json.loads(found)["pause_ms"]) / 1000
 
     def remove(self) -> None:
-        self.kill(self.processes)
-        for member in MEMBERS:
-            shutil.rmtree(self.work / f"m{member}", ignore_errors=True)
+        self.kill(*self.processes)
+        for member in self.members:
+            shutil.rmtree(self.directory / f"m{member}", ignore_errors=True)
 
     def log(self, member: int) -> str:
-        return (self.work / f"m{member}.log").read_text(errors="replace")
+        return self.log_file(member).read_text(errors="replace")
 
-    def call(self, member: int, method: str, request: Json, timeout_s: float = 30) -> Json | None:
-        connection = http.client.HTTPConnection("127.0.0.1", self.port + 10 * member, timeout=timeout_s)
-        try:
-            connection.request("POST", f"/v3/{method}", json.dumps(request))
-            response = connection.getresponse()
-            return json.loads(response.read()) if response.status == 200 else None
-        except (OSError, http.client.HTTPException):
-            return None
-        finally:
-            connection.close()
+    def request(self, member: int, method: str, body: Json, timeout_s: float = 30) -> Json | None:
+        return asyncio.run(self.call(member, method, json.dumps(body), timeout_s))
 
     def until(self, condition: Callable[[], T | None]) -> T:
         deadline = time.monotonic() + TIMEOUT_S
@@ -110,7 +85,7 @@ class Cluster:
 class Load:
     """Clients that write new keys, each until its member fails and then to the next."""
 
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: SwappedCluster) -> None:
         self.cluster, self.is_over = cluster, False
         self.acknowledged: list[tuple[float, Json]] = []
 
@@ -122,7 +97,7 @@ class Load:
             is_new = {"key": put["key"], "target": "CREATE", "create_revision": 0}
             txn = {"compare": [is_new], "success": [{"request_put": put}]}
             method, request = ("kv/txn", txn) if count % 2 else ("kv/put", put)
-            if response := self.cluster.call(member % len(MEMBERS), method, request, timeout_s=0.5):
+            if response := self.cluster.request(member % len(MEMBERS), method, request, timeout_s=0.5):
                 pair = {**put, "mod_revision": response["header"]["revision"]}
                 self.acknowledged.append((time.monotonic(), pair))
             else:
@@ -149,16 +124,16 @@ class Load:
         """The acknowledged writes that some member lacks."""
         lost, request = set(), {"key": b64(b"load/"), "range_end": b64(b"load0")}
         for member in MEMBERS:
-            response = self.cluster.until(partial(self.cluster.call, member, "kv/range", request))
+            response = self.cluster.until(partial(self.cluster.request, member, "kv/range", request))
             found = {pair["key"]: pair for pair in response.get("kvs", [])}
             lost |= {it["key"] for _, it in self.acknowledged if not it.items() <= found.get(it["key"], {}).items()}
         return len(lost)
 
 
-def killed_swap(cluster: Cluster, load: Load, swap: int) -> int:
+def killed_swap(cluster: SwappedCluster, load: Load, swap: int) -> int:
     choose = random.Random(swap)
     first, second, third = choose.sample(MEMBERS, len(MEMBERS))
-    cluster.start(cluster.etcd, MEMBERS, f"--snapshot-count={choose.choice([50, 100_000])}")
+    cluster.run(cluster.etcd, MEMBERS, f"--snapshot-count={choose.choice([50, 100_000])}")
     with load.running(writers=8, pause_s=0):
         load.goes_on(choose.randrange(100, 400))
         if swap % 3 == 0:
@@ -173,7 +148,7 @@ def killed_swap(cluster: Cluster, load: Load, swap: int) -> int:
     return load.lost()
 
 
-def killed(cluster: Cluster, swaps: int) -> bool:
+def killed(cluster: SwappedCluster, swaps: int) -> bool:
     refused = lost = acknowledged = 0
     for swap in range(swaps):
         load = Load(cluster)
@@ -188,16 +163,16 @@ def killed(cluster: Cluster, swaps: int) -> bool:
     return refused == lost == 0
 
 
-def large(cluster: Cluster, mib: int, value_size: int) -> bool:
+def large(cluster: SwappedCluster, mib: int, value_size: int) -> bool:
     keys, batch = mib * 2**20 // value_size, max(1, min(100, 2**20 // value_size))
 
     def fill(first: int) -> None:
         numbers = range(first, min(keys, first + batch))
         puts = [{"key": b64(b"data/%09d" % it), "value": b64(os.urandom(value_size))} for it in numbers]
         txn = {"success": [{"request_put": put} for put in puts]}
-        cluster.until(lambda: cluster.call(first % len(MEMBERS), "kv/txn", txn))
+        cluster.until(lambda: cluster.request(first % len(MEMBERS), "kv/txn", txn))
 
-    cluster.start(cluster.etcd, MEMBERS)
+    cluster.run(cluster.etcd, MEMBERS)
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(fill, range(0, keys, batch)))
     load = Load(cluster)
@@ -217,7 +192,7 @@ def large(cluster: Cluster, mib: int, value_size: int) -> bool:
     print("| member | keys | peak memory, MiB | reading, ms | writing, ms |\n|---|---|---|---|---|")
     count, is_whole = {"key": b64(b"data/"), "range_end": b64(b"data0"), "count_only": True}, True
     for member, process in cluster.processes.items():
-        found = int(cluster.until(partial(cluster.call, member, "kv/range", count)).get("count", 0))
+        found = int(cluster.until(partial(cluster.request, member, "kv/range", count)).get("count", 0))
         peak_kib = int(re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[0])
         steps = ("directory was read", "data was written")
         took = [" + ".join(re.findall(step + r".*took_ms\D+(\d+)", cluster.log(member))) for step in steps]
@@ -229,7 +204,7 @@ def large(cluster: Cluster, mib: int, value_size: int) -> bool:
 def main() -> None:
     mode, etcd, mainstay, work, port, *numbers = sys.argv[1:]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
-    cluster = Cluster(etcd, mainstay, Path(work), int(port))
+    cluster = SwappedCluster(etcd, mainstay, Path(work), int(port))
     try:
         modes: dict[str, Callable[..., bool]] = {"killed": killed, "large": large}
         is_right = modes[mode](cluster, *map(int, numbers))
