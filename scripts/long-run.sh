@@ -6,6 +6,7 @@
 #
 #   tests         the tests in modules called `long_run`, except the planted bugs; some assert
 #                 real time, and need a quiet machine
+#   properties    the first tier, with a new seed for its property tests
 #   plants        every planted bug, with up to 50 seeds until it is detected
 #   slow-machine  the first tier beside four busy loops, without and with syncs that take 80 ms longer
 #   releases      the tests of compatibility against the real binaries of the releases, and the
@@ -28,8 +29,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-PARTS=(tests plants slow-machine releases etcd-client doc swarm scenarios damaged-logs fresh recovery
-    jitter maintenance sites failovers load kubernetes)
+PARTS=(tests properties plants slow-machine releases etcd-client doc swarm scenarios damaged-logs
+    fresh recovery jitter maintenance sites failovers load kubernetes)
 out=long-run
 target=${CARGO_TARGET_DIR:-target}
 
@@ -49,6 +50,11 @@ run_part() { # NAME
             PATH=$tools:$PATH MAINSTAY_TEST_NO_SKIP=${MAINSTAY_TEST_NO_SKIP:-1} \
                 cargo test --workspace --tests --locked --no-fail-fast \
                 -- --ignored long_run:: --skip planted_bugs:: --test-threads 1
+            ;;
+        properties)
+            export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(date +%s)}
+            echo "PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
+            cargo test --workspace --locked --no-fail-fast
             ;;
         plants) cargo test --workspace --test simulations --locked -- --ignored planted_bugs:: ;;
         slow-machine)
