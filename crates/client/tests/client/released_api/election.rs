@@ -1,8 +1,10 @@
 //! An election among programs: one is elected and publishes its address, the others follow.
+//!
+//! The request of a candidate is `Candidacy` in a247ec8, and `CampaignRequest` in 3b38199.
 
 use std::{error::Error, sync::Arc};
 
-use mainstay_client::{Candidacy, Client, ClientOptions, Endpoint};
+use mainstay_client::{CampaignRequest, Candidacy, Client, ClientOptions, Endpoint};
 use mainstay_world::RealNet;
 
 /// The example.
@@ -22,7 +24,7 @@ pub(crate) async fn run(endpoints: Vec<Endpoint>) -> Result<(), Box<dyn Error>> 
     println!("a follower reads {:?}", moved.value);
 
     // The next candidate is elected when this one resigns, or after its time to live if it dies.
-    let next = client.campaign(Candidacy::new("example/scheduler", "10.0.0.2:7000"));
+    let next = client.campaign(CampaignRequest::new("example/scheduler", "10.0.0.2:7000"));
     let (resigned, next) = tokio::join!(office.resign(), next);
     resigned?;
     let next = next?;
