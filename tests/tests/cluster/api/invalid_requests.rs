@@ -1,6 +1,6 @@
 //! Tests for invalid requests: each gets a status, a code and a description, and changes nothing.
 
-use mainstay_tests::{Client, Cluster, Request, base64};
+use mainstay_tests::{Client, Cluster, Request, Response, base64};
 use serde_json::{Value, json};
 
 use crate::PROGRAM;
@@ -42,17 +42,22 @@ fn txn(client: &Client, operations: &[Value]) -> Request {
 /// Keys and values.
 fn keys(client: &Client) -> Vec<Case> {
     let path = |query: &str| client.request("GET", &format!("/v1/kv/k{query}"));
+    let put = |path: &str| client.request("PUT", path).body("v");
     let long = "k".repeat(KEY_MAX + 1);
     vec![
-        case("an empty key, written", client.request("PUT", "/v1/kv/").body("v"), 400, "key_empty"),
+        case("an empty key, written", put("/v1/kv/"), 400, "key_empty"),
         case("an empty key, read", client.request("GET", "/v1/kv/"), 400, "key_empty"),
         case("an empty key, deleted", client.request("DELETE", "/v1/kv/"), 400, "key_empty"),
         case("an oversized key", client.put(&long, "v"), 400, "key_too_large").mentions(&["8192"]),
+        case("an oversized key, read", client.get(&long), 400, "key_too_large"),
         case("an oversized value", client.put("k", vec![b'v'; VALUE_MAX + 1]), 413, "too_large")
             .mentions(&["1572864"]),
         case("a body far too large", client.put("k", vec![b'v'; 8 * VALUE_MAX]), 413, "too_large"),
         case("a stray percent", client.request("GET", "/v1/kv/a%zz"), 400, "bad_request")
             .mentions(&["%"]),
+        case("half an escape", put("/v1/kv/a%2"), 400, "bad_request"),
+        case("an unknown parameter of a write", put("/v1/kv/k?leese=1"), 400, "bad_parameter"),
+        case("a key in path and query", put("/v1/kv/k?key_base64=YQ=="), 400, "bad_parameter"),
         case("an unknown parameter", path("?revison=1"), 400, "bad_parameter")
             .mentions(&["revison", "revision"]),
         case("a parameter twice", path("?revision=1&revision=2"), 400, "bad_parameter")
@@ -67,20 +72,10 @@ fn keys(client: &Client) -> Vec<Case> {
             .mentions(&["999999999"]),
         case("a compacted revision", path("?revision=1"), 410, "compacted"),
         case("no such key", client.get("nobody"), 404, "not_found"),
-        case(
-            "a lease that does not exist",
-            client.request("PUT", "/v1/kv/k?lease=12345").body("v"),
-            404,
-            "lease_not_found",
-        )
-        .mentions(&["12345"]),
-        case(
-            "a lease in words",
-            client.request("PUT", "/v1/kv/k?lease=mine").body("v"),
-            400,
-            "bad_parameter",
-        )
-        .mentions(&["lease"]),
+        case("a lease that does not exist", put("/v1/kv/k?lease=12345"), 404, "lease_not_found")
+            .mentions(&["12345"]),
+        case("a lease in words", put("/v1/kv/k?lease=mine"), 400, "bad_parameter")
+            .mentions(&["lease"]),
     ]
 }
 
@@ -95,6 +90,9 @@ fn headers(client: &Client) -> Vec<Case> {
             .mentions(&["If-Match"]),
         case("an unknown condition", put("Mainstay-If-Version", "1"), 400, "bad_header")
             .mentions(&["mainstay-if-version"]),
+        case("a misspelt header", put("Mainstay-Sesion", "1"), 400, "bad_header"),
+        case("any revision but one", put("If-None-Match", "\"7\""), 400, "bad_header"),
+        case("a timeout in words", put("Mainstay-Timeout-Ms", "soon"), 400, "bad_header"),
         case("a timeout of nothing", put("Mainstay-Timeout-Ms", "0"), 400, "bad_header")
             .mentions(&["Mainstay-Timeout-Ms", "60000"]),
         case("an empty idempotency key", put("Idempotency-Key", ""), 400, "bad_header")
@@ -111,18 +109,23 @@ fn headers(client: &Client) -> Vec<Case> {
 /// Pages, and routes that do not exist.
 fn routes(client: &Client) -> Vec<Case> {
     let get = |path: &str| client.request("GET", path);
+    let post = |path: &str| client.request("POST", path);
     vec![
         case("an unknown route", get("/v1/kvs"), 404, "unknown_route").mentions(&["/v1/kvs"]),
+        case("an unknown version", get("/v2"), 404, "unknown_route"),
         case("an unknown method", client.request("PATCH", "/v1/kv/k"), 405, "method_not_allowed")
             .mentions(&["PATCH"]),
         case("a method of another route", get("/v1/txn"), 405, "method_not_allowed")
             .mentions(&["GET"]),
+        case("a write to the pages", post("/v1/kv"), 405, "method_not_allowed"),
+        case("a write to the detector", post("/v1/failure-detector"), 405, "method_not_allowed"),
         case("a page of nothing", get("/v1/kv?prefix=a&limit=0"), 400, "bad_parameter")
             .mentions(&["limit", "10000"]),
         case("a page of everything", get("/v1/kv?prefix=a&limit=10001"), 400, "bad_parameter")
             .mentions(&["limit", "10000"]),
         case("a broken cursor", get("/v1/kv?prefix=a&cursor=abc"), 400, "bad_parameter")
             .mentions(&["cursor"]),
+        case("a cursor of zeros", get("/v1/kv?cursor=AAAA"), 400, "bad_parameter"),
         case("a broken flag", get("/v1/kv?prefix=a&keys_only=maybe"), 400, "bad_parameter")
             .mentions(&["keys_only"]),
         case("broken base64", get("/v1/kv?prefix_base64=!!!"), 400, "bad_parameter")
@@ -132,6 +135,8 @@ fn routes(client: &Client) -> Vec<Case> {
         case("too many elections", get("/v1/failure-detector?limit=1001"), 400, "bad_parameter")
             .mentions(&["limit", "1000"]),
         case("a watch of nothing", get("/v1/watch"), 400, "bad_parameter"),
+        case("a watch of an empty key", get("/v1/watch?key="), 400, "key_empty"),
+        case("a watch of two ranges", get("/v1/watch?key=a&prefix=a"), 400, "bad_parameter"),
         case("a watch with a wrong filter", get("/v1/watch?key=k&filter=no"), 400, "bad_parameter")
             .mentions(&["filter", "no_put"]),
         case("a watch in a hurry", get("/v1/watch?key=k&progress_ms=1"), 400, "bad_parameter")
@@ -141,11 +146,12 @@ fn routes(client: &Client) -> Vec<Case> {
     ]
 }
 
-/// JSON bodies: transactions, leases, compaction.
+/// JSON bodies: transactions and compaction.
 fn documents(client: &Client) -> Vec<Case> {
     let post = |path: &str, text: &str| client.request("POST", path).body(text);
     let many: Vec<_> = (0..129).map(|number| put_operation(&format!("many/{number}"))).collect();
     let long = "k".repeat(KEY_MAX + 1);
+    let reads = vec![json!({"range": {"key": base64("k")}}); 129];
     let value = base64("v".repeat(VALUE_MAX + 1));
     let nested = |inside: Value| json!({"txn": {"success": [inside]}});
     vec![
@@ -161,6 +167,8 @@ fn documents(client: &Client) -> Vec<Case> {
             400,
             "malformed_json",
         ),
+        case("compaction without a revision", post("/v1/compact", "{}"), 400, "malformed_json"),
+        case("129 reads", txn(client, &reads), 400, "too_many_operations"),
         case("129 operations", txn(client, &many), 400, "too_many_operations").mentions(&["128"]),
         case(
             "the same key twice",
@@ -200,24 +208,6 @@ fn documents(client: &Client) -> Vec<Case> {
             "lease_not_found",
         ),
         case(
-            "a lease that does not exist, kept alive",
-            client.request("POST", "/v1/leases/12345/keep-alive"),
-            404,
-            "lease_not_found",
-        ),
-        case(
-            "a lease that does not exist, revoked",
-            client.request("DELETE", "/v1/leases/12345"),
-            404,
-            "lease_not_found",
-        ),
-        case(
-            "a lease for ever",
-            client.post("/v1/leases", &json!({"ttl_ms": u64::MAX / 2})),
-            400,
-            "lease_ttl_too_large",
-        ),
-        case(
             "compaction of the future",
             client.post("/v1/compact", &json!({"revision": "999999999"})),
             400,
@@ -232,9 +222,83 @@ fn documents(client: &Client) -> Vec<Case> {
     ]
 }
 
+/// Leases and sessions.
+fn leases(client: &Client) -> Vec<Case> {
+    let get = |path: &str| client.request("GET", path);
+    let grant = |document: Value| client.post("/v1/leases", &document);
+    vec![
+        case("a lease without a time", grant(json!({})), 400, "malformed_json"),
+        case("a negative time", grant(json!({"ttl_ms": -1})), 400, "malformed_json"),
+        case(
+            "a time just too long",
+            grant(json!({"ttl_ms": 9_000_000_000_001_u64})),
+            400,
+            "lease_ttl_too_large",
+        ),
+        case("a lease in words, read", get("/v1/leases/x"), 400, "bad_request"),
+        case("a lease that does not exist, read", get("/v1/leases/12345"), 404, "lease_not_found"),
+        case(
+            "a lease that does not exist, kept alive",
+            client.request("POST", "/v1/leases/12345/keep-alive"),
+            404,
+            "lease_not_found",
+        ),
+        case(
+            "a lease that does not exist, revoked",
+            client.request("DELETE", "/v1/leases/12345"),
+            404,
+            "lease_not_found",
+        ),
+        case(
+            "a lease for ever",
+            grant(json!({"ttl_ms": u64::MAX / 2})),
+            400,
+            "lease_ttl_too_large",
+        ),
+        case(
+            "a list for a session",
+            client.post("/v1/sessions", &json!([1])),
+            400,
+            "malformed_json",
+        ),
+    ]
+}
+
+/// The replicated settings.
+fn settings(client: &Client) -> Vec<Case> {
+    let set = |text: &str| client.request("PUT", "/v1/cluster/settings").body(text);
+    vec![
+        case("a format by hand", set(r#"{"format":"2"}"#), 400, "malformed_json"),
+        case(
+            "a warning above the quota",
+            set(r#"{"quota_warning_percent":101}"#),
+            400,
+            "bad_setting",
+        ),
+        case("a tiny quota", set(r#"{"quota_bytes":8}"#), 400, "bad_setting"),
+    ]
+}
+
 /// Leadership transfers in a cluster of one node.
 fn transfers(client: &Client) -> Vec<Case> {
+    let transfer = |text: &str| client.request("POST", "/v1/cluster/leader").body(text);
     vec![
+        case("a misspelt target", transfer(r#"{"too":"n1"}"#), 400, "malformed_json"),
+        case("a list for the target", transfer(r#"{"to":["n1"]}"#), 400, "malformed_json"),
+        case("a list for the document", transfer(r#"["n1"]"#), 400, "malformed_json"),
+        case("a name for the document", transfer("n1"), 400, "malformed_json"),
+        case(
+            "a target in the query",
+            client.request("POST", "/v1/cluster/leader?to=n1"),
+            400,
+            "bad_parameter",
+        ),
+        case(
+            "a transfer by PUT",
+            client.request("PUT", "/v1/cluster/leader"),
+            405,
+            "method_not_allowed",
+        ),
         case(
             "a leader that is none of the members",
             client.post("/v1/cluster/leader", &json!({"to": "nobody"})),
@@ -266,6 +330,16 @@ fn transfers(client: &Client) -> Vec<Case> {
     ]
 }
 
+/// Whether a problem has a type and a title, and a time to wait either in header and body or in
+/// neither.
+fn is_complete(response: &Response) -> bool {
+    let document = response.json();
+    let has_retry_header = !response.header("Retry-After").is_empty();
+    document["type"].is_string()
+        && document["title"].is_string()
+        && document["retry_after_ms"].is_number() == has_retry_header
+}
+
 /// All pairs and the revision, as text.
 async fn everything(client: &Client) -> String {
     let response = client.request("GET", "/v1/kv?prefix=").response().await;
@@ -285,9 +359,8 @@ async fn a_bad_request_gets_a_status_a_code_a_sentence_and_changes_nothing() {
     let before = everything(client).await;
 
     let mut wrong = Vec::new();
-    let cases =
-        [keys(client), headers(client), routes(client), documents(client), transfers(client)];
-    for case in cases.into_iter().flatten() {
+    let tables = [keys, headers, routes, documents, leases, settings, transfers];
+    for case in tables.into_iter().flat_map(|table| table(client)) {
         let response = match case.request.send().await {
             Ok(response) => response,
             Err(error) => {
@@ -304,6 +377,7 @@ async fn a_bad_request_gets_a_status_a_code_a_sentence_and_changes_nothing() {
             && problem.code == case.code
             && problem.took_effect == "no"
             && !problem.detail.is_empty()
+            && is_complete(&response)
             && case.words.iter().all(|word| problem.detail.contains(word))
             && (case.status != 405 || !response.header("Allow").is_empty());
         if !is_right {
