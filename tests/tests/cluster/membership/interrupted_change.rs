@@ -4,8 +4,6 @@
 //! The leader is cut off by proxies in front of the other nodes, which stop its log right after the
 //! first entry of the change. The program contains no support for this test.
 
-use std::time::Duration;
-
 use mainstay_tests::{BackgroundWriter, Cluster, CommandLine, PeerProxy, until};
 use serde_json::Value;
 
@@ -16,6 +14,10 @@ const SOME: usize = 100;
 
 /// The zone of the fourth node. Every membership entry that includes this node contains it.
 const MARK: &str = "marked-zone";
+
+/// What a leader logs when it has completed the change without an error.
+const COMPLETED: &str =
+    r#"autopilot what="complete" name="" why="a former leader left a change of voters half done""#;
 
 /// The exit code for an unknown outcome.
 const UNKNOWN: i32 = 5;
@@ -88,14 +90,6 @@ fn index(view: &Value, name: &str) -> u64 {
     text.parse().expect("a decimal")
 }
 
-/// The newest autopilot decision, as reported by node `at`.
-async fn newest_decision(cluster: &Cluster, at: usize) -> Result<Value, String> {
-    let request = cluster[at].client().request("GET", "/v1/cluster/autopilot?limit=1");
-    let response = request.within(Duration::from_secs(2)).send().await;
-    let response = response.map_err(|error| error.to_string())?;
-    Ok(response.json()["decisions"][0].clone())
-}
-
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
@@ -146,7 +140,7 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     // The new leader was elected by majorities of both sets of voters. It cannot commit entries
     // yet. All nodes report the fourth one as a voter, and the correct number of failures
     // tolerated.
-    let successor = cluster.leader_of(&others).await;
+    cluster.leader_of(&others).await;
     for at in &others {
         wait_for_view(&cluster, *at, &four, 0).await;
         let roles = listed(&cluster, *at).await;
@@ -163,16 +157,12 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
         wait_for_view(&cluster, *at, &["n1", "n2", "n3"], 0).await;
     }
     assert_eq!(cluster[fourth].ended().await, 0, "the one that is out ends in good order");
-    let told_by = cluster.leader_of(&left).await;
-    if told_by == successor {
-        let decision = until("the decision", async || {
-            let decision = newest_decision(&cluster, left[0]).await?;
-            if decision["action"] == "complete" { Ok(decision) } else { Err(decision.to_string()) }
-        })
-        .await;
-        assert_eq!(decision["error"], Value::Null, "{decision}");
-        assert_eq!(decision["why"], "a former leader left a change of voters half done");
-    }
+    // The successor may be the fourth node, of which only the log is left.
+    until("the decision that completed the change", async || {
+        let logs: Vec<String> = others.iter().map(|at| cluster[*at].log()).collect();
+        if logs.iter().any(|log| log.contains(COMPLETED)) { Ok(()) } else { Err(logs.join("\n")) }
+    })
+    .await;
 
     // The old leader returns and removes the entry that only it had. Another change succeeds.
     cluster.start(leader);
