@@ -11,6 +11,7 @@ mod cold_values;
 mod compression;
 mod disaster_recovery;
 mod etcd_conversion;
+mod etcd_machine;
 mod etcd_swap;
 mod failover;
 mod http_receiver;

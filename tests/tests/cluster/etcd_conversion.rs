@@ -2,8 +2,6 @@
 //!
 //! The crashes at each step of a conversion are tested in the crate `etcd`.
 
-mod member;
-
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
@@ -14,8 +12,21 @@ use std::{
 use mainstay_tests::{Client, CommandLine, Signal, base64, cluster_permit, http_client, until};
 use serde_json::{Value, json};
 
-use self::member::{Member, etcd_cluster, number, try_call};
+use super::etcd_machine::{Machine, machines, number, try_call};
 use crate::PROGRAM;
+
+/// Starts a cluster of etcd, unless that is not installed.
+async fn etcd_cluster(size: usize) -> Option<Vec<Machine>> {
+    let mut members = machines(size)?;
+    for member in &mut members {
+        "--snapshot-count 25".clone_into(&mut member.more_flags);
+        member.start_etcd();
+    }
+    for member in &mut members {
+        member.serves().await;
+    }
+    Some(members)
+}
 
 /// The events from `revision` on that a watch gets in its first message.
 async fn events(client: &Client, revision: u64) -> Result<Vec<Value>, String> {
@@ -42,9 +53,9 @@ async fn events(client: &Client, revision: u64) -> Result<Vec<Value>, String> {
 }
 
 /// What clients can see of keys, history and the lease 7.
-async fn observe(member: &Member, compacted: u64) -> Value {
+async fn observe(member: &Machine, compacted: u64) -> Value {
     let first_events = until("events", async || events(&member.client, compacted + 1).await).await;
-    let lease = member.call("lease/timetolive", json!({ "ID": 7, "keys": true })).await;
+    let lease = member.call_once("lease/timetolive", json!({ "ID": 7, "keys": true })).await;
     let too_old = json!({ "key": base64("a"), "revision": compacted - 1 });
     let too_old = member.client.post("/v3/kv/range", &too_old).response().await.text();
     json!({
@@ -65,37 +76,39 @@ async fn one_member_keeps_its_history_leases_users_and_ids_and_etcds_files_stay(
     let Some(mut members) = etcd_cluster(1).await else { return };
     let member = &mut members[0];
     for count in 0..40 {
-        member.put(&format!("k{}", count % 7), &count.to_string()).await;
+        member.put_once(&format!("k{}", count % 7), &count.to_string()).await;
     }
-    member.call("kv/deleterange", json!({ "key": base64("k0") })).await;
-    let compacted = member.put("k1", "at the compaction").await;
-    member.call("kv/compaction", json!({ "revision": compacted })).await;
-    member.call("lease/grant", json!({ "ID": 7, "TTL": 600 })).await;
-    member.call("kv/put", json!({ "key": base64("leased"), "lease": 7 })).await;
-    member.call("kv/deleterange", json!({ "key": base64("k2"), "range_end": base64("k5") })).await;
+    member.call_once("kv/deleterange", json!({ "key": base64("k0") })).await;
+    let compacted = member.put_once("k1", "at the compaction").await;
+    member.call_once("kv/compaction", json!({ "revision": compacted })).await;
+    member.call_once("lease/grant", json!({ "ID": 7, "TTL": 600 })).await;
+    member.call_once("kv/put", json!({ "key": base64("leased"), "lease": 7 })).await;
+    member
+        .call_once("kv/deleterange", json!({ "key": base64("k2"), "range_end": base64("k5") }))
+        .await;
     // etcd 3.4 does not advance its consistent index for these.
-    member.call("lease/grant", json!({ "ID": 8, "TTL": 600 })).await;
-    member.call("kv/deleterange", json!({ "key": base64("none") })).await;
+    member.call_once("lease/grant", json!({ "ID": 8, "TTL": 600 })).await;
+    member.call_once("kv/deleterange", json!({ "key": base64("none") })).await;
     let before = observe(member, compacted).await;
     member.stop(Signal::Terminate).await;
     let files = member.etcd_files();
 
-    member.assert_refused("refuse", "start `mainstay etcd`").await;
+    member.assert_serve_refused("refuse", "start `mainstay etcd`").await;
     // The second start reads what the first has written.
     for signal in [Signal::Kill, Signal::Terminate] {
-        member.start_mainstay();
+        member.start_serve();
         member.serves().await;
         assert_eq!(observe(member, compacted).await, before);
-        member.call("lease/timetolive", json!({ "ID": 8 })).await["grantedTTL"]
+        member.call_once("lease/timetolive", json!({ "ID": 8 })).await["grantedTTL"]
             .as_str()
             .expect("is there");
         member.stop(signal).await;
     }
-    member.discard_later_writes().await;
+    member.command_in_data_dir("revert-etcd --later-writes discard").await.expect_exit(0);
     assert_eq!(member.etcd_files(), files);
 
     // The way back before any write, and then forward again with users.
-    member.start_etcd(&["--bcrypt-cost", "4"]);
+    member.start_etcd_with("--bcrypt-cost 4");
     member.serves().await;
     assert_eq!(observe(member, compacted).await, before);
     for words in [
@@ -111,7 +124,7 @@ async fn one_member_keeps_its_history_leases_users_and_ids_and_etcds_files_stay(
     }
     member.stop(Signal::Terminate).await;
 
-    member.start_mainstay();
+    member.start_serve();
     member.serves().await;
     let read = member.etcdctl("--user ann:word get k1").await.expect("is allowed");
     assert!(read.contains("at the compaction"), "{read}");
@@ -125,17 +138,18 @@ async fn each_conversion_of_one_directory_has_an_archive_of_its_own_and_shows_et
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
     let (member, commands) = (&mut members[0], CommandLine::new(PROGRAM));
-    let (archive, identity) = (member.path("archive"), member.identity().await);
-    member.options = vec!["--archive".to_owned(), archive.clone()];
+    let archive = member.path("archive").display().to_string();
+    let identity = member.identity().await;
+    member.serve_options = format!("--archive {archive}");
     member.stop(Signal::Terminate).await;
     let mut clusters = Vec::new();
     for keys in [3, 1] {
-        member.discard_later_writes().await;
-        member.start_mainstay();
+        member.command_in_data_dir("revert-etcd --later-writes discard").await.expect_exit(0);
+        member.start_serve();
         member.serves().await;
         assert_eq!(member.identity().await, identity);
         for key in 0..keys {
-            member.put(&key.to_string(), "").await;
+            member.put_once(&key.to_string(), "").await;
         }
         let status = ["backup", "status", "--endpoints", member.client.url(), "-ojson"];
         let id = commands.run(&status).await.expect_exit(0).json()["cluster_id"].take();
@@ -154,26 +168,26 @@ async fn later_writes_go_back_to_etcd_in_a_snapshot_and_the_restored_directory_c
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
     let member = &mut members[0];
-    member.put("from", "etcd").await;
-    let file = member.path("saved.db");
+    member.put_once("from", "etcd").await;
+    let file = member.path("saved.db").display().to_string();
     member.etcdctl(&format!("snapshot save {file}")).await.expect("saves");
     member.stop(Signal::Terminate).await;
     // etcd has not run on it yet, and its database may still name the member of the old cluster.
     member.restore(&file).await;
-    member.start_mainstay();
+    member.start_serve();
     member.serves().await;
     assert_eq!(member.identity().await.2.len(), 1);
 
-    let revision = member.put("from Mainstay", "later").await;
+    let revision = member.put_once("from Mainstay", "later").await;
     let pairs = member.pairs(0).await;
     assert_eq!(pairs.as_array().map(Vec::len), Some(2));
     member.etcdctl(&format!("snapshot save {file}")).await.expect("saves");
     member.stop(Signal::Terminate).await;
     member.restore(&file).await;
-    member.start_etcd(&[]);
+    member.start_etcd();
     member.serves().await;
     assert_eq!(member.pairs(0).await, pairs);
-    assert_eq!(member.put("next", "").await, revision + 1);
+    assert_eq!(member.put_once("next", "").await, revision + 1);
 }
 
 #[tokio::test]
@@ -182,39 +196,39 @@ async fn a_directory_that_is_in_use_or_damaged_is_refused() {
     let _permit = cluster_permit().await;
     let Some(mut members) = etcd_cluster(1).await else { return };
     let member = &mut members[0];
-    let database = member.data_dir().join("member/snap/db");
-    member.assert_refused("convert", "member/snap/db is locked by a running etcd").await;
+    let database = member.path("data/member/snap/db");
+    member.assert_serve_refused("convert", "member/snap/db is locked by a running etcd").await;
     // As while etcd replaces its database.
     fs::rename(&database, member.path("db")).expect("is moved");
     fs::copy(member.path("db"), &database).expect("is copied");
-    member.assert_refused("convert", ".wal is locked by a running etcd").await;
+    member.assert_serve_refused("convert", ".wal is locked by a running etcd").await;
     fs::rename(member.path("db"), &database).expect("is moved back");
 
     member.stop(Signal::Terminate).await;
-    member.start_etcd(&["--backend-batch-interval", "1h"]);
+    member.start_etcd_with("--backend-batch-interval 1h");
     member.serves().await;
-    member.put("acknowledged", "only in the log").await;
+    member.put_once("acknowledged", "only in the log").await;
     member.stop(Signal::Kill).await;
-    member.start_etcd(&[]);
+    member.start_etcd();
     member.serves().await;
     let pairs = member.pairs(0).await;
     member.stop(Signal::Terminate).await;
 
-    let log = member.data_dir().join("member/wal/0000000000000000-0000000000000000.wal");
+    let log = member.path("data/member/wal/0000000000000000-0000000000000000.wal");
     let mut bytes = fs::read(&log).expect("is read");
     bytes.truncate(64 * 1024);
     let value = bytes.windows(15).position(|text| text == b"only in the log").expect("is there");
     bytes[value] ^= 1;
     fs::write(&log, &bytes).expect("is written");
-    member.assert_refused("convert", "0.wal cannot be converted: the record at byte").await;
+    member.assert_serve_refused("convert", "0.wal cannot be converted: the record at byte").await;
     bytes[value] ^= 1;
     fs::write(&log, &bytes).expect("is written");
     let whole = fs::read(&database).expect("is read");
     fs::write(&database, &whole[..3 * 4096]).expect("is written");
-    member.assert_refused("convert", "snap/db cannot be converted: it is cut short").await;
+    member.assert_serve_refused("convert", "snap/db cannot be converted: it is cut short").await;
     fs::write(&database, whole).expect("is written");
 
-    member.start_mainstay();
+    member.start_serve();
     member.serves().await;
     assert_eq!(member.pairs(0).await, pairs);
 }
@@ -274,10 +288,10 @@ impl Load {
     }
 }
 
-async fn swap(members: &mut [Member], load: &Load) {
+async fn swap(members: &mut [Machine], load: &Load) {
     load.goes_on().await;
     members[0].stop(Signal::Kill).await;
-    members[0].start_mainstay();
+    members[0].start_serve();
     for other in &members[1..] {
         members[0].logs(&format!("at {}: it is still an etcd", other.peer_address)).await;
     }
@@ -286,12 +300,12 @@ async fn swap(members: &mut [Member], load: &Load) {
     load.goes_on().await;
 
     members[1].stop(Signal::Terminate).await;
-    members[1].start_mainstay();
+    members[1].start_serve();
     members[0].logs("was fetched from another member").await;
     members[0].stop(Signal::Kill).await;
-    members[0].start_mainstay();
+    members[0].start_serve();
     members[2].stop(Signal::Terminate).await;
-    members[2].start_mainstay();
+    members[2].start_serve();
     for member in members {
         member.serves().await;
     }

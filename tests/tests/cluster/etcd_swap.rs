@@ -4,7 +4,6 @@
 //! The crashes at each step of the fence and of the way back are tested in `etcd-migration`.
 
 mod check;
-mod machine;
 mod member_directory;
 mod peer_urls;
 
@@ -12,7 +11,7 @@ use std::fs;
 
 use mainstay_tests::{Signal, cluster_permit};
 
-use self::machine::{Machine, machine, machines};
+use super::etcd_machine::{Machine, machine, machines};
 
 #[tokio::test]
 #[ignore = "second tier"]

@@ -5,7 +5,7 @@ use std::{cell::Cell, fs};
 use mainstay_tests::{Signal, base64, cluster_permit, free_port};
 use serde_json::{Value, json};
 
-use super::machine::{Machine, machine};
+use crate::cluster::etcd_machine::{Machine, machine};
 
 /// The result with these options before etcd's flags, and those flags after them.
 pub(super) async fn check(machine: &Machine, options: &str, flags: &str, exit: i32) -> Value {

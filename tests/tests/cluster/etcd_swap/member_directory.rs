@@ -2,8 +2,10 @@
 
 use mainstay_tests::{Signal, cluster_permit};
 
-use super::machine::{Machine, machine};
-use crate::cluster::released::unpack;
+use crate::cluster::{
+    etcd_machine::{Machine, machine},
+    released::unpack,
+};
 
 /// The directory `data` of the member `e0`, with the value `before` from etcd 3.4.23 and then `after`
 /// from the release that converted it.

@@ -3,10 +3,8 @@
 use mainstay_tests::{Signal, cluster_permit};
 use serde_json::json;
 
-use super::{
-    check::{assert_finds, check},
-    machine::{Machine, machines},
-};
+use super::check::{assert_finds, check};
+use crate::cluster::etcd_machine::{Machine, machines};
 
 /// Gives `machine` the URL with `scheme` in the cluster of `other`, and stops it.
 async fn update(machine: &mut Machine, other: &Machine, certificates: &str, scheme: &str) {
