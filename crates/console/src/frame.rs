@@ -20,6 +20,7 @@ use http::{
     },
     request::Parts,
 };
+use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
 use mainstay_http::{Problem, RequestInfo, TrailingSlash};
 use mainstay_service::{Priority, RequestContext};
@@ -143,8 +144,10 @@ async fn take_problem(response: &mut Response) -> Option<mainstay_api::Problem> 
 }
 
 fn error_page(problem: &mainstay_api::Problem, base: &Base) -> Page {
-    let (title, detail) = match problem.code.as_str() {
-        "unknown_route" => ("No such page", "The console has no page at this address.".to_owned()),
+    let (title, detail) = match problem.code() {
+        ErrorCode::UnknownRoute => {
+            ("No such page", "The console has no page at this address.".to_owned())
+        }
         _ => (problem.title.as_str(), sentence(&problem.detail)),
     };
     let severity = if problem.status >= 500 { Severity::Critical } else { Severity::Warning };

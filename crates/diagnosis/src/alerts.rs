@@ -3,7 +3,7 @@
 
 use std::{slice, time::Duration};
 
-use mainstay_api::{Fact, SiteHistoryEvent};
+use mainstay_api::{Fact, SiteEventKind, SiteHistoryEvent};
 
 use crate::{
     condition::{Condition, Diagnosis},
@@ -124,7 +124,7 @@ fn of_condition(condition: &Condition) -> Vec<AlertCondition> {
 fn failover(view: &NodeView, diagnosis: &Diagnosis, now_ms: u64) -> Option<AlertCondition> {
     let is_recent = |it: &&SiteHistoryEvent| now_ms.saturating_sub(it.time_ms) < FAILOVER_SHOWN_MS;
     let mut recent = view.site.as_ref()?.history.iter().filter(is_recent);
-    let event = recent.rfind(|event| event.event == "failover")?;
+    let event = recent.rfind(|event| event.event() == SiteEventKind::Failover)?;
     let summary = summary(diagnosis, |condition| condition.state == State::FailedOver);
     Some(AlertCondition::new("failover", "", summary.unwrap_or_else(|| event.detail.clone())))
 }

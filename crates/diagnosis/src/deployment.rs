@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use mainstay_api::{
-    Backup, Fact, Integrity, MemberDamage, ReadOnly, Repairs, SiteStatus, Times, Warnings,
+    Backup, Fact, FailoverState, Integrity, MemberDamage, ReadOnly, Repairs, SiteStatus, Times,
+    Warnings,
 };
 
 use crate::{table::FactKind, view::Unanswered};
@@ -243,7 +244,7 @@ impl Site {
     #[must_use]
     pub fn manual_failover(&self) -> Option<&str> {
         let status = self.status.as_ref().filter(|_status| self.role == SiteRole::Standby)?;
-        Some(status.failover.as_str()).filter(|mode| *mode != "on")
+        (status.failover() != FailoverState::On).then_some(status.failover.as_str())
     }
 
     /// The member with this id.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, iter, time::Duration};
 
-use mainstay_api::{ReadOnly, SiteStatus};
+use mainstay_api::{self as api, ReadOnly, SiteStatus};
 
 use crate::{
     alarms, connectivity,
@@ -173,20 +173,21 @@ fn role(status: Option<&SiteStatus>, read_only: Option<&ReadOnly>) -> SiteRole {
         let is_closed = read_only == Some(&ReadOnly::DisasterRecovery);
         return if is_closed { SiteRole::Standby } else { SiteRole::Single };
     };
-    let has_taken_over = status.history.iter().any(|event| event.event == "failover");
-    match status.role.as_str() {
-        "primary" if status.permit_ms.is_some() || has_taken_over => SiteRole::Primary,
-        "primary" => SiteRole::Single,
-        "standby" => SiteRole::Standby,
-        "filling" => SiteRole::Filling,
-        "taking_over" => SiteRole::TakingOver,
-        "fenced" => SiteRole::Fenced,
+    let has_taken_over =
+        status.history.iter().any(|event| event.event() == api::SiteEventKind::Failover);
+    match status.role() {
+        api::SiteRole::Primary if status.permit_ms.is_some() || has_taken_over => SiteRole::Primary,
+        api::SiteRole::Primary => SiteRole::Single,
+        api::SiteRole::Standby => SiteRole::Standby,
+        api::SiteRole::Filling => SiteRole::Filling,
+        api::SiteRole::TakingOver => SiteRole::TakingOver,
+        api::SiteRole::Fenced => SiteRole::Fenced,
         _ => SiteRole::Closed,
     }
 }
 
 fn member(
-    known: &mainstay_api::Member,
+    known: &api::Member,
     leader: Option<u64>,
     views: &[&NodeView],
     unanswered: &[Unanswered],
@@ -222,7 +223,7 @@ fn member(
     let mut seen = views.iter().flat_map(|view| &view.cluster.members);
     if seen.any(|seen| seen.id == known.id && seen.healthy) {
         member.state = if asked.is_some() { MemberState::Unreachable } else { MemberState::Up };
-    } else if known.role == "reserved" {
+    } else if known.role() == api::MemberRole::Reserved {
         member.state = MemberState::Reserved;
     } else {
         (member.state, member.silent_ms) = (MemberState::Down, silent_ms(known.id, views));
@@ -253,7 +254,7 @@ fn links(from: u64, views: &[&NodeView]) -> Vec<Link> {
     let Some(view) = views.iter().find(|view| view.cluster.node.id == from) else {
         return Vec::new();
     };
-    let link = |to: &mainstay_api::Member| {
+    let link = |to: &api::Member| {
         let measured = view.peers.iter().find(|peer| peer.id == to.id && to.healthy);
         let usual_ms = view.times.as_ref().and_then(|times| times.round_trip_ms(to.id));
         let round_trip_ms = measured.map(|peer| usual_ms.unwrap_or(peer.round_trip_ms));
@@ -265,7 +266,8 @@ fn links(from: u64, views: &[&NodeView]) -> Vec<Link> {
 /// Finds a site that takes itself for the primary, although the other one is the primary of a later epoch.
 fn mark_replaced(sites: &mut [Site]) {
     let epoch_as_primary = |site: &Site| {
-        let status = site.status.as_ref().filter(|status| status.role == "primary")?;
+        let status =
+            site.status.as_ref().filter(|status| status.role() == api::SiteRole::Primary)?;
         Some((site.pair_id?, status.epoch))
     };
     let primaries: Vec<_> =

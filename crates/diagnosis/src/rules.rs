@@ -25,6 +25,8 @@ mod way_out;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
+use mainstay_api::{FailoverState, SiteStatus};
+
 pub(crate) use self::sites::FAILOVER_SHOWN_MS;
 use crate::{
     condition::{Condition, Diagnosis},
@@ -195,8 +197,8 @@ fn sound(deployment: &Deployment, failed: &[Condition]) -> Condition {
     let primary = with_role(SiteRole::Primary);
     // Both sites know the rule, so the primary can speak for a standby that was not asked.
     let modes = standby.into_iter().chain(primary).filter_map(|site| site.status.as_ref());
-    let manual = modes.map(|status| status.failover.as_str()).next();
-    let manual = manual.filter(|mode| standby.is_some() && *mode != "on");
+    let manual = modes.map(SiteStatus::failover).next();
+    let manual = manual.filter(|mode| standby.is_some() && *mode != FailoverState::On);
     let but = if manual.is_some() { ", but failover is manual" } else { "" };
     let mut condition = match (serving, standby) {
         (Some(primary), Some(standby)) => {
@@ -232,7 +234,7 @@ fn sound(deployment: &Deployment, failed: &[Condition]) -> Condition {
         condition = condition.with_all(facts::remarks(site));
     }
     if let Some(mode) = manual {
-        let advice = if mode == "paused" {
+        let advice = if mode == FailoverState::Paused {
             "The pause ends by itself, or with mainstay dr resume; mainstay dr pair says when."
         } else if deployment.witness.is_some() {
             "For automatic failover, run mainstay dr pair set failover=on."

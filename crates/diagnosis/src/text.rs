@@ -1,6 +1,6 @@
 //! Numbers, lists and durations as they stand in a sentence.
 
-use mainstay_api::Integrity;
+use mainstay_api::{DamageKind, Integrity};
 
 /// The parts whose last verification is shown to people.
 pub const SCRUBBED_PARTS: [&str; 3] = ["memory", "snapshot", "log"];
@@ -47,7 +47,7 @@ pub fn verified(integrity: &Integrity, part: &str, now_ms: u64) -> String {
         _ if integrity.damage.iter().any(|damage| damage.kind == part) => "damaged".to_owned(),
         None => "never".to_owned(),
         // The store has probably grown since the pass at the node's start.
-        Some((at_ms, 0)) if part == "memory" => {
+        Some((at_ms, 0)) if DamageKind::from(part) == DamageKind::Memory => {
             format!("{} ago, when empty", age(now_ms.saturating_sub(at_ms)))
         }
         Some((_at_ms, 0)) => "empty".to_owned(),
@@ -59,7 +59,9 @@ pub fn verified(integrity: &Integrity, part: &str, now_ms: u64) -> String {
 #[must_use]
 pub fn confirmed(integrity: &Integrity) -> String {
     match integrity.confirmed_sequence {
-        _ if integrity.damage.iter().any(|it| it.kind == "diverged") => "diverged".to_owned(),
+        _ if integrity.damage.iter().any(|damage| damage.kind() == DamageKind::Diverged) => {
+            "diverged".to_owned()
+        }
         _ if integrity.disputed_sequence.is_some() => "disputed".to_owned(),
         None => "never".to_owned(),
         Some(sequence) => format!("sequence {sequence}"),

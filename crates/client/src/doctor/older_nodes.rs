@@ -7,7 +7,7 @@ use super::{
     ClusterProbe, EndpointProbe, NodeObservation, clock_offset,
     probing::{NodeResponse, lacks_route, reason},
 };
-use crate::{CallError, Client, Cluster, Member, Response};
+use crate::{CallError, Client, Cluster, ErrorCode, Member, Response};
 
 /// The numbers of elections and of repair events that are requested.
 const ELECTIONS_MAX: u32 = 100;
@@ -44,7 +44,7 @@ fn part<T>(
     result: Result<Response<T>, CallError>,
     failed: &mut Vec<Fact>,
 ) -> Option<T> {
-    let is_absent = |error: &CallError| lacks_route(error) || error.code() == Some("no_archive");
+    let is_absent = |error: &CallError| lacks_route(error) || error.has_code(ErrorCode::NoArchive);
     if let Some(error) = result.as_ref().err().filter(|error| !is_absent(error)) {
         failed.push(FactKind::NotChecked.fact(reason(error)).about(name));
     }

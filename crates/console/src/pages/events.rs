@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use axum::Extension;
-use mainstay_api::{Election, RepairEvent};
+use mainstay_api::{Election, RepairEvent, RepairStep, SiteEventKind};
 use mainstay_client::diagnosis::Severity;
 use mainstay_http::{Context, Examined, Problem, Query};
 use mainstay_service::{Access, RefusalQuery, RefusedRequest};
@@ -115,7 +115,10 @@ pub(super) fn of_cluster(console: &Console, examined: &Examined, limit: usize) -
         status.into_iter().flat_map(|status| &status.history).map(|event| Event {
             at_ms: event.time_ms,
             kind: Kind::Sites,
-            severity: if event.event == "failover" { Severity::Warning } else { Severity::Notice },
+            severity: match event.event() {
+                SiteEventKind::Failover => Severity::Warning,
+                _ => Severity::Notice,
+            },
             title: label(&event.event),
             detail: event.detail.clone(),
         });
@@ -166,15 +169,15 @@ fn election(election: &Election) -> Event {
     }
 }
 
-fn repair(name: &str, RepairEvent { at_ms, step, text, .. }: &RepairEvent) -> Event {
-    let severity = match step.as_str() {
-        "repaired" => Severity::Ok,
-        "found" | "failed" => Severity::Warning,
-        "gave_up" => Severity::Critical,
+fn repair(name: &str, event: &RepairEvent) -> Event {
+    let severity = match event.step() {
+        RepairStep::Repaired => Severity::Ok,
+        RepairStep::Found | RepairStep::Failed => Severity::Warning,
+        RepairStep::GaveUp => Severity::Critical,
         _ => Severity::Notice,
     };
-    let title = format!("Repair of {name}: {}", step.replace('_', " "));
-    Event { at_ms: *at_ms, kind: Kind::Repairs, severity, title, detail: text.clone() }
+    let title = format!("Repair of {name}: {}", event.step.replace('_', " "));
+    Event { at_ms: event.at_ms, kind: Kind::Repairs, severity, title, detail: event.text.clone() }
 }
 
 fn recorded(Entry { at_ms, change, title, detail }: Entry) -> Event {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use mainstay_api::Reliability;
+use mainstay_api::{BreakerState, Reliability};
 use mainstay_client::{
     diagnosis::{Member, MemberState, Severity, Site, SiteRole, text},
     doctor::{Finding, Verdict},
@@ -203,7 +203,10 @@ fn budgets(report: &Reliability) -> Markup {
 
 fn breakers(report: &Reliability) -> Markup {
     let rows = report.breakers.iter().map(|breaker| {
-        let severity = if breaker.state == "closed" { Severity::Ok } else { Severity::Warning };
+        let severity = match breaker.state() {
+            BreakerState::Closed => Severity::Ok,
+            _ => Severity::Warning,
+        };
         [
             html! { (breaker.name) small { (breaker.target) } },
             badge(severity, label(&breaker.state)),

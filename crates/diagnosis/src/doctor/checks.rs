@@ -8,7 +8,7 @@ mod encryption;
 
 use std::collections::BTreeSet;
 
-use mainstay_api::{Election, FormatReport, PeerReport};
+use mainstay_api::{Election, ElectionCause, FormatReport, PeerReport};
 
 use self::{archive::archive, certificates::certificates, encryption::encryption};
 use super::observation::Observation;
@@ -138,8 +138,11 @@ fn clocks(nodes: &[&Observation]) -> Condition {
 
 /// Whether a failure caused this change of leader. The first election of a cluster changes none.
 pub(super) fn is_unplanned(election: &Election) -> bool {
-    let is_first = election.previous.is_none() && election.cause == "no_leader";
-    !is_first && !["operator", "shutdown", "preferred_zone"].contains(&election.cause.as_str())
+    match election.cause() {
+        ElectionCause::NoLeader => election.previous.is_some(),
+        ElectionCause::Operator | ElectionCause::Shutdown | ElectionCause::PreferredZone => false,
+        _ => true,
+    }
 }
 
 /// The unplanned changes of leader in the last 15 minutes.

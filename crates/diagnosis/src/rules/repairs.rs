@@ -1,6 +1,6 @@
 //! The rules about repairs that are in progress or were given up.
 
-use mainstay_api::Fact;
+use mainstay_api::{Fact, RepairPhase};
 
 use crate::{
     condition::Condition,
@@ -18,8 +18,8 @@ const LOST_WRITES_PAGE: &str = "runbook/lost-writes.md";
 pub(super) fn add(site: &Site, conditions: &mut Vec<Condition>) {
     for (id, repairs) in &site.repairs {
         let Some(name) = site.member(*id).map(|member| member.name.as_str()) else { continue };
-        let condition = match repairs.phase.as_str() {
-            "running" => Condition::new(
+        let condition = match repairs.phase() {
+            RepairPhase::Running => Condition::new(
                 State::Repairing,
                 Severity::Notice,
                 format!("{name} is repairing itself"),
@@ -29,7 +29,7 @@ pub(super) fn add(site: &Site, conditions: &mut Vec<Condition>) {
                 "mainstay repairs",
                 PAGE,
             ),
-            "waiting" => {
+            RepairPhase::Waiting => {
                 let headline = format!("{name} waits to repair itself");
                 Condition::new(State::Repairing, Severity::Warning, headline).advise(
                     "If this lasts, remove what it waits for.",
@@ -37,7 +37,7 @@ pub(super) fn add(site: &Site, conditions: &mut Vec<Condition>) {
                     PAGE,
                 )
             }
-            "gave_up" => {
+            RepairPhase::GaveUp => {
                 let headline = format!("{name} has given up repairing itself");
                 Condition::new(State::RepairGivenUp, Severity::Critical, headline).advise(
                     "Its hardware is probably failing: replace the node.",
@@ -45,7 +45,7 @@ pub(super) fn add(site: &Site, conditions: &mut Vec<Condition>) {
                     PAGE,
                 )
             }
-            "lost_writes" => lost_writes(name),
+            RepairPhase::LostWrites => lost_writes(name),
             _ => continue,
         };
         // The member that it replaces has the condition.

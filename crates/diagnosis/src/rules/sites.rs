@@ -3,7 +3,7 @@
 //! One cause raises several alarms, at both sites. Each rule takes the alarms that its cause
 //! explains, and only what is left over is reported by itself.
 
-use mainstay_api::{Fact, ReadOnly, SiteHistoryEvent};
+use mainstay_api::{Fact, FailoverState, ReadOnly, SiteEventKind, SiteHistoryEvent};
 
 use super::way_out::primary_yields;
 use crate::{
@@ -227,9 +227,9 @@ impl<'a> SiteRules<'a> {
             Some(ms) => format!("A failover loses at most the last {} of writes.", duration(ms)),
             None => "What a failover would lose is not known.".to_owned(),
         };
-        let advice = if status.failover == "on" && status.loss_ms_max.is_some() {
+        let advice = if status.failover() == FailoverState::On && status.loss_ms_max.is_some() {
             format!("Wait: {label} takes over by itself when the primary's permit has expired.")
-        } else if status.failover == "paused" {
+        } else if status.failover() == FailoverState::Paused {
             "Automatic failover is paused. Bring the primary back, or run mainstay dr resume."
                 .to_owned()
         } else {
@@ -403,8 +403,14 @@ impl<'a> SiteRules<'a> {
 
 /// The failover that made this site the primary, unless the roles have changed since.
 fn last_failover(site: &Site) -> Option<&SiteHistoryEvent> {
-    let changes = ["failover", "switchover", "switchover_drill", "handed_over", "deposed"];
+    let changes = [
+        SiteEventKind::Failover,
+        SiteEventKind::Switchover,
+        SiteEventKind::SwitchoverDrill,
+        SiteEventKind::HandedOver,
+        SiteEventKind::Deposed,
+    ];
     let history = &site.status.as_ref()?.history;
-    let last = history.iter().rfind(|event| changes.contains(&event.event.as_str()))?;
-    (last.event == "failover").then_some(last)
+    let last = history.iter().rfind(|event| changes.contains(&event.event()))?;
+    (last.event() == SiteEventKind::Failover).then_some(last)
 }

@@ -1,7 +1,7 @@
 //! The rules about what has not failed yet: slow voters, resources that run out, and a preferred
 //! zone that has no effect.
 
-use mainstay_api::{Forecast, ReadOnly, SlowVoter};
+use mainstay_api::{Forecast, ReadOnly, Resource, SlowPart, SlowVoter};
 
 use crate::{
     condition::Condition,
@@ -20,9 +20,9 @@ const OPERATIONS: &str = "guides/operations.md";
 pub(super) fn conditions(site: &Site) -> Vec<Condition> {
     let mut conditions = Vec::new();
     for voter in site.voters().filter(|voter| voter.state != MemberState::Down) {
-        for part in ["disk", "links"] {
+        for part in [SlowPart::Disk, SlowPart::Links] {
             let mut all = site.warnings.values().flat_map(|warnings| &warnings.slow);
-            let found = all.find(|slow| slow.id == voter.id && slow.part == part);
+            let found = all.find(|slow| slow.id == voter.id && slow.part() == part);
             conditions.extend(found.map(|found| slow(site, voter, found)));
         }
     }
@@ -39,7 +39,7 @@ pub(super) fn distant_forecasts(site: &Site) -> impl Iterator<Item = String> {
 
 fn slow(site: &Site, voter: &Member, found: &SlowVoter) -> Condition {
     let (name, SlowVoter { recent_ms, usual_ms, peers_ms, .. }) = (&voter.name, found);
-    let (state, headline, measured, advice) = if found.part == "disk" {
+    let (state, headline, measured, advice) = if found.part() == SlowPart::Disk {
         let advice = "Look for other programs that write to that disk, or replace it.".to_owned();
         (State::SlowDisk, format!("The disk of {name} has become slow"), "syncs", advice)
     } else {
@@ -67,16 +67,17 @@ fn forecasts(site: &Site) -> Vec<Condition> {
         let forecasts = site.warnings.get(&member.id).into_iter().flat_map(|it| &it.forecasts);
         forecasts.map(move |forecast| (member, forecast))
     });
-    let (quotas, others): (Vec<_>, Vec<_>) = all.partition(|(_member, it)| it.resource == "quota");
+    let (quotas, others): (Vec<_>, Vec<_>) =
+        all.partition(|(_member, forecast)| forecast.resource() == Resource::Quota);
     let quota = quotas.into_iter().min_by_key(|(_member, forecast)| forecast.runs_out_in_ms);
     let each = quota.into_iter().chain(others);
     each.filter_map(|(member, forecast)| running_out(site, &member.name, forecast)).collect()
 }
 
 fn running_out(site: &Site, name: &str, forecast: &Forecast) -> Option<Condition> {
-    let (state, subject, resource, effect, otherwise, page) = match forecast.resource.as_str() {
+    let (state, subject, resource, effect, otherwise, page) = match forecast.resource() {
         // What has run out is reported as such.
-        "quota" if site.read_only != Some(ReadOnly::Quota) => (
+        Resource::Quota if site.read_only != Some(ReadOnly::Quota) => (
             State::QuotaRunsOut,
             "",
             "the quota".to_owned(),
@@ -84,7 +85,7 @@ fn running_out(site: &Site, name: &str, forecast: &Forecast) -> Option<Condition
             "raise quota_bytes",
             FULL_DISK,
         ),
-        "disk" if site.read_only != Some(ReadOnly::DiskReserve) => (
+        Resource::Disk if site.read_only != Some(ReadOnly::DiskReserve) => (
             State::DiskRunsOut,
             name,
             format!("the disk space of {name}"),
@@ -92,7 +93,7 @@ fn running_out(site: &Site, name: &str, forecast: &Forecast) -> Option<Condition
             "make room on the disk",
             FULL_DISK,
         ),
-        "memory" => (
+        Resource::Memory => (
             State::MemoryRunsOut,
             name,
             format!("the memory of {name}"),

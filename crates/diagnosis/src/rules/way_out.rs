@@ -3,7 +3,7 @@
 //! Each cause advises its own repair, which may take long or be out of the operator's hands. So while no
 //! site takes writes, the headline first names a command that ends the outage now, whatever caused it.
 
-use mainstay_api::ReadOnly;
+use mainstay_api::{FailoverState, ReadOnly};
 
 use super::sites::is_closed_primary;
 use crate::{
@@ -54,8 +54,8 @@ fn failover(deployment: &Deployment, main: &Condition) -> Option<Advice> {
     let (has_expired, yields) =
         (raises(standby, FactKind::PermitExpired), primary_yields(deployment));
     let loss_ms = status.loss_ms_max.filter(|_bound| has_expired || yields)?;
-    let when = match (status.failover.as_str(), has_expired) {
-        ("on", _) => " That happens by itself within seconds.",
+    let when = match (status.failover(), has_expired) {
+        (FailoverState::On, _) => " That happens by itself within seconds.",
         (_, false) => " That is possible in a few seconds, when the primary's permit has expired.",
         (_, true) => "",
     };
