@@ -5,14 +5,11 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-pub(super) use mainstay_client::diagnosis::text::duration;
+pub(super) use mainstay_client::diagnosis::text::{age, duration, seconds};
 
 /// The time since `at_ms`, in whole seconds at least.
-pub(super) fn age(now_ms: u64, at_ms: u64) -> String {
-    match now_ms.saturating_sub(at_ms) {
-        0..2_000 => "1 s".to_owned(),
-        ms => duration(ms),
-    }
+pub(super) fn since(now_ms: u64, at_ms: u64) -> String {
+    age(now_ms.saturating_sub(at_ms))
 }
 
 /// Milliseconds since 1970 in RFC 3339, to the second.
@@ -107,7 +104,7 @@ mod tests {
 
     #[test]
     fn times_and_sizes_are_shown_in_readable_units() {
-        assert_eq!([9, 5_000].map(|now_ms| age(now_ms, 10)), ["1 s", "4 s"]);
+        assert_eq!([9, 5_000].map(|now_ms| since(now_ms, 10)), ["1 s", "4 s"]);
         let sizes = [1, 1_200, 2 << 20, 12 << 30].map(size);
         assert_eq!(sizes, ["1 byte", "1.2 KiB", "2.0 MiB", "12 GiB"]);
         assert_eq!([0.0, 0.25, 2.26, 37.4, 52_300.0].map(short), ["0", "0.25", "2.3", "37", "52k"]);

@@ -26,6 +26,12 @@ pub fn duration(ms: u64) -> String {
     }
 }
 
+/// A measured time in seconds, with one decimal.
+#[must_use]
+pub fn seconds(ms: f64) -> String {
+    format!("{:.1} s", ms / 1_000.0)
+}
+
 /// A size in MiB or GiB.
 pub(crate) fn size(bytes: u64) -> String {
     match bytes as f64 / f64::from(1 << 20) {
@@ -35,7 +41,8 @@ pub(crate) fn size(bytes: u64) -> String {
 }
 
 /// A duration in whole seconds at least, for the time since an event.
-pub(crate) fn age(ms: u64) -> String {
+#[must_use]
+pub fn age(ms: u64) -> String {
     if ms < 2_000 { "1 s".to_owned() } else { duration(ms) }
 }
 

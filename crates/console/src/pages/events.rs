@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use crate::{
     Console,
-    format::{age, counted, label, legible},
+    format::{counted, label, legible, since},
     journal::{Change, Entry},
     layout::Page,
     widgets::{card, empty, heading, sign, time},
@@ -150,7 +150,7 @@ pub(super) fn list(events: &[Event], now_ms: u64) -> Markup {
                         strong { (legible(event.title.as_bytes(), TEXT_BYTES_MAX)) }
                         small { (legible(event.detail.as_bytes(), TEXT_BYTES_MAX)) }
                     }
-                    div { (age(now_ms, event.at_ms)) " ago" small { (time(event.at_ms)) } }
+                    div { (since(now_ms, event.at_ms)) " ago" small { (time(event.at_ms)) } }
                 }
             }
         }

@@ -99,7 +99,7 @@ pub(super) fn console_of(member: &Member) -> Option<String> {
 fn site(site: &Site, examined: &Examined) -> Markup {
     let rows = site.members.iter().map(|member| {
         let node = examined.observations().map(|it| &it.node).find(|node| node.id == member.id);
-        let silence = member.silent_ms.map(|ms| format!("silent for {}", age(ms, 0)));
+        let silence = member.silent_ms.map(|ms| format!("silent for {}", age(ms)));
         let why = member.trouble.as_ref().or(silence.as_ref()).or(member.error.as_ref());
         [
             html! {

@@ -16,7 +16,7 @@ use super::{events, runbook};
 use crate::{
     Console,
     chart::{Chart, ChartLine},
-    format::{age, counted, number, size},
+    format::{counted, number, since, size},
     frame::{HTML, respond},
     layout::{Base, Page},
     samples::ChartSample,
@@ -130,7 +130,7 @@ fn figures(examined: &Examined, site: &Site, own: u64) -> Markup {
     let election = events::elections(examined).first().filter(|it| Some(it.leader) == site.leader);
     let since = match (leader, election) {
         (None, _) => "no majority can elect one".to_owned(),
-        (_, Some(it)) => format!("for {}, in term {}", age(deployment.now_ms, it.at_ms), it.term),
+        (_, Some(it)) => format!("for {}, in term {}", since(deployment.now_ms, it.at_ms), it.term),
         (_, None) => format!("in term {}", site.term),
     };
     let tolerated = u64::try_from(site.failures_tolerated).map_or("No quorum".to_owned(), number);

@@ -16,7 +16,7 @@ use maud::{Markup, html};
 use super::{backups, members::role_badge};
 use crate::{
     Console,
-    format::{age, duration, label, sentence},
+    format::{age, duration, label, seconds, sentence, since},
     layout::Page,
     widgets::{badge, card, empty, heading, note, or_dash, table, time},
 };
@@ -74,7 +74,7 @@ fn archive(archive: Option<&Archive>, now_ms: u64) -> Markup {
         Some((oldest, newest)) => {
             // The points from before a change of roles can be restored, too.
             let oldest = status.earlier.first().map_or(oldest, |range| &range.oldest);
-            format!("Restorable window: {}", age(newest.time_ms, oldest.time_ms))
+            format!("Restorable window: {}", since(newest.time_ms, oldest.time_ms))
         }
         None => "Nothing can be restored yet".to_owned(),
     };
@@ -82,7 +82,7 @@ fn archive(archive: Option<&Archive>, now_ms: u64) -> Markup {
         html! { div {
             strong { (name) @if let Some(revision) = point.revision { ", revision " (revision) } }
             small { (time(point.time_ms)) }
-            small { (age(now_ms, point.time_ms)) " ago" }
+            small { (since(now_ms, point.time_ms)) " ago" }
         } }
     };
     let content = html! { div.body {
@@ -93,13 +93,13 @@ fn archive(archive: Option<&Archive>, now_ms: u64) -> Markup {
         }
         dl.facts {
             div { dt { "Lag of the archive" } dd {
-                (or_dash(status.archives.then(|| format!("{:.1} s", status.lag_ms / 1_000.0))))
+                (or_dash(status.archives.then(|| seconds(status.lag_ms))))
             } }
             div { dt { "Newest base" } dd {
-                (or_dash(status.newest_base.as_ref().map(|it| age(now_ms, it.time_ms) + " ago")))
+                (or_dash(status.newest_base.as_ref().map(|it| since(now_ms, it.time_ms) + " ago")))
             } }
             div { dt { "Objects checked" } dd {
-                (or_dash(status.audit_age_ms.map(|ms| age(ms, 0) + " ago")))
+                (or_dash(status.audit_age_ms.map(|ms| age(ms) + " ago")))
             } }
             div { dt { "Contents" } dd { a href="backups" { "Bases and lost writes" } } }
             div { dt { "Runbook" } dd { a href="restored-cluster.md" { "Restore the cluster" } } }

@@ -4,6 +4,7 @@ use crate::{
     condition::Condition,
     deployment::{Member, Site},
     state::{Severity, State},
+    text::seconds,
 };
 
 const TUNING: &str = "runbook/tuning.md";
@@ -16,10 +17,6 @@ pub(super) fn conditions(site: &Site) -> Vec<Condition> {
         .flat_map(|(at, one)| members().skip(at + 1).map(move |other| (one, other)));
     let links = pairs.filter_map(|(one, other)| link(site, one, other));
     links.chain(members().filter_map(|member| disk(site, member))).collect()
-}
-
-fn seconds(ms: f64) -> String {
-    format!("{:.1} s", ms / 1_000.0)
 }
 
 /// The faster direction counts: a busy node prolongs only its own measurements.

@@ -78,7 +78,7 @@ fn site(site: &Site, last: &[Member], own: u64) -> Markup {
                 (role_badge(site))
                 span.quiet {
                     @if site.responded() { "revision " (site.revision) }
-                    @else if let Some(ms) = site.report_age_ms { "last report " (age(ms, 0)) " ago" }
+                    @else if let Some(ms) = site.report_age_ms { "last report " (age(ms)) " ago" }
                 }
             }
             @if members.is_empty() {
@@ -107,7 +107,7 @@ fn node(site: &Site, member: &Member, own: u64) -> Markup {
     }
     let role = label(member.role.as_str());
     let (state, detail) = match (member.state, member.silent_ms, member.lag) {
-        (MemberState::Down, Some(ms), _) => ("Down".to_owned(), format!("for {}", age(ms, 0))),
+        (MemberState::Down, Some(ms), _) => ("Down".to_owned(), format!("for {}", age(ms))),
         (MemberState::Up, ..) if member.replaces.is_some() => (role, "replacement".to_owned()),
         (MemberState::Up, ..) if site.leader.is_none() => ("Up".to_owned(), "no leader".to_owned()),
         (MemberState::Up, ..) if member.role == MemberRole::Leader => {
@@ -261,7 +261,7 @@ fn archive_line(site: &Site) -> (Flow, String) {
         _ if site.responded() && site.leader.is_none() => (Flow::None, String::new()),
         SiteRole::Single | SiteRole::Primary => (Flow::FromSite, "writes".to_owned()),
         SiteRole::Standby | SiteRole::Filling | SiteRole::TakingOver => {
-            let lag = |ms| format!("lag {}", age(ms, 0));
+            let lag = |ms| format!("lag {}", age(ms));
             (Flow::ToSite, lag_ms.map_or("follows".to_owned(), lag))
         }
         _ => (Flow::None, String::new()),
