@@ -71,7 +71,7 @@ fn is_member(view: &NodeView) -> bool {
 }
 
 fn read_only(view: &NodeView) -> Option<ReadOnly> {
-    view.cluster.node.read_only.as_deref().map(ReadOnly::of)
+    view.cluster.node.read_only()
 }
 
 /// Whether the node knows a leader with a quorum.
