@@ -143,7 +143,7 @@ fn is_page(address: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
-    use proptest::{prelude::*, test_runner::RngSeed};
+    use proptest::prelude::*;
 
     use super::*;
 
@@ -166,7 +166,6 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
 
         #[test]
         fn any_password_arrives_as_it_was_typed(password: Vec<u8>) {
