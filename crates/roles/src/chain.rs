@@ -34,13 +34,14 @@ pub enum ChainEndKind {
     Drill,
 }
 
-/// The chain that follows the `end` of `chain`.
+/// The archive chain that the successor named in `end`, the END marker of `chain`, writes next.
 #[must_use]
 pub fn chain_after(chain: Chain, end: &ChainEnd) -> Chain {
     Chain { id: chain_id(end.successor, end.successor_epoch), epoch: end.successor_epoch, ..chain }
 }
 
-/// The id of the chain that a cluster begins by taking over in `epoch`.
+/// The id of the archive chain that a cluster begins by taking over in `epoch`. It is a hash, so that
+/// every site can derive it, and never 0, which stands for a cluster's own first chain.
 #[must_use]
 pub fn chain_id(cluster_id: u64, epoch: u64) -> u64 {
     xxhash_rust::xxh3::xxh3_64_with_seed(&cluster_id.to_le_bytes(), epoch).max(1)

@@ -3,7 +3,8 @@
 use mainstay_kv::{ArchiveAck, Chain, FailoverMode, Pair};
 
 use crate::{
-    ChainEnd, Obstacle, Phase, Read, Readings, Segments, SiteReport, Step, Tail, WitnessState,
+    ChainEnd, EndPut, Obstacle, Phase, Read, Readings, Segments, SiteReport, Step, Tail,
+    WitnessState,
 };
 
 /// What a decision depends on.
@@ -67,6 +68,7 @@ pub struct Rules {
 }
 
 impl From<&Pair> for Rules {
+    /// Copies from the stored rules of a pair of sites those on which changes of role depend.
     fn from(pair: &Pair) -> Self {
         Self {
             has_witness: pair.rules.witness.is_some(),
@@ -80,110 +82,89 @@ impl From<&Pair> for Rules {
     }
 }
 
-/// Whether the END of a switchover may have been sent. Only the node that has made the site's last
-/// change sends it, so that node can know that none was.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
-pub enum EndPut {
-    /// Another node has made the last change, or this one before its restart.
-    #[default]
-    Inherited,
-    /// None has reached the store.
-    NotSent,
-    /// None will be sent: the store has refused it, or this node has proposed to open the site again.
-    GivenUp,
-    /// One may exist, or may still appear.
-    InDoubt,
-}
-
-impl EndPut {
-    /// What holds from the moment in which this node proposes to enter the phase `to`, because that may
-    /// take effect late.
-    #[must_use]
-    pub const fn proposing(self, to: Phase) -> Self {
-        if matches!((self, to), (Self::NotSent, Phase::Primary)) { Self::GivenUp } else { self }
-    }
-
-    /// What holds when this node has stored a change in the phase `from`.
-    #[must_use]
-    pub const fn after_change(from: Phase) -> Self {
-        if matches!(from, Phase::Draining(_)) { Self::NotSent } else { Self::InDoubt }
-    }
-}
-
 impl SiteFacts {
-    /// The present state of the witness.
-    pub(crate) fn witness(&self) -> Result<&WitnessState, Step> {
+    /// The current state of the witness. `Err` is the step that reads it, or a wait if the read has
+    /// failed or the rules name no witness.
+    pub(crate) fn require_witness(&self) -> Result<&WitnessState, Step> {
         if !self.rules.has_witness {
             return Err(Obstacle::NoWitness.into());
         }
         self.read.witness.require(Read::Witness(self.chain.home))
     }
 
-    /// Its last response; `None` without a witness, or if the last call has failed.
+    /// The witness's last response to this node; `None` if there is no witness, or if the last call
+    /// to it has failed. `Err` is the step that fetches that response.
     pub(crate) fn last_witness(&self) -> Result<Option<&WitnessState>, Step> {
         if self.rules.has_witness { self.read.witness.attempt(Read::LastWitness) } else { Ok(None) }
     }
 
-    /// The report of another cluster that has become the primary after this chain, for good.
-    pub(crate) fn other_successor<'a>(&self, state: &'a WitnessState) -> Option<&'a SiteReport> {
-        state.successor_of(self.chain.epoch).filter(|last| last.cluster_id != self.cluster_id)
+    /// The report of another cluster that, according to the witness, has irrevocably become the
+    /// primary in a later epoch than this site's.
+    pub(crate) fn other_successor<'a>(&self, witness: &'a WitnessState) -> Option<&'a SiteReport> {
+        witness.successor_of(self.chain.epoch).filter(|report| report.cluster_id != self.cluster_id)
     }
 
-    pub(crate) fn tail(&self) -> Result<&Tail, Step> {
+    /// The newest segment of the site's archive chain. `Err` is the step that searches the archive
+    /// for it, or a wait if that search has failed.
+    pub(crate) fn require_tail(&self) -> Result<&Tail, Step> {
         self.read.tail.require(Read::Tail(self.chain))
     }
 
+    /// Whether the END marker `end` names this site as the next primary.
     pub(crate) const fn is_successor(&self, end: &ChainEnd) -> bool {
         end.successor == self.cluster_id
     }
 
     /// The longest time span of acknowledged writes that a failover to this standby would lose, in
-    /// milliseconds, once it has applied the segment that the primary has reported.
+    /// milliseconds, judged by the primary's last report at the witness. The bound holds once the
+    /// standby has applied the segment that this report names.
     ///
     /// # Errors
     /// Why no bound is known.
-    pub fn loss_ms_max(&self, state: &WitnessState) -> Result<u64, Obstacle> {
+    pub fn loss_ms_max(&self, witness: &WitnessState) -> Result<u64, Obstacle> {
         if self.rules.has_left {
             return Err(Obstacle::Left);
         }
-        let last = state.current_report(self.rules.witness_version).ok_or(Obstacle::Unreported)?;
-        if last.epoch < self.chain.epoch
-            || last.epoch == self.chain.epoch && last.replaces.is_some()
-        {
-            // The primary has not reported since it opened, so it has not disregarded the lag.
+        let report =
+            witness.current_report(self.rules.witness_version).ok_or(Obstacle::Unreported)?;
+        let is_from_before_opening = report.epoch < self.chain.epoch
+            || (report.epoch == self.chain.epoch && report.replaces.is_some());
+        if is_from_before_opening {
+            // A primary must report before it lets the archive lag without bound, and this one has
+            // not reported since it opened. So the bound of its rules still holds.
             return match self.rules.ack {
-                ArchiveAck::After if self.rules.gate_version == last.rules_version => Ok(0),
+                ArchiveAck::After if self.rules.gate_version == report.rules_version => Ok(0),
                 _ if self.is_chain_empty => Ok(self.lag_ms_max),
                 _ => Err(Obstacle::Unreported),
             };
         }
-        let is_proven = last.has_read(self.cluster_id, Some(self.store)) && !self.doubts_store;
-        match last.loss_ms_max {
-            None => Err(Obstacle::Ineligible(last.revision)),
-            Some(bound) if is_proven => Ok(bound),
-            Some(_bound) if last.proof.is_none() => Err(Obstacle::NotYetProven(last.revision)),
-            Some(_bound) => Err(Obstacle::Unproven(last.revision)),
+        let bound = report.loss_ms_max.ok_or(Obstacle::Ineligible(report.revision))?;
+        // The bound means something only if both sites have shown that they use the same archive.
+        if report.has_read(self.cluster_id, Some(self.store)) && !self.doubts_store {
+            Ok(bound)
+        } else if report.proof.is_none() {
+            Err(Obstacle::NotYetProven(report.revision))
+        } else {
+            Err(Obstacle::Unproven(report.revision))
         }
     }
 
-    /// The same, if the permit is free for this standby.
-    pub(crate) fn check_failover(&self, state: &WitnessState) -> Result<u64, Obstacle> {
-        match &state.primary {
-            Some(last) if last.epoch > self.chain.epoch => {
-                Err(Obstacle::OtherHolder(last.cluster_id))
-            }
-            Some(last) if state.permit.is_some() => {
-                Err(Obstacle::PrimaryAlive(last.endpoint.clone()))
-            }
-            // The primary has kept the lag bounded for this END, which has now appeared.
-            _ if matches!(self.read.segments.known(), Some(Segments::Ended(_)))
-                && state
-                    .pending_end(self.chain.epoch, 0)
-                    .is_some_and(|end| end.number == self.next_segment) =>
-            {
-                Ok(self.lag_ms_max)
-            }
-            _ => self.loss_ms_max(state),
+    /// Checks that this standby may fail over: no other site claims a later epoch, the primary's
+    /// permit has expired, and the loss of writes is bounded. Returns that bound in milliseconds.
+    pub(crate) fn check_failover(&self, witness: &WitnessState) -> Result<u64, Obstacle> {
+        if let Some(claim) = witness.claim_after(self.chain.epoch) {
+            return Err(Obstacle::OtherHolder(claim.cluster_id));
         }
+        if let (Some(primary), Some(_permit)) = (&witness.primary, witness.permit) {
+            return Err(Obstacle::PrimaryAlive(primary.endpoint.clone()));
+        }
+        // The END marker of an abandoned failover can appear late. The primary keeps the lag of the
+        // archive bounded for as long as it expects one.
+        let has_found_end = matches!(self.read.segments.known(), Some(Segments::Ended(_)));
+        let expected_end = witness.pending_end(self.chain.epoch, 0);
+        if has_found_end && expected_end.is_some_and(|end| end.number == self.next_segment) {
+            return Ok(self.lag_ms_max);
+        }
+        self.loss_ms_max(witness)
     }
 }

@@ -16,7 +16,7 @@ pub enum LeaseStep {
     Yield,
     /// Stops counting on it, because this cluster claims a later epoch.
     Stop(u64),
-    /// The same, and the site's epoch has ended, because that claim is final.
+    /// Stops counting on it and closes the site, because this cluster's claim of a later epoch is final.
     Close(u64),
     /// The leader restores this report and releases the permit, which a failover had taken.
     GiveBack(Box<SiteReport>),
@@ -24,33 +24,34 @@ pub enum LeaseStep {
     Idle,
 }
 
-/// The step that follows from the `state` of the witness.
+/// Decides what a node does about the permit, the primary's lease at the witness, after it has read
+/// the state of the `witness`.
 #[must_use]
-pub fn lease_step(facts: &SiteFacts, state: &WitnessState) -> LeaseStep {
-    let (own, epoch) = (facts.cluster_id, facts.chain.epoch);
-    match (facts.phase, &state.primary) {
-        (Phase::Primary | Phase::Draining(_), Some(last)) if last.epoch > epoch => {
-            let is_final = state.successor_of(epoch).is_some();
-            if is_final {
-                LeaseStep::Close(last.cluster_id)
-            } else {
-                LeaseStep::Stop(last.cluster_id)
-            }
-        }
-        (Phase::HandingOver(_), Some(last)) if state.successor_of(epoch).is_some() => {
-            LeaseStep::Close(last.cluster_id)
-        }
-        // A site that drains keeps the permit, so that no failover loses its last entries.
-        (Phase::Primary | Phase::Draining(_), _) if !facts.has_ended => {
-            if state.report_of(own, epoch).is_some_and(|last| last.yields) {
-                return LeaseStep::Yield;
-            }
-            state.permit_of(own, epoch).map_or(LeaseStep::Take, LeaseStep::Renew)
-        }
-        (Phase::Standby | Phase::Filling { is_forced: false }, _) => {
-            let before = state.report_of(own, epoch + 1).and_then(|taken| taken.replaces.clone());
-            before.map_or(LeaseStep::Idle, LeaseStep::GiveBack)
-        }
-        _ => LeaseStep::Idle,
+pub fn lease_step(facts: &SiteFacts, witness: &WitnessState) -> LeaseStep {
+    let epoch = facts.chain.epoch;
+    // A site that drains keeps the permit, so that no failover loses its last entries.
+    let wants_permit = matches!(facts.phase, Phase::Primary | Phase::Draining(_));
+    if (wants_permit || matches!(facts.phase, Phase::HandingOver(_)))
+        && let Some(successor) = witness.successor_of(epoch)
+    {
+        return LeaseStep::Close(successor.cluster_id);
     }
+    if wants_permit && let Some(claim) = witness.claim_after(epoch) {
+        return LeaseStep::Stop(claim.cluster_id);
+    }
+    if wants_permit && !facts.has_ended {
+        if witness.report_of(facts.cluster_id, epoch).is_some_and(|own| own.yields) {
+            return LeaseStep::Yield;
+        }
+        let held = witness.permit_of(facts.cluster_id, epoch);
+        return held.map_or(LeaseStep::Take, LeaseStep::Renew);
+    }
+    // A standby that still claims the next epoch has abandoned a failover.
+    if matches!(facts.phase, Phase::Standby | Phase::FILLING)
+        && let Some(own_claim) = witness.report_of(facts.cluster_id, epoch + 1)
+        && let Some(replaced) = &own_claim.replaces
+    {
+        return LeaseStep::GiveBack(replaced.clone());
+    }
+    LeaseStep::Idle
 }

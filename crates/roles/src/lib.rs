@@ -5,6 +5,12 @@
 //! fact that takes a call is asked for with [`Step::Read`]; the caller adds it, also if the call has
 //! failed, and asks again. `docs/concepts/sites.md` draws the phases.
 //!
+//! Inside the crate, a function that needs such a fact returns `Result<T, Step>`. `Err` interrupts the
+//! decision: it holds the [`Step::Read`] that gets the fact, or a [`Step::Wait`] with the obstacle.
+//!
+//! A *chain* is the archive of one epoch, in numbered *segments*; its last segment, the *END marker*,
+//! names the next primary. The *permit* is the primary's lease at the *witness*, a third cluster.
+//!
 //! Any fact may be outdated when its step is performed, and any step may take effect late. So each
 //! step has a condition: a change names the state that it was derived from, a claim the version of
 //! the report at the witness, and END the number of a segment that must still be free.
@@ -12,6 +18,7 @@
 //! ```text
 //! phase        the states
 //! facts        what a site knows; `readings` are the facts that take a call
+//! end_put      whether the END marker of a switchover may have been sent
 //! step         what it can do; `transitions` makes the common steps
 //! obstacle     why it waits, or refuses an order
 //! primary      the steps of a primary, up to the end of a switchover
@@ -26,6 +33,7 @@
 //! `tests/model` runs these functions in every order of events.
 
 mod chain;
+mod end_put;
 mod facts;
 mod lease;
 mod obstacle;
@@ -40,7 +48,8 @@ mod transitions;
 mod witness;
 
 pub use chain::{ChainEnd, ChainEndKind, REPLACEMENT_EPOCHS, chain_after, chain_id};
-pub use facts::{EndPut, Rules, SiteFacts};
+pub use end_put::{EndPut, EndPutMemory};
+pub use facts::{Rules, SiteFacts};
 pub use lease::{LeaseStep, lease_step};
 pub use obstacle::Obstacle;
 pub use orders::{Order, Outcome, check_order, checked_loss_ms, outcome};
@@ -52,7 +61,8 @@ pub use witness::{
     SharedBucketProof, SiteReport, WitnessState,
 };
 
-/// The next step of the leader of a site, or of any node of a fenced cluster.
+/// Decides the next step of a site's leader, or of any node of a fenced cluster, by the site's phase.
+/// A decision that is interrupted by a missing fact or an obstacle yields a read or a wait.
 #[must_use]
 pub fn next_step(facts: &SiteFacts) -> Step {
     let (Ok(step) | Err(step)) = match facts.phase {

@@ -6,7 +6,7 @@ pub enum Obstacle {
     /// A call to the witness has failed.
     #[error("{0}; bring it back, or if the primary is lost, run mainstay dr failover --force")]
     Witness(String),
-    /// The same, before the witness counts as lost.
+    /// A call to the witness has failed, and the witness does not count as lost yet.
     #[error("{0}; repeat this in a few seconds, when it counts as lost")]
     WitnessSilent(String),
     /// A call to the archive has failed.
@@ -25,12 +25,12 @@ pub enum Obstacle {
     /// A switchover at the standby; with the primary's URL.
     #[error(
         "this site is the standby; send the command to the primary{}, or run mainstay dr failover if \
-         that is lost", at(.0)
+         that is lost", endpoint_hint(.0)
     )]
     IsStandby(String),
     /// A failover at the primary; with the standby's URL.
     #[error(
-        "this site is the primary; run mainstay dr switchover, or send the command to the standby{}", at(.0)
+        "this site is the primary; run mainstay dr switchover, or send the command to the standby{}", endpoint_hint(.0)
     )]
     IsPrimary(String),
     /// A failback at the first primary.
@@ -60,13 +60,13 @@ pub enum Obstacle {
          with that pair needs another --site. See docs/runbook/fenced-site.md"
     )]
     Fenced(u64),
-    /// Whether another cluster does could not be read.
+    /// It could not be checked whether another cluster holds the name of this site.
     #[error("a new cluster takes no writes until it knows that its site's name is free: {0}")]
     Unchecked(String),
     /// The permit has not expired; with the primary's URL.
     #[error(
         "the primary holds the permit, so it was alive seconds ago; run mainstay dr switchover \
-         there{}, or repeat this when the permit has expired", at(.0)
+         there{}, or repeat this when the permit has expired", endpoint_hint(.0)
     )]
     PrimaryAlive(String),
     /// A third cluster is taking over.
@@ -170,13 +170,14 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
-    /// Its text without the advice.
+    /// The message of this obstacle without the advice, which follows the first semicolon.
     #[must_use]
     pub fn cause(&self) -> String {
         self.to_string().split(';').next().unwrap_or_default().to_owned()
     }
 }
 
-fn at(endpoint: &str) -> String {
+/// The option that sends a command to `endpoint`, as a hint in a message; empty if that is unknown.
+fn endpoint_hint(endpoint: &str) -> String {
     if endpoint.is_empty() { String::new() } else { format!(" (--endpoints {endpoint})") }
 }

@@ -4,8 +4,8 @@
 use mainstay_kv::{DRAINING_FORMAT, Successor, Takeover};
 
 use crate::{
-    Change, Event, Obstacle, Phase, Read, ReportedSegment, SiteFacts, SiteReport, Step,
-    WitnessState, replacement, standby, step::Next,
+    Change, Event, Obstacle, Phase, Read, ReportedSegment, SiteFacts, Step, WitnessState,
+    replacement, standby, step::Next,
 };
 
 /// An order.
@@ -23,43 +23,46 @@ pub enum Order {
     ForcedFailover,
     /// Takes an order back that has not taken effect.
     Cancel,
-    /// Also a switchover whose END may exist.
+    /// As `Cancel`, and also takes back a switchover whose END marker may exist.
     ForcedCancel,
 }
 
-/// The [`Step::Change`] that stores `order`, the [`Step::Wait`] that refuses it, or a read.
+/// Checks an operator's `order`. Returns the [`Step::Change`] that stores it, the [`Step::Wait`] that
+/// rejects it, or a [`Step::Read`] for a fact that is needed first.
 #[must_use]
 pub fn check_order(order: Order, facts: &SiteFacts) -> Step {
-    let (Ok(step) | Err(step)) = check(order, facts);
+    let (Ok(step) | Err(step)) = check_in_phase(order, facts);
     step
 }
 
-fn check(order: Order, facts: &SiteFacts) -> Next {
-    let endpoint_of = |site: fn(&WitnessState) -> &Option<SiteReport>| -> Result<String, Step> {
-        let report = facts.last_witness()?.and_then(|state| site(state).as_ref());
-        Ok(report.map(|report| report.endpoint.clone()).unwrap_or_default())
-    };
-    let refusal = match (facts.phase, order) {
-        (_, Order::Cancel | Order::ForcedCancel) => return cancel(facts, order),
-        (Phase::Fenced, _) => return replace(facts, order),
-        (Phase::Joining, _) if facts.has_own_data => return replace(facts, order),
-        (Phase::Joining | Phase::Filling { is_forced: false }, _) => Obstacle::NotFilled,
+/// Passes an operator's `order` to the check for its kind, or rejects it if it does not fit the site's
+/// phase. An order that was sent to the wrong site is rejected with the URL of the other one.
+fn check_in_phase(order: Order, facts: &SiteFacts) -> Next {
+    match (facts.phase, order) {
+        (_, Order::Cancel | Order::ForcedCancel) => cancel(facts, order),
+        (Phase::Fenced, _) => replace(facts, order),
+        (Phase::Joining, _) if facts.has_own_data => replace(facts, order),
+        (Phase::Joining | Phase::FILLING, _) => Err(Obstacle::NotFilled.into()),
         (Phase::Primary, Order::Failover | Order::ForcedFailover) => {
-            Obstacle::IsPrimary(endpoint_of(|state| &state.standby)?)
+            let standby = facts.last_witness()?.and_then(|witness| witness.standby.clone());
+            Err(Obstacle::IsPrimary(standby.unwrap_or_default().endpoint).into())
         }
-        (Phase::Primary, _) => return switch_over(facts, order),
+        (Phase::Primary, _) => switch_over(facts, order),
+        (Phase::Standby, Order::Failover | Order::ForcedFailover) => fail_over(facts, order),
         // A forced failover may replace one that waits for the witness.
-        (Phase::Standby, Order::Failover)
-        | (Phase::Standby | Phase::TakingOver(_), Order::ForcedFailover) => {
-            return fail_over(facts, order);
+        (Phase::TakingOver(_), Order::ForcedFailover) => fail_over(facts, order),
+        (Phase::Standby, _) => {
+            let primary = facts.last_witness()?.and_then(|witness| witness.primary.clone());
+            Err(Obstacle::IsStandby(primary.unwrap_or_default().endpoint).into())
         }
-        (Phase::Standby, _) => Obstacle::IsStandby(endpoint_of(|state| &state.primary)?),
-        _ => Obstacle::Busy,
-    };
-    Err(refusal.into())
+        _ => Err(Obstacle::Busy.into()),
+    }
 }
 
+/// Checks an order for a planned switchover at the primary, and returns the change that begins it.
+/// The witness and the archive must work, and the standby must have caught up.
 pub(crate) fn switch_over(facts: &SiteFacts, order: Order) -> Next {
+    assert_eq!(facts.phase, Phase::Primary, "only the primary begins a switchover");
     let epoch = facts.chain.epoch;
     if order == Order::Failback && facts.chain.home == facts.cluster_id {
         return Err(Obstacle::IsHome.into());
@@ -67,57 +70,61 @@ pub(crate) fn switch_over(facts: &SiteFacts, order: Order) -> Next {
     if facts.rules.has_left {
         return Err(Obstacle::NoWitness.into());
     }
-    let state = facts.witness()?;
+    let witness = facts.require_witness()?;
+    // The archive must be readable and writable, or the switchover would stall with the site closed.
     facts.read.tail.require(Read::LastTail)?;
     facts.read.store_write.require(Read::StoreWrite)?;
-    let is_current = *facts.read.standby_report.require(Read::StandbyReport)?;
-    let refusal = match (&state.primary, state.standby_in(epoch), state.shares_store()) {
-        (Some(last), ..) if last.epoch > epoch => Obstacle::OtherHolder(last.cluster_id),
-        (Some(last), _, Some(false)) => Obstacle::Unproven(last.revision),
-        // Without the permit, this site would take over again as soon as it is the standby.
-        (_, Some(standby), Some(true))
-            if is_current && state.permit_of(facts.cluster_id, epoch).is_some() =>
-        {
-            let to = Successor { cluster_id: standby.cluster_id, is_drill: order == Order::Drill };
-            let can_drain = facts.format >= DRAINING_FORMAT;
-            let phase = if can_drain { Phase::Draining(to) } else { Phase::HandingOver(to) };
-            return Ok(facts.enter(phase, None));
-        }
-        _ => Obstacle::StandbyLags,
-    };
-    Err(refusal.into())
+    let has_caught_up = *facts.read.standby_report.require(Read::StandbyReport)?;
+    if let Some(claim) = witness.claim_after(epoch) {
+        return Err(Obstacle::OtherHolder(claim.cluster_id).into());
+    }
+    if let (Some(primary), Some(false)) = (&witness.primary, witness.shares_store()) {
+        return Err(Obstacle::Unproven(primary.revision).into());
+    }
+    let standby = witness.switchover_target(facts.cluster_id, epoch);
+    let standby = standby.filter(|_| has_caught_up).ok_or(Obstacle::StandbyLags)?;
+    let to = Successor { cluster_id: standby.cluster_id, is_drill: order == Order::Drill };
+    let can_drain = facts.format >= DRAINING_FORMAT;
+    Ok(facts.enter(if can_drain { Phase::Draining(to) } else { Phase::HandingOver(to) }, None))
 }
 
+/// Checks an order for a failover at the standby, and returns the change that begins it. A forced
+/// order counts as forced only if a safety check fails that it has to override.
 fn fail_over(facts: &SiteFacts, order: Order) -> Next {
     let takeover = match checked_loss_ms(facts) {
         Ok(_bound) => Takeover::Requested,
-        // This site would close again as soon as it had opened.
-        Err(step @ Step::Wait(Obstacle::Replaced { .. })) => return Err(step),
+        // Force does not help here: this site would close again as soon as it had opened.
+        Err(wait @ Step::Wait(Obstacle::Replaced { .. })) => return Err(wait),
         Err(Step::Wait(_overridden)) if order == Order::ForcedFailover => Takeover::Forced,
-        Err(step) => return Err(step),
+        Err(read_or_wait) => return Err(read_or_wait),
     };
     facts.read.store_write.require(Read::StoreWrite)?;
     Ok(facts.enter(Phase::TakingOver(takeover), Some(Event::Ordered)))
 }
 
-/// The longest time span of acknowledged writes that an ordered failover loses, in milliseconds.
+/// Runs the safety checks of a failover that an operator has ordered. Returns the longest time span of
+/// acknowledged writes that it can lose, in milliseconds.
 ///
 /// # Errors
-/// A read, or the obstacle that only force overrides.
+/// The read of a fact that is needed first, or a wait with the check that has failed.
 pub fn checked_loss_ms(facts: &SiteFacts) -> Result<u64, Step> {
-    let state = facts.witness()?;
-    if let Some(last) = facts.other_successor(state) {
-        return Err(Obstacle::Replaced { by: last.cluster_id, home: facts.chain.home }.into());
+    let witness = facts.require_witness()?;
+    if let Some(successor) = facts.other_successor(witness) {
+        return Err(Obstacle::Replaced { by: successor.cluster_id, home: facts.chain.home }.into());
     }
-    let bound = facts.check_failover(state)?;
+    let bound = facts.check_failover(witness)?;
     if *facts.read.reported_segment.require(Read::ReportedSegment)? == ReportedSegment::Missing {
-        return Err(Obstacle::Unproven(state.primary.as_ref().map_or(0, |it| it.revision)).into());
+        let revision = witness.primary.as_ref().map_or(0, |primary| primary.revision);
+        return Err(Obstacle::Unproven(revision).into());
     }
     Ok(bound)
 }
 
+/// Checks an order at a new cluster that takes no writes yet. The only valid one is a forced failover
+/// at a cluster whose site name is in use in an existing pair: it then replaces that pair's primary.
 fn replace(facts: &SiteFacts, order: Order) -> Next {
     let Some(home) = replacement::name_holder(facts)? else {
+        // There is no primary to replace.
         let is_admitted_soon = facts.phase == Phase::Fenced;
         return Err(if is_admitted_soon { Obstacle::Busy } else { Obstacle::HasOwnData }.into());
     };
@@ -129,30 +136,35 @@ fn replace(facts: &SiteFacts, order: Order) -> Next {
     Ok(Step::Change(Change { phase: Phase::Replacing, chain, event: Some(Event::Ordered) }))
 }
 
+/// Checks an order to cancel the switchover or the ordered failover that is under way, and returns the
+/// change that takes it back. It is too late once the old primary is irrevocably closed.
 fn cancel(facts: &SiteFacts, order: Order) -> Next {
-    let is_final = match facts.phase {
+    let is_too_late = match facts.phase {
         Phase::Draining(_) | Phase::HandingOver(_) if facts.has_ended => true,
         Phase::Draining(_) | Phase::Filling { is_forced: true } => false,
         Phase::HandingOver(_) => {
             let tail = facts.read.tail.attempt(Read::Tail(facts.chain))?;
-            let last = facts.last_witness()?.and_then(|state| state.primary.as_ref());
-            let is_final = tail.is_some_and(|tail| tail.end.is_some())
-                || last.is_some_and(|last| last.epoch > facts.chain.epoch)
-                || facts.format < DRAINING_FORMAT;
-            if !is_final && order != Order::ForcedCancel {
+            let witness = facts.last_witness()?;
+            let has_end = tail.is_some_and(|tail| tail.end.is_some());
+            let has_successor =
+                witness.is_some_and(|witness| witness.claim_after(facts.chain.epoch).is_some());
+            let can_reopen = facts.format >= DRAINING_FORMAT;
+            let is_too_late = has_end || has_successor || !can_reopen;
+            // An END marker that is not there yet may be on its way, so only force reopens the site.
+            if !is_too_late && order != Order::ForcedCancel {
                 return Err(Obstacle::EndInDoubt.into());
             }
-            is_final
+            is_too_late
         }
         Phase::TakingOver(Takeover::Requested | Takeover::Forced) => standby::has_own_end(facts)?,
-        Phase::Replacing => match replacement::is_final(facts, facts.chain) {
-            // An order that is stuck because the archive is away must be cancelled all the same.
+        Phase::Replacing => match replacement::has_closed_primary(facts, facts.chain) {
+            // An order that is stuck because the archive is down must still be cancellable.
             Err(Step::Wait(_unknown)) => false,
             known => known?,
         },
         _ => return Err(Obstacle::NoOrder.into()),
     };
-    if is_final { Err(Obstacle::Final.into()) } else { Ok(facts.abandon(Obstacle::Cancelled)) }
+    if is_too_late { Err(Obstacle::Final.into()) } else { Ok(facts.abandon(Obstacle::Cancelled)) }
 }
 
 /// What has become of a stored order.
@@ -168,36 +180,41 @@ pub enum Outcome {
     Superseded,
 }
 
-/// What has become of an order that was `stored` at this site, whose `facts` are newer than that.
-/// `has_failed_over` says whether the newest primary has opened by a failover, and `state` is the last response of the witness.
+/// What has become of an operator's order, which was `stored` at this site as a change of its phase.
+/// `facts` describe the site some time after that change. `has_failed_over` says whether a failover
+/// has happened since, and `witness` is the last response of the witness.
 #[must_use]
 pub fn outcome(
     stored: &Change,
     facts: &SiteFacts,
     has_failed_over: bool,
-    state: &WitnessState,
+    witness: &WitnessState,
 ) -> Outcome {
-    let (phase, epochs) = (facts.phase, facts.chain.epoch.saturating_sub(stored.chain.epoch));
+    let epochs_since = facts.chain.epoch.saturating_sub(stored.chain.epoch);
     let (Phase::Draining(to) | Phase::HandingOver(to)) = stored.phase else {
-        return match (phase, epochs) {
-            _ if phase.takeover().is_some() => Outcome::Pending,
+        // The order was a failover, which is to make this site the primary of a later epoch.
+        return match (facts.phase, epochs_since) {
+            (phase, _) if phase.takeover().is_some() => Outcome::Pending,
             (Phase::Primary, 1..) => Outcome::Done,
             (_, 0) => Outcome::Undone,
             _ => Outcome::Superseded,
         };
     };
-    // A primary takes writes once it has archived a segment, or has reported that it cannot.
-    let has_opened = state
+    // The order was a switchover. The successor takes writes once it has archived a segment, or has
+    // reported that it cannot.
+    let reports_open = witness
         .report_of(to.cluster_id, stored.chain.epoch + 1)
-        .is_some_and(|last| last.newest.is_some() || last.loss_ms_max.is_none())
-        || epochs == 1 && !facts.is_chain_empty;
-    match (phase, epochs) {
+        .is_some_and(|report| report.newest.is_some() || report.loss_ms_max.is_none());
+    let has_archived = epochs_since == 1 && !facts.is_chain_empty;
+    let has_opened = reports_open || has_archived;
+    match (facts.phase, epochs_since) {
         _ if has_failed_over => Outcome::Superseded,
         (Phase::HandingOver(_), 0) | (Phase::Standby, 1) if has_opened && !to.is_drill => {
             Outcome::Done
         }
         (Phase::Draining(_) | Phase::HandingOver(_), 0) | (Phase::Standby, 1) => Outcome::Pending,
         (Phase::Primary, 0) => Outcome::Undone,
+        // A drill switches over and back, which takes two epochs.
         (Phase::Primary, 2) if to.is_drill => Outcome::Done,
         _ => Outcome::Superseded,
     }

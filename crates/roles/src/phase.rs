@@ -31,8 +31,11 @@ pub enum Phase {
 }
 
 impl Phase {
-    /// The phase of a stored site. A new cluster is `when_new`, which nothing stored tells from a
-    /// primary.
+    /// It loads a base of the chain, and is an ordinary standby afterwards.
+    pub(crate) const FILLING: Self = Self::Filling { is_forced: false };
+
+    /// Derives the phase from the role and the takeover that are stored for a site. A new cluster
+    /// (chain id 0) is stored as a primary whatever its phase, so the caller gives that as `when_new`.
     #[must_use]
     pub fn of(site: &Site, when_new: Self) -> Self {
         match (site.role, site.takeover) {
@@ -48,7 +51,7 @@ impl Phase {
         }
     }
 
-    /// The role that is stored for it.
+    /// The role that the replicated state records for a site in this phase.
     #[must_use]
     pub const fn role(self) -> SiteRole {
         match self {
@@ -61,7 +64,7 @@ impl Phase {
         }
     }
 
-    /// The takeover that is stored for it.
+    /// The kind of failover that is under way in this phase, as the replicated state records it.
     #[must_use]
     pub const fn takeover(self) -> Option<Takeover> {
         match self {

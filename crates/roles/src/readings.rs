@@ -17,15 +17,16 @@ pub enum Fact<T> {
 }
 
 impl<T> Fact<T> {
-    /// The response, if there is one.
+    /// The response of the call; `None` if it was not made yet, or has failed.
     pub const fn known(&self) -> Option<&T> {
         if let Self::Known(value) = self { Some(value) } else { None }
     }
 
-    /// The response to `read`.
+    /// The value of this fact, for a decision that cannot go on without it. `read` is the call that
+    /// gets the fact.
     ///
     /// # Errors
-    /// The step that reads it, or waits for it.
+    /// The step to take instead: the call if it was not made yet, or a wait if it has failed.
     pub fn require(&self, read: Read) -> Result<&T, Step> {
         match (self, read) {
             (Self::Unread, _) => Err(Step::Read(read)),
@@ -37,7 +38,8 @@ impl<T> Fact<T> {
         }
     }
 
-    /// The same for a decision that can do without the response; `None` if the call has failed.
+    /// The value of this fact, for a decision that can do without it; `None` if the call `read` has
+    /// failed. `Err` is the step that makes the call, if it was not made yet.
     pub(crate) fn attempt(&self, read: Read) -> Result<Option<&T>, Step> {
         if let Self::Unread = self { Err(Step::Read(read)) } else { Ok(self.known()) }
     }

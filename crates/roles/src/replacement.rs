@@ -7,22 +7,32 @@
 use mainstay_kv::Chain;
 
 use crate::{
-    ChainEnd, ChainEndKind, Change, Claim, Fact, Obstacle, Phase, PrimaryLeaseChange,
-    REPLACEMENT_EPOCHS, Read, SiteFacts, Step, WitnessState, step::Next,
+    Change, Claim, Fact, Obstacle, Phase, PrimaryLeaseChange, REPLACEMENT_EPOCHS, Read, SiteFacts,
+    Step, WitnessState, step::Next,
 };
 
-/// Admits a new cluster, unless another one holds the name of its site.
+/// The next step of a new cluster, which takes no writes yet. It is admitted, unless a cluster of an
+/// existing pair holds its site name: then it stays fenced.
 pub(crate) fn check_name(facts: &SiteFacts) -> Next {
     let Some(home) = name_holder(facts)? else { return Ok(Step::Admit) };
-    // A call of a replacement that was given up may have closed the primary afterwards.
-    let resume = newest_chain(facts, home)
-        .and_then(|chain| Ok(is_final(facts, chain)?.then(|| replacing(chain))));
-    match resume {
-        Ok(Some(step)) | Err(step @ Step::Read(_)) => Ok(step),
+    // This cluster may have abandoned an attempt to replace that pair's primary. If a delayed call of
+    // that attempt has closed the primary after all, the replacement has to be finished.
+    match chain_closed_by_this_cluster(facts, home) {
+        Ok(Some(chain)) => Ok(enter_replacing(chain)),
+        Err(read @ Step::Read(_)) => Err(read),
         Ok(None) | Err(_) => Err(Obstacle::Fenced(home).into()),
     }
 }
 
+/// The newest archive chain of the pair `home`, if this cluster has irrevocably closed its primary.
+/// `Err` is the read of a fact that is needed first, or a wait if one has failed.
+fn chain_closed_by_this_cluster(facts: &SiteFacts, home: u64) -> Result<Option<Chain>, Step> {
+    let chain = newest_chain(facts, home)?;
+    Ok(has_closed_primary(facts, chain)?.then_some(chain))
+}
+
+/// The id of the pair in which another cluster holds this site's name; `None` if the name is free.
+/// `Err` is the step that checks the name, or a wait if that check has failed.
 pub(crate) fn name_holder(facts: &SiteFacts) -> Result<Option<u64>, Step> {
     if let Fact::Unknown(why) = &facts.read.name_holder {
         return Err(Obstacle::Unchecked(why.clone()).into());
@@ -30,61 +40,80 @@ pub(crate) fn name_holder(facts: &SiteFacts) -> Result<Option<u64>, Step> {
     facts.read.name_holder.require(Read::NameHolder).copied()
 }
 
+/// The next step of a fenced cluster that an operator has ordered to replace the primary of a pair.
+/// It claims a higher epoch at the witness, waits for the old primary's permit to expire, ends that
+/// primary's archive chain with an END marker, and opens. Without a witness it only does the last two.
 pub(crate) fn replace(facts: &SiteFacts) -> Next {
-    // The tail is read before the rules: END then fails if the witness is moved in between.
-    let tail = facts.tail()?;
+    // The chain's tail is read before the pair's rules. If the pair moves to another witness in
+    // between, that adds a segment, and the put of the END marker fails.
+    let tail = facts.require_tail()?;
     match tail.end {
         Some(end) if facts.is_successor(&end) => return Ok(facts.open(&end)),
-        Some(end) => return Ok(facts.pass(&end, Phase::Replacing, None)),
-        None if facts.is_overdue && !is_final(facts, facts.chain)? => {
-            return Ok(facts.abandon(Obstacle::Overdue));
-        }
+        // Another site has taken over, so that one is to be replaced.
+        Some(end) => return Ok(facts.enter_after(&end, Phase::Replacing, None)),
         None => {}
     }
-    let (successor, successor_epoch) = (facts.cluster_id, facts.chain.epoch + REPLACEMENT_EPOCHS);
-    let end = ChainEnd { successor, successor_epoch, wall_ms: 0, kind: ChainEndKind::Failover };
-    if let Some(state) = witness_unless_lost(facts, facts.chain.home)? {
-        let last = state.primary.clone().unwrap_or_default();
-        if state.report_of(successor, successor_epoch).is_none() {
-            if last.epoch >= successor_epoch {
+    if facts.is_overdue && !has_closed_primary(facts, facts.chain)? {
+        return Ok(facts.abandon(Obstacle::Overdue));
+    }
+    let end = facts.failover_end(REPLACEMENT_EPOCHS);
+    if let Some(witness) = witness_unless_lost(facts, facts.chain.home)? {
+        let has_claimed = witness.report_of(end.successor, end.successor_epoch).is_some();
+        if !has_claimed {
+            let last = witness.primary.clone().unwrap_or_default();
+            if last.epoch >= end.successor_epoch {
+                // The pair has reached that epoch meanwhile, so begin again from its newest chain.
                 let chain = newest_chain(facts, facts.chain.home)?;
-                return Ok(replacing(Chain { epoch: chain.epoch.max(last.epoch), ..chain }));
+                return Ok(enter_replacing(Chain { epoch: chain.epoch.max(last.epoch), ..chain }));
             }
-            let (report, permit) = (facts.report_after(&end, &last), PrimaryLeaseChange::Keep);
-            return Ok(Step::Claim(Box::new(Claim { version: state.version, report, permit })));
+            return Ok(Step::Claim(Box::new(Claim {
+                version: witness.version,
+                report: facts.report_after(&end, &last),
+                permit: PrimaryLeaseChange::Keep,
+            })));
         }
-        if state.permit.is_some() {
+        if witness.permit.is_some() {
             return Ok(Step::Idle);
         }
     }
     Ok(Step::EndChain { number: tail.number + 1, end })
 }
 
-const fn replacing(chain: Chain) -> Step {
+/// The step by which a fenced cluster sets out to replace the primary that writes `chain`.
+const fn enter_replacing(chain: Chain) -> Step {
     Step::Change(Change { phase: Phase::Replacing, chain, event: None })
 }
 
-/// The chain that the pair `home` writes.
+/// The archive chain that the pair `home` currently writes. `Err` is the read of a fact that is needed
+/// first, or a wait if one has failed.
 pub(crate) fn newest_chain(facts: &SiteFacts, home: u64) -> Result<Chain, Step> {
+    // The search for the chain starts from the primary's report, so the witness is read first.
     witness_unless_lost(facts, home)?;
     facts.read.newest_chain.require(Read::NewestChain(home)).copied()
 }
 
-/// Whether this cluster has closed the primary of `chain` for good, and so has to replace it.
-pub(crate) fn is_final(facts: &SiteFacts, chain: Chain) -> Result<bool, Step> {
+/// Whether this cluster has irrevocably closed the primary of `chain`, by an END marker in the archive
+/// or by a claim at the witness. It then has to finish replacing that primary. `Err` is the read of a
+/// fact that is needed first, or a wait if one has failed.
+pub(crate) fn has_closed_primary(facts: &SiteFacts, chain: Chain) -> Result<bool, Step> {
     let end = facts.read.tail.require(Read::Tail(chain))?.end;
-    let claim = witness_unless_lost(facts, chain.home)?.and_then(|it| it.successor_of(chain.epoch));
+    let witness = witness_unless_lost(facts, chain.home)?;
+    let claim = witness.and_then(|witness| witness.successor_of(chain.epoch));
     Ok(end.is_some_and(|end| facts.is_successor(&end))
-        || claim.is_some_and(|last| last.cluster_id == facts.cluster_id))
+        || claim.is_some_and(|claim| claim.cluster_id == facts.cluster_id))
 }
 
-/// The state of the witness of the pair `home`; `None` if there is none or it is lost. A forced change
-/// does not wait for a lost witness.
+/// The state of the witness of the pair `home`; `None` if the pair has none, or if calls to it have
+/// failed for so long that a forced change no longer waits for it. `Err` is the read of a fact that
+/// is needed first, or a wait if one has failed.
 fn witness_unless_lost(facts: &SiteFacts, home: u64) -> Result<Option<&WitnessState>, Step> {
+    // The rules that the pair has recorded in the archive say which cluster is its witness.
     facts.read.pair_rules.require(Read::PairRules(home))?;
-    match &facts.read.witness {
-        _ if !facts.rules.has_witness || facts.is_witness_lost => Ok(None),
-        Fact::Unknown(why) => Err(Obstacle::WitnessSilent(why.clone()).into()),
-        witness => witness.require(Read::Witness(home)).map(Some),
+    if !facts.rules.has_witness || facts.is_witness_lost {
+        return Ok(None);
     }
+    if let Fact::Unknown(why) = &facts.read.witness {
+        return Err(Obstacle::WitnessSilent(why.clone()).into());
+    }
+    facts.read.witness.require(Read::Witness(home)).map(Some)
 }

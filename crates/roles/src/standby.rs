@@ -16,76 +16,88 @@ use crate::{
     chain_after, step::Next,
 };
 
-const FILLING: Phase = Phase::Filling { is_forced: false };
-
+/// The next step of a new cluster that was started as a standby: it joins the pair, unless it has
+/// keys of its own, which the primary's state would overwrite.
 pub(crate) fn join(facts: &SiteFacts) -> Next {
     if facts.has_own_data { Err(Obstacle::HasOwnData.into()) } else { Ok(Step::Join) }
 }
 
+/// The next step of a standby that needs a base backup of the primary. It loads one from its archive
+/// chain, unless another site has taken over: then it moves to that site's chain first.
 pub(crate) fn fill(facts: &SiteFacts) -> Next {
     if facts.phase.takeover().is_some() && facts.is_overdue {
         return Ok(facts.abandon(Obstacle::Overdue));
     }
-    let has_successor = facts.last_witness()?.and_then(|it| facts.other_successor(it)).is_some();
-    match facts.tail()?.end {
-        Some(end) if !facts.is_successor(&end) => Ok(facts.pass(&end, FILLING, None)),
-        None if has_successor => rejoin(facts, Obstacle::OtherSuccessor),
+    let successor = facts.last_witness()?.and_then(|witness| facts.other_successor(witness));
+    match facts.require_tail()?.end {
+        Some(end) if !facts.is_successor(&end) => Ok(facts.enter_after(&end, Phase::FILLING, None)),
+        None if successor.is_some() => rejoin(facts, Obstacle::OtherSuccessor),
         _ => Ok(Step::Fill),
     }
 }
 
+/// The next step of a standby, whether or not it is failing over. It first applies all that the
+/// primary's archive chain holds. Only when it has caught up does it begin or continue a failover.
 pub(crate) fn follow(facts: &SiteFacts) -> Next {
     let takeover = facts.phase.takeover();
     if takeover.is_some() && facts.is_overdue && !has_own_end(facts)? {
         return Ok(facts.abandon(Obstacle::Overdue));
     }
+    // The witness is consulted before the chain, so the chain must hold all that the primary has
+    // reported there. A failover that needs the permit instead reads the witness when it claims it.
     let needs_permit = matches!(takeover, Some(Takeover::Automatic | Takeover::Requested));
-    // What the primary has reported before the chain is read must be there.
-    let state = if needs_permit { None } else { facts.last_witness()? };
+    let witness = if needs_permit { None } else { facts.last_witness()? };
     match facts.read.segments.require(Read::Segments)? {
         Segments::Applied => return Ok(Step::Idle),
-        Segments::Ended(end) => return pass_end(facts, end),
+        Segments::Ended(end) => return continue_after_end(facts, end),
         Segments::Broken(why) => return skip_gap(facts, Obstacle::BrokenChain(why.clone())),
         Segments::NoneNew => {}
     }
-    if let Some(state) = state {
-        if facts.other_successor(state).is_some() {
+    if let Some(witness) = witness {
+        if facts.other_successor(witness).is_some() {
             return skip_gap(facts, Obstacle::OtherSuccessor);
         }
-        if !has_reported_segment(facts)? {
-            let number = state.newest_in(facts.chain.epoch).map_or(0, |it| it.number);
+        if !has_applied_reported_segment(facts)? {
+            let number = witness.newest_in(facts.chain.epoch).map_or(0, |segment| segment.number);
             return skip_gap(facts, Obstacle::SegmentUnreachable(number));
         }
     }
     match takeover {
-        None => state.map_or(Ok(Step::Idle), |state| decide(facts, state)),
-        Some(Takeover::Forced) => force(facts, facts.next_segment),
+        None => witness.map_or(Ok(Step::Idle), |witness| consider_failover(facts, witness)),
+        Some(Takeover::Forced) => force_end(facts, facts.next_segment),
         Some(Takeover::Automatic | Takeover::Requested) => {
-            if let Err(why) = take_permit(facts, &failover_end(facts))? {
-                return Ok(facts.abandon(why));
+            match claim_permit(facts, &facts.failover_end(1))? {
+                Permit::Held => Ok(end_chain(facts, facts.next_segment)),
+                Permit::NotYet(step) => Ok(step),
+                Permit::Denied(why) => Ok(facts.abandon(why)),
             }
-            end_chain(facts, facts.next_segment)
         }
     }
 }
 
-/// Whether the chain is known to have an END that names this site.
+/// Whether the archive chain is known to have an END marker that names this site as the next
+/// primary; false if the archive does not respond. `Err` is the step that reads the chain's end.
 pub(crate) fn has_own_end(facts: &SiteFacts) -> Result<bool, Step> {
     let tail = facts.read.tail.attempt(Read::Tail(facts.chain))?;
     Ok(tail.and_then(|tail| tail.end).is_some_and(|end| facts.is_successor(&end)))
 }
 
-fn has_reported_segment(facts: &SiteFacts) -> Result<bool, Step> {
+/// Whether this standby has applied the newest segment that the primary has reported to the witness.
+/// `Err` is the step that finds that out, or a wait if that has failed.
+fn has_applied_reported_segment(facts: &SiteFacts) -> Result<bool, Step> {
     Ok(*facts.read.reported_segment.require(Read::ReportedSegment)? == ReportedSegment::Applied)
 }
 
-/// Begins an automatic failover if the permit has expired.
-fn decide(facts: &SiteFacts, state: &WitnessState) -> Next {
+/// Begins an automatic failover if the primary's permit has expired and the loss is bounded. If
+/// automatic failover is paused or only observed, the standby just records that it would take over.
+fn consider_failover(facts: &SiteFacts, witness: &WitnessState) -> Next {
+    if facts.check_failover(witness).is_err() {
+        return Ok(Step::Idle);
+    }
     match facts.rules.failover {
-        _ if facts.check_failover(state).is_err() => Ok(Step::Idle),
         FailoverMode::Off => Ok(Step::Idle),
-        FailoverMode::On if state.paused_until_ms.is_none() => {
-            // A site that cannot write END must not keep the primary from its permit.
+        FailoverMode::On if witness.paused_until_ms.is_none() => {
+            // A site that cannot write the END marker must not keep the primary from its permit.
             facts.read.store_write.require(Read::StoreWrite)?;
             Ok(facts.enter(Phase::TakingOver(Takeover::Automatic), None))
         }
@@ -93,106 +105,136 @@ fn decide(facts: &SiteFacts, state: &WitnessState) -> Next {
     }
 }
 
-/// Takes the permit for the epoch after `end`, or says why this site may not.
+/// How far a standby that fails over is from holding the permit.
+enum Permit {
+    /// It has taken the permit in this decision.
+    Held,
+    /// It has to take this step first.
+    NotYet(Step),
+    /// It may not take the permit, for this reason.
+    Denied(Obstacle),
+}
+
+/// Decides how a standby that fails over gets the permit, the primary's lease at the witness, for the
+/// epoch after the END marker `end`. `Err` is a read that is needed first, or a wait if one failed.
 ///
-/// The report is replaced in every decision, so that no earlier attempt to give the permit back
-/// succeeds afterwards.
-fn take_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Result<(), Obstacle>, Step> {
+/// Every decision claims the permit anew, even if the site holds it. That changes the version of
+/// the report at the witness, so that a delayed attempt to give the permit back fails.
+fn claim_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Permit, Step> {
+    assert!(facts.is_successor(end), "a site claims the permit only for itself");
     if facts.read.has_permit {
-        return Ok(Ok(()));
+        return Ok(Permit::Held);
     }
-    // Also a site that has the permit: the entries that it has applied since may say so.
+    // Checked before every claim: entries applied since the first one may have dissolved the pair.
     if facts.rules.has_left {
-        return Ok(Err(Obstacle::Left));
+        return Ok(Permit::Denied(Obstacle::Left));
     }
-    let (state, ttl) = (facts.witness()?, Duration::from_millis(facts.rules.permit_ttl_ms));
-    let last = state.primary.clone().unwrap_or_default();
+    let witness = facts.require_witness()?;
+    let last = witness.primary.clone().unwrap_or_default();
+    let ttl = Duration::from_millis(facts.rules.permit_ttl_ms);
     let mut permit = PrimaryLeaseChange::Take(ttl);
-    let replaced = if state.report_of(end.successor, end.successor_epoch).is_some() {
-        last.replaces.as_deref().cloned()
-    } else {
-        if let Err(why) = facts.check_failover(state) {
-            return Ok(Err(why));
+    let has_claimed_before = witness.report_of(end.successor, end.successor_epoch).is_some();
+    if !has_claimed_before {
+        if let Err(why) = facts.check_failover(witness) {
+            return Ok(Permit::Denied(why));
         }
-        let can_pause = facts.phase == Phase::TakingOver(Takeover::Automatic)
+        // A pause stops only an automatic failover, and only while the chain has not ended.
+        let obeys_pause = facts.phase == Phase::TakingOver(Takeover::Automatic)
             && facts.read.segments.known() == Some(&Segments::NoneNew);
-        if can_pause {
-            if state.paused_until_ms.is_some() {
-                return Ok(Err(Obstacle::Paused));
+        if obeys_pause {
+            if witness.paused_until_ms.is_some() {
+                return Ok(Permit::Denied(Obstacle::Paused));
             }
             permit = PrimaryLeaseChange::TakeUnlessPaused(ttl);
         }
-        if !has_reported_segment(facts)? {
-            return Err(Step::Idle);
+        if !has_applied_reported_segment(facts)? {
+            return Ok(Permit::NotYet(Step::Idle));
         }
-        Some(last.clone())
-    };
+    }
+    // The claim carries the old primary's report, which is restored if the failover is abandoned. It
+    // then tells that primary where an END marker may still appear.
+    let old_report = if has_claimed_before { last.replaces.as_deref() } else { Some(&last) };
     let pending_end = Some(PendingEnd { epoch: facts.chain.epoch, number: facts.next_segment });
-    let replaces = replaced.map(|before| Box::new(SiteReport { pending_end, ..before }));
+    let replaces = old_report.map(|old| Box::new(SiteReport { pending_end, ..old.clone() }));
     let report = SiteReport { replaces, ..facts.report_after(end, &last) };
-    Err(Step::Claim(Box::new(Claim { version: state.version, report, permit })))
+    Ok(Permit::NotYet(Step::Claim(Box::new(Claim { version: witness.version, report, permit }))))
 }
 
-const fn failover_end(facts: &SiteFacts) -> ChainEnd {
-    let (successor, successor_epoch) = (facts.cluster_id, facts.chain.epoch + 1);
-    ChainEnd { successor, successor_epoch, wall_ms: 0, kind: ChainEndKind::Failover }
-}
-
-/// Creates END at `number`, and opens when that is there.
-fn end_chain(facts: &SiteFacts, number: u64) -> Next {
+/// The last steps of a failover: the standby creates the END marker as the segment `number` of the old
+/// primary's chain, and opens once that exists. It gives up if an END marker names another site.
+fn end_chain(facts: &SiteFacts, number: u64) -> Step {
+    let may_end = facts.read.has_permit || facts.phase == Phase::TakingOver(Takeover::Forced);
+    assert!(may_end, "a standby ends the chain only with the permit, or by force");
     match facts.read.tail.known().and_then(|tail| tail.end) {
-        None => Ok(Step::EndChain { number, end: failover_end(facts) }),
-        Some(end) if facts.is_successor(&end) => Ok(facts.open(&end)),
-        Some(_other) => Ok(facts.abandon(Obstacle::OtherSuccessor)),
+        None => Step::EndChain { number, end: facts.failover_end(1) },
+        Some(end) if facts.is_successor(&end) => facts.open(&end),
+        Some(_of_other_site) => facts.abandon(Obstacle::OtherSuccessor),
     }
 }
 
-fn force(facts: &SiteFacts, number: u64) -> Next {
+/// Ends the old primary's archive chain at the segment `number` in a forced failover, without the
+/// permit. Gives up if a later chain exists, because another site has then taken over already.
+fn force_end(facts: &SiteFacts, number: u64) -> Next {
     if *facts.read.has_later_chain.require(Read::HasLaterChain)? {
         return Ok(facts.abandon(Obstacle::OtherSuccessor));
     }
-    end_chain(facts, number)
+    Ok(end_chain(facts, number))
 }
 
-/// Continues after the end of the chain: as the primary if it names this site, else in the next chain.
-fn pass_end(facts: &SiteFacts, end: &ChainEnd) -> Next {
-    let is_planned = end.kind != ChainEndKind::Failover;
+/// The next step of a standby that has applied its archive chain up to the END marker `end`. It becomes
+/// the primary if the marker names it, and otherwise follows the chain of the site that is named.
+fn continue_after_end(facts: &SiteFacts, end: &ChainEnd) -> Next {
+    let is_switchover = end.kind != ChainEndKind::Failover;
     if !facts.is_successor(end) {
-        // No chain records the jump of the revision in a failover, so that needs a new base.
-        return Ok(facts.pass(end, if is_planned { Phase::Standby } else { FILLING }, None));
+        // A failover makes the revision jump, which no chain records. So it takes a new base backup.
+        let phase = if is_switchover { Phase::Standby } else { Phase::FILLING };
+        return Ok(facts.enter_after(end, phase, None));
     }
-    // A site whose disks were put back may have been the primary of the next chain already.
-    if *facts.read.has_segments.require(Read::HasSegments(chain_after(facts.chain, end).id))? {
-        return Ok(facts.pass(end, FILLING, None));
+    // A site whose disks were restored may have been the primary of the next chain already.
+    let next_chain = chain_after(facts.chain, end);
+    if *facts.read.has_segments.require(Read::HasSegments(next_chain.id))? {
+        return Ok(facts.enter_after(end, Phase::FILLING, None));
+    }
+    if is_switchover || !facts.rules.has_witness {
+        return Ok(facts.open(end));
     }
     match facts.phase.takeover() {
-        _ if is_planned || !facts.rules.has_witness => {}
-        Some(Takeover::Forced) => {}
-        Some(Takeover::Automatic | Takeover::Requested) => take_permit(facts, end)??,
-        None => return Ok(facts.enter(Phase::TakingOver(Takeover::Automatic), None)),
+        // The marker of an abandoned failover has appeared late, so that failover is resumed.
+        None => Ok(facts.enter(Phase::TakingOver(Takeover::Automatic), None)),
+        Some(Takeover::Forced) => Ok(facts.open(end)),
+        Some(Takeover::Automatic | Takeover::Requested) => match claim_permit(facts, end)? {
+            Permit::Held => Ok(facts.open(end)),
+            Permit::NotYet(step) => Ok(step),
+            // The chain has ended, so the failover can no longer be abandoned.
+            Permit::Denied(why) => Err(why.into()),
+        },
     }
-    Ok(facts.open(end))
 }
 
-/// Goes on although the next entries cannot be read: from a base after them, or by force without
-/// them.
+/// The next step of a standby that cannot read its next entries from the archive, for the reason
+/// `why`. It loads a base backup from after the gap if there is one. Otherwise a forced failover
+/// goes on without those entries, and any other standby looks for a new primary to follow, or waits.
 fn skip_gap(facts: &SiteFacts, why: Obstacle) -> Next {
     let is_forced = facts.phase.takeover() == Some(Takeover::Forced);
     if *facts.read.newer_base.require(Read::NewerBase)? {
         return Ok(facts.enter(Phase::Filling { is_forced }, Some(Event::Refill(why))));
     }
-    let tail = facts.tail()?;
-    match tail.end {
-        _ if is_forced => force(facts, facts.next_segment.max(tail.number + 1)),
-        Some(end) if !facts.is_successor(&end) => Err(Obstacle::OtherSuccessor.into()),
-        _ => rejoin(facts, why),
+    let tail = facts.require_tail()?;
+    if is_forced {
+        let first_free_number = facts.next_segment.max(tail.number + 1);
+        return force_end(facts, first_free_number);
     }
+    if tail.end.is_some_and(|end| !facts.is_successor(&end)) {
+        return Err(Obstacle::OtherSuccessor.into());
+    }
+    rejoin(facts, why)
 }
 
-/// Continues with the chain of the primary that the witness names, if no END in this store leads
-/// there. Otherwise the site waits, for the reason `why`.
+/// Makes this site the standby of a new primary that only the witness names: the archive has a base
+/// backup of that primary, but no END marker that leads to its chain. In any other case the site
+/// waits, normally for the reason `why`.
 pub(crate) fn rejoin(facts: &SiteFacts, why: Obstacle) -> Next {
-    let successor = facts.last_witness()?.and_then(|state| facts.other_successor(state));
+    let successor = facts.last_witness()?.and_then(|witness| facts.other_successor(witness));
     let Some(&SiteReport { cluster_id, epoch, chain: Some(id), .. }) = successor else {
         return Err(why.into());
     };
@@ -202,7 +244,7 @@ pub(crate) fn rejoin(facts: &SiteFacts, why: Obstacle) -> Next {
         SuccessorChain::WithoutEnd => {
             let chain = Chain { id, epoch, ..facts.chain };
             let event = Some(Event::DeposedWithoutEnd(cluster_id));
-            Ok(Step::Change(Change { phase: FILLING, chain, event }))
+            Ok(Step::Change(Change { phase: Phase::FILLING, chain, event }))
         }
     }
 }

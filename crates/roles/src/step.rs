@@ -4,7 +4,8 @@ use mainstay_kv::Chain;
 
 use crate::{ChainEnd, Obstacle, Phase, PrimaryLeaseChange, SiteReport};
 
-/// A step. `Err` is one that interrupts a decision, so that `?` returns it.
+/// The step that a decision has reached. `Err` is a [`Step::Read`] or a [`Step::Wait`] that
+/// interrupts the decision, so that `?` returns it.
 pub(crate) type Next = Result<Step, Step>;
 
 /// One action. After a read, a claim of the permit and an END, the decision goes on with their
@@ -45,7 +46,7 @@ pub enum Step {
 pub enum Read {
     /// What the witness has of this pair.
     Witness(u64),
-    /// Its last response to this node, without a call.
+    /// The witness's last response to this node, without a call.
     LastWitness,
     /// Whether a standby reports within seconds that it has the primary's present revision; also
     /// reads the witness again.
@@ -54,7 +55,7 @@ pub enum Read {
     Segments,
     /// The newest segment of a chain.
     Tail(Chain),
-    /// That of this site's own chain as its archiver knows it, without a call.
+    /// The newest segment of this site's own chain as its archiver knows it, without a call.
     LastTail,
     /// The segment that the primary has reported.
     ReportedSegment,
@@ -66,7 +67,7 @@ pub enum Read {
     HasSegments(u64),
     /// How the chain of this id, which the witness names, can be reached.
     SuccessorChain(u64),
-    /// That the store takes this site's writes.
+    /// Whether the object store accepts this site's writes.
     StoreWrite,
     /// The pair in which another cluster holds the name of this site.
     NameHolder,
@@ -123,6 +124,7 @@ pub struct Claim {
 }
 
 impl From<Obstacle> for Step {
+    /// An obstacle makes the site wait.
     fn from(obstacle: Obstacle) -> Self {
         Self::Wait(obstacle)
     }

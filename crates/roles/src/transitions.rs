@@ -2,37 +2,62 @@
 
 use mainstay_kv::Chain;
 
-use crate::{ChainEnd, Change, Event, Obstacle, Phase, SiteFacts, SiteReport, Step, chain_after};
+use crate::{
+    ChainEnd, ChainEndKind, Change, Event, Obstacle, Phase, SiteFacts, SiteReport, Step,
+    chain_after,
+};
 
 impl SiteFacts {
-    /// Enters `phase` in the same chain.
+    /// The step by which the site enters `phase` in its current chain, and records `event`.
     pub(crate) const fn enter(&self, phase: Phase, event: Option<Event>) -> Step {
         Step::Change(Change { phase, chain: self.chain, event })
     }
 
-    /// Enters `phase` in the chain after `end`.
-    pub(crate) fn pass(&self, end: &ChainEnd, phase: Phase, event: Option<Event>) -> Step {
+    /// The step by which the site moves on to the archive chain that follows the END marker `end`,
+    /// enters `phase` there, and records `event`.
+    pub(crate) fn enter_after(&self, end: &ChainEnd, phase: Phase, event: Option<Event>) -> Step {
         Step::Change(Change { phase, chain: chain_after(self.chain, end), event })
     }
 
-    /// Becomes the primary after `end`.
+    /// The step by which the site becomes the primary, after it has found the END marker `end` that
+    /// closes the former primary's chain.
     pub(crate) fn open(&self, end: &ChainEnd) -> Step {
-        self.pass(end, Phase::Primary, Some(Event::Opened(*end)))
+        assert!(self.is_successor(end), "a site opens only after an END marker that names it");
+        self.enter_after(end, Phase::Primary, Some(Event::Opened(*end)))
     }
 
-    /// Goes back to the phase before the change that is under way.
+    /// The step that gives up the switchover or failover that is under way, for the reason `why`, and
+    /// returns the site to its former phase.
     pub(crate) fn abandon(&self, why: Obstacle) -> Step {
-        let (phase, chain) = match self.phase {
-            Phase::Draining(_) | Phase::HandingOver(_) => (Phase::Primary, self.chain),
-            Phase::Replacing => (Phase::Fenced, Chain { home: self.chain.home, id: 0, epoch: 0 }),
-            Phase::Filling { .. } => (Phase::Filling { is_forced: false }, self.chain),
-            _taking_over => (Phase::Standby, self.chain),
+        let mut chain = self.chain;
+        let phase = match self.phase {
+            Phase::Draining(_) | Phase::HandingOver(_) => Phase::Primary,
+            Phase::TakingOver(_) => Phase::Standby,
+            Phase::Filling { is_forced: true } => Phase::FILLING,
+            Phase::Replacing => {
+                // A fenced cluster has no chain, and only remembers which pair it came from.
+                chain = Chain { id: 0, epoch: 0, ..chain };
+                Phase::Fenced
+            }
+            at_rest => unreachable!("no change of role is under way in the phase {at_rest:?}"),
         };
         Step::Change(Change { phase, chain, event: Some(Event::Abandoned(why)) })
     }
 
-    /// The report of this site as the primary after `end`. It keeps the time, the revision and the
-    /// bound of the `last` one, from which the jump of the revision and the history are derived.
+    /// The END marker by which this site takes over the current chain, and raises the epoch by
+    /// `epochs`. Its time is set when it is written.
+    pub(crate) const fn failover_end(&self, epochs: u64) -> ChainEnd {
+        ChainEnd {
+            successor: self.cluster_id,
+            successor_epoch: self.chain.epoch + epochs,
+            wall_ms: 0,
+            kind: ChainEndKind::Failover,
+        }
+    }
+
+    /// The report by which this site claims at the witness to be the primary after the END marker
+    /// `end`. It keeps the time, the revision and the loss bound of the `last` report there: when the
+    /// site opens, it needs them to skip the old primary's revisions and to record what was lost.
     pub(crate) fn report_after(&self, end: &ChainEnd, last: &SiteReport) -> SiteReport {
         let Chain { id, epoch, .. } = chain_after(self.chain, end);
         SiteReport {

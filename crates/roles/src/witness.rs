@@ -21,7 +21,7 @@ pub enum PrimaryLeaseChange {
     Keep,
     /// The reporting site gets it, with a new lease of this time to live.
     Take(Duration),
-    /// The same, but the report is not replaced while automatic failover is paused.
+    /// As `Take`, but nothing is changed while automatic failover is paused.
     TakeUnlessPaused(Duration),
     /// It is deleted.
     Release,
@@ -61,6 +61,7 @@ pub struct PrimaryLease {
     pub ttl_ms: u64,
 }
 
+/// The time to live of a permit whose JSON has none, because an earlier release wrote it.
 const fn ttl_ms_default() -> u64 {
     PairRules::PERMIT_TTL_MS_DEFAULT
 }
@@ -151,71 +152,109 @@ pub struct SharedBucketProof {
 }
 
 impl SiteReport {
-    /// Whether the primary has read an object of this standby, or is of a version that reads none.
+    /// Whether the primary that made this report has found, in its own archive, the proof object of
+    /// the standby `cluster_id`, whose archive URL has the fingerprint `store`. That shows that both
+    /// sites use the same archive.
     #[must_use]
     pub fn has_read(&self, cluster_id: u64, store: Option<u64>) -> bool {
-        let is_theirs =
-            |proof: SharedBucketProof| (proof.cluster_id, Some(proof.store)) == (cluster_id, store);
-        self.store.is_none() || self.proof.is_some_and(|proof| proof.is_read && is_theirs(proof))
+        let is_read = self.proof.is_some_and(|proof| {
+            proof.is_read && proof.cluster_id == cluster_id && Some(proof.store) == store
+        });
+        is_read || self.predates_proofs()
+    }
+
+    /// Whether this report is from an early release, which reports no archive URL, and neither
+    /// writes nor reads the objects that prove a shared archive.
+    const fn predates_proofs(&self) -> bool {
+        self.store.is_none()
     }
 }
 
 impl WitnessState {
-    /// The permit, if that cluster holds it for that epoch.
+    /// The primary's permit, if the cluster `cluster_id` holds it for `epoch`.
     #[must_use]
     pub fn permit_of(&self, cluster_id: u64, epoch: u64) -> Option<PrimaryLease> {
-        self.permit.filter(|permit| (permit.cluster_id, permit.epoch) == (cluster_id, epoch))
+        self.permit.filter(|permit| permit.cluster_id == cluster_id && permit.epoch == epoch)
     }
 
-    /// The primary's report, if it is of that cluster in that epoch.
+    /// The primary's report, if the cluster `cluster_id` has made it for `epoch`.
     #[must_use]
     pub fn report_of(&self, cluster_id: u64, epoch: u64) -> Option<&SiteReport> {
-        self.primary.as_ref().filter(|last| (last.cluster_id, last.epoch) == (cluster_id, epoch))
+        self.primary_in(epoch).filter(|report| report.cluster_id == cluster_id)
     }
 
-    /// The report of a site that has become the primary after `epoch`, for good.
+    /// The primary's report, if it is for `epoch`.
+    #[must_use]
+    pub fn primary_in(&self, epoch: u64) -> Option<&SiteReport> {
+        self.primary.as_ref().filter(|report| report.epoch == epoch)
+    }
+
+    /// The report of a site that claims to be the primary in a later epoch than `epoch`. That site
+    /// may still be failing over, and may withdraw the claim.
+    pub(crate) fn claim_after(&self, epoch: u64) -> Option<&SiteReport> {
+        self.primary.as_ref().filter(|report| report.epoch > epoch)
+    }
+
+    /// The report of a site that has irrevocably become the primary in a later epoch than `epoch`.
     #[must_use]
     pub fn successor_of(&self, epoch: u64) -> Option<&SiteReport> {
-        let is_final = |last: &&SiteReport| last.store.is_some() && last.replaces.is_none();
-        self.primary.as_ref().filter(|last| last.epoch > epoch).filter(is_final)
+        let claim = self.claim_after(epoch)?;
+        // A site that may still withdraw its claim keeps the report that it replaces. An early
+        // release does not, so its claim never counts as final.
+        (claim.replaces.is_none() && !claim.predates_proofs()).then_some(claim)
     }
 
-    /// The primary's report, unless the witness was put back, or has it from before it became the
-    /// witness by the rules of `witness_version`.
+    /// The primary's report, unless it may be stale: because the witness was restored to an earlier
+    /// state, or because the report is older than `witness_version`, the version of the rules that
+    /// made this cluster the witness.
     #[must_use]
     pub fn current_report(&self, witness_version: u64) -> Option<&SiteReport> {
-        let is_current = |last: &&SiteReport| last.rules_version >= witness_version;
-        self.primary.as_ref().filter(|last| !self.is_outdated && is_current(last))
+        let report = self.primary.as_ref()?;
+        (!self.is_outdated && report.rules_version >= witness_version).then_some(report)
     }
 
-    /// The END that may still appear in the chain of `epoch`, which has the segment `newest`.
+    /// The END marker of an abandoned failover that may still appear in the archive chain of `epoch`.
+    /// Objects are never overwritten, so it cannot appear once the chain's `newest` segment has
+    /// reached its number.
     #[must_use]
     pub fn pending_end(&self, epoch: u64, newest: u64) -> Option<PendingEnd> {
         self.primary.as_ref()?.pending_end.filter(|end| end.epoch == epoch && end.number > newest)
     }
 
-    /// The newest segment of the chain of `epoch`, as its primary has reported it.
+    /// The newest segment of the archive chain of `epoch`, as its primary has reported it.
     #[must_use]
     pub fn newest_in(&self, epoch: u64) -> Option<SegmentAtWitness> {
-        self.primary.as_ref().filter(|last| last.epoch == epoch)?.newest
+        self.primary_in(epoch)?.newest
     }
 
-    /// The report of the standby that follows the chain of `epoch`.
+    /// The standby's report, if it follows the archive chain of `epoch`.
     #[must_use]
     pub fn standby_in(&self, epoch: u64) -> Option<&SiteReport> {
         self.standby.as_ref().filter(|standby| standby.epoch == epoch)
     }
 
-    /// Whether the primary has read what the standby wrote; `None` while it has not tried. Sites of
-    /// an earlier version count as proven.
+    /// The report of the standby to which the primary `cluster_id` of `epoch` may switch over. Both
+    /// sites must have proven that they share the archive. The primary must also hold the permit:
+    /// otherwise it would find the permit expired as the new standby, and take over again.
+    #[must_use]
+    pub fn switchover_target(&self, cluster_id: u64, epoch: u64) -> Option<&SiteReport> {
+        let standby = self.standby_in(epoch)?;
+        let holds_permit = self.permit_of(cluster_id, epoch).is_some();
+        (holds_permit && self.shares_store() == Some(true)).then_some(standby)
+    }
+
+    /// Whether both sites use the same object store, judged by whether the primary has found the
+    /// proof object that the standby wrote; `None` while the primary has not looked for it. Sites of
+    /// an early release, which knows no proofs, count as proven.
     #[must_use]
     pub fn shares_store(&self) -> Option<bool> {
         let primary = self.primary.as_ref()?;
         let standby = self.standby_in(primary.epoch)?;
-        if standby.store.is_none() || primary.has_read(standby.cluster_id, standby.store) {
+        if standby.predates_proofs() || primary.has_read(standby.cluster_id, standby.store) {
             return Some(true);
         }
-        primary.proof.filter(|proof| proof.cluster_id == standby.cluster_id).map(|_unread| false)
+        let has_looked = primary.proof.is_some_and(|proof| proof.cluster_id == standby.cluster_id);
+        has_looked.then_some(false)
     }
 }
 
