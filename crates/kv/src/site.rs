@@ -41,8 +41,8 @@ pub struct Site {
     pub takeover: Option<Takeover>,
     /// The entry that made it the primary; its chain begins after it.
     pub opened_at: Option<SiteLogPosition>,
-    /// The entry that closed it; its chain ends there at the latest. If it has opened again in this
-    /// chain, the entry that did so, which has the same sequence and state.
+    /// Holds [`Self::closing_entry`] or [`Self::reopened_at`], depending on the role; read it through
+    /// them. Both entries have the same sequence and state.
     pub closed_at: Option<SiteLogPosition>,
     /// The first segment that a standby has not applied completely.
     pub next_segment: u64,
@@ -132,6 +132,12 @@ impl Site {
     #[must_use]
     pub const fn is_closed(&self) -> bool {
         matches!(self.role, SiteRole::Closed(_) | SiteRole::Draining(_))
+    }
+
+    /// At a closed site: the entry that closed it. Its chain ends there at the latest.
+    #[must_use]
+    pub fn closing_entry(&self) -> Option<SiteLogPosition> {
+        self.closed_at.filter(|_at| self.is_closed())
     }
 
     /// At a primary that has taken a switchover back in this chain: the entry that opened it again.

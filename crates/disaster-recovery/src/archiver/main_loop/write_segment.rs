@@ -74,8 +74,7 @@ impl ArchiverLoop {
         started: Instant,
     ) -> Result<Duration, ArchivingError> {
         let from = self.start_point(archive, identity).await?;
-        let closed_at = self.site.closed_at.filter(|_at| self.site.is_closed());
-        let closed_at = closed_at.map(RestorePoint::from);
+        let closed_at = self.site.closing_entry().map(RestorePoint::from);
         let Some(newest) = closed_at.or(self.checkpoints.newest().copied()) else {
             return Ok(STEP_INTERVAL_MAX);
         };
