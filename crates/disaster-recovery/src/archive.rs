@@ -188,6 +188,19 @@ impl Archive {
         })
     }
 
+    /// The segment `number`, as the end of a chain; `None` if it is missing or damaged. A store that
+    /// fails proves neither, so that is an error.
+    pub(crate) async fn readable_segment(
+        &self,
+        number: u64,
+    ) -> Result<Option<ChainTail>, ArchiveError> {
+        match self.segment(number).await {
+            Ok(found) => Ok(found.map(|(segment, digest)| ChainTail::of(&segment, digest))),
+            Err(ArchiveError::Object { .. } | ArchiveError::Missing { .. }) => Ok(None),
+            Err(error @ ArchiveError::Store { .. }) => Err(error),
+        }
+    }
+
     /// The stored bytes of a segment, for [`Self::open_segment`].
     pub(crate) async fn fetch_segment(&self, number: u64) -> Result<Option<Bytes>, ArchiveError> {
         self.get(&self.names.segment(number), SEGMENT_BYTES_MAX + FRAME_BYTES_MAX).await

@@ -11,6 +11,7 @@
 //! effects             stores a change with its event, claims the permit, creates END
 //! deadline            when a change is overdue
 //! commands            stores an operator's order, and waits for its outcome
+//! order_error         how an order can fail
 //! plan                describes what an order would do
 //! succession          whether an order is meant for this site, and whether it has been replaced
 //! pause               pauses automatic failover
@@ -33,6 +34,7 @@ mod fencing;
 mod inheritance;
 mod lost_writes;
 mod observations;
+mod order_error;
 mod pause;
 mod plan;
 mod primary_lease;
@@ -52,7 +54,7 @@ use mainstay_kv::{
     SiteEvent, SiteEventKind, Store,
 };
 use mainstay_replica::{versions::UnsupportedFormat, write_gate::RulesInForce};
-use mainstay_roles::{Obstacle, Phase, SiteReport};
+use mainstay_roles::{Obstacle, Phase, SiteReport, WitnessState};
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Buggify, Instant, Net};
 use parking_lot::Mutex;
@@ -67,10 +69,8 @@ use crate::{
 
 pub(crate) use self::witness_client::{ENDPOINTS_MAX, WitnessClient};
 pub use self::{
-    commands::{CheckedOrder, RoleChangeError},
-    observations::SiteObservations,
-    plan::RoleChangePlan,
-    witness_client::WitnessError,
+    commands::CheckedOrder, observations::SiteObservations, order_error::RoleChangeError,
+    plan::RoleChangePlan, witness_client::WitnessError,
 };
 
 /// How long a command of this module may take to be applied, with fast links and disks.
@@ -123,19 +123,33 @@ struct SiteView {
 }
 
 impl SiteView {
+    /// The time to live of the primary's permit, according to the rules in force.
     fn permit_ttl(&self) -> Duration {
         Duration::from_millis(self.pair.rules.permit_ttl_ms)
     }
 
-    /// Whether a drill has made this site the primary, and has neither switched back nor been given up.
+    /// The epoch under which the write gate keeps its facts about this site. Unlike `chain.epoch`, it
+    /// is 0 until the site's role has changed for the first time.
+    fn gate_epoch(&self) -> u64 {
+        self.site.chain.epoch
+    }
+
+    /// The primary's report at the witness, if this site has made it in its current epoch.
+    fn own_report<'a>(&self, witness: &'a WitnessState) -> Option<&'a SiteReport> {
+        witness.report_of(self.identity.cluster_id, self.chain.epoch)
+    }
+
+    /// Whether a switchover drill has made this site the primary, and the site has yet to switch back.
+    /// It no longer has to once its history records that the attempt was missed or abandoned.
     fn owes_switch_back(&self) -> bool {
         use SiteEventKind::{DrillMissed, SwitchoverAbandoned, SwitchoverDrill};
 
-        let of_epoch = self.site.history.iter().filter(|it| it.epoch == self.chain.epoch);
-        let mut kinds = of_epoch.map(|event| event.kind);
-        let last =
-            kinds.rfind(|kind| matches!(kind, SwitchoverDrill | DrillMissed | SwitchoverAbandoned));
-        self.phase == Phase::Primary && last == Some(SwitchoverDrill)
+        let last_drill_event = self.site.history.iter().rfind(|event| {
+            event.epoch == self.chain.epoch
+                && matches!(event.kind, SwitchoverDrill | DrillMissed | SwitchoverAbandoned)
+        });
+        self.phase == Phase::Primary
+            && last_drill_event.is_some_and(|event| event.kind == SwitchoverDrill)
     }
 }
 
@@ -166,7 +180,8 @@ enum SiteStepError {
 }
 
 impl Sites {
-    /// Starts the tasks. Call inside the node's [`world::Scope`].
+    /// Starts the node's two tasks for its site: one changes the site's role, and one talks to the
+    /// witness. Call inside the node's [`world::Scope`].
     #[must_use]
     pub fn start(options: SitesOptions) -> Self {
         let sites = Self {
@@ -175,9 +190,12 @@ impl Sites {
             wake_reconciler: Arc::default(),
             witness: Arc::default(),
         };
-        // A cluster without a witness or a name is hardly a site, and does not wait for the check.
+        // A new cluster takes no writes until it has checked that no other one holds its site name.
+        // One without a pair or a site name does not wait for that check.
         let consensus = sites.consensus();
-        sites.fence(consensus.gate().rules().is_paired || !consensus.own_record().site.is_empty());
+        sites.set_fenced(
+            consensus.gate().rules().is_paired || !consensus.own_record().site.is_empty(),
+        );
         let for_task = sites.clone();
         world::spawn_restarted("site", move || reconciler::run(for_task.clone()));
         let for_task = sites.clone();
@@ -203,7 +221,8 @@ impl Sites {
         &self.options.archiver
     }
 
-    /// An event of this moment, without measurements.
+    /// A new event for the site's history, with the current time, epoch and revision, and without
+    /// an RTO or RPO.
     #[must_use]
     pub fn event(&self, kind: SiteEventKind, detail: String) -> SiteEvent {
         SiteEvent {
@@ -217,9 +236,9 @@ impl Sites {
         }
     }
 
-    /// Adds an event to the history; returns whether that is known to have succeeded.
+    /// Adds an event to the site's replicated history; returns whether that is known to have succeeded.
     pub fn record(&self, event: SiteEvent) -> BoxFuture<'_, bool> {
-        Box::pin(async move { self.run(SiteCommand::Note(event)).await.is_ok() })
+        Box::pin(async move { self.propose_to_site(SiteCommand::Note(event)).await.is_ok() })
     }
 
     /// The phase of this site.
@@ -228,43 +247,65 @@ impl Sites {
         self.phase_of(&self.consensus().site())
     }
 
+    /// The phase of `site`. A cluster whose role has never changed stores none: it is joining if it was
+    /// started as a standby, and otherwise fenced until its site name has been found to be free.
     fn phase_of(&self, site: &Site) -> Phase {
-        let when_new = match self.options.archiver.shared.inputs.borrow().is_admitted {
-            _ if !self.consensus().gate().rules().is_primary(site) => Phase::Joining,
-            true => Phase::Primary,
-            false => Phase::Fenced,
+        let is_admitted = self.options.archiver.shared.inputs.borrow().is_admitted;
+        let when_new = if !self.consensus().gate().rules().is_primary(site) {
+            Phase::Joining
+        } else if is_admitted {
+            Phase::Primary
+        } else {
+            Phase::Fenced
         };
         Phase::of(site, when_new)
     }
 
-    /// `None` before the node is in a cluster.
+    /// A snapshot of what this node knows about itself and its site; `None` before the node is in a
+    /// cluster.
     fn view(&self) -> Option<SiteView> {
         let identity = identity(self.consensus())?;
-        let standing = self.consensus().raft_position();
-        let is_caught_up = self.consensus().has_applied_term(standing.term);
+        let raft = self.consensus().raft_position();
+        let is_caught_up = self.consensus().has_applied_term(raft.term);
         let site = self.consensus().site();
-        let chain = chain_of(&site, identity);
-        let (phase, mut pair) = (self.phase_of(&site), self.consensus().gate().pair());
+        let phase = self.phase_of(&site);
+        let mut pair = self.consensus().gate().pair();
+        // A fenced cluster has no stored rules (version 0). It uses the witness that the pair which
+        // holds its name has recorded in the archive.
         if pair.version == 0
             && phase != Phase::Primary
             && let Some(recorded) = self.observations.borrow().recorded_rules.clone()
         {
             let rules = &mut Arc::make_mut(&mut pair).rules;
-            (rules.witness, rules.has_left) = (recorded.witness, recorded.has_left);
+            rules.witness = recorded.witness;
+            rules.has_left = recorded.has_left;
         }
         Some(SiteView {
             identity,
             phase,
+            chain: chain_of(&site, identity),
             site,
-            chain,
-            witness: pair.rules.witness.as_ref().map(|it| self.witness_in_use(&it.endpoints)),
+            witness: pair.rules.witness.as_ref().map(|named| self.witness_in_use(&named.endpoints)),
             pair,
-            is_leader: standing.role == Role::Leader,
-            term: standing.term,
+            is_leader: raft.role == Role::Leader,
+            term: raft.term,
             is_caught_up,
         })
     }
 
+    /// A view of the site that includes every committed change; fails without a quorum.
+    async fn current_view(&self) -> Result<SiteView, RoleChangeError> {
+        let view = if self.catch_up().await { self.view() } else { None };
+        view.ok_or_else(RoleChangeError::no_quorum)
+    }
+
+    /// Waits until this node has applied all that is committed (a Raft read index); returns whether
+    /// that has succeeded in time.
+    async fn catch_up(&self) -> bool {
+        self.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok()
+    }
+
+    /// The shared client of the witness at `endpoints`. It is replaced when the endpoints change.
     fn witness_in_use(&self, endpoints: &[String]) -> Arc<WitnessClient> {
         let mut client = self.witness.lock();
         client.take_if(|client| client.endpoints() != endpoints);
@@ -277,21 +318,22 @@ impl Sites {
         WitnessClient::new(Arc::clone(net), endpoints, witness_user.clone(), consensus.clone())
     }
 
-    /// The time limit for `calls` calls to the store, which is `fast` if they take no time.
+    /// A time limit for work that makes `calls` calls to the object store: `fast`, which suffices if
+    /// they take no time, plus the measured latency for each of them.
     fn with_store_calls(&self, fast: Duration, calls: u32) -> Duration {
         fast + calls * self.options.archiver.shared.latency.upper_bound()
     }
 
-    /// Waits for `pause`, or until the leader, the role or the rules of the site differ from those at
-    /// `since`, or until the task is `woken`.
+    /// Sleeps for `pause` between two steps of a task. Returns early if the node's Raft status changes,
+    /// if the site or its rules differ from those in the view `since`, or if `woken` completes.
     async fn wait(
         &self,
         since: Option<&SiteView>,
         pause: Duration,
         woken: impl Future<Output = ()>,
     ) {
-        let (mut leader, mut site) =
-            (self.consensus().status_changes(), self.consensus().site_changes());
+        let mut leader = self.consensus().status_changes();
+        let mut site = self.consensus().site_changes();
         let has_changed =
             |site: &Arc<Site>| since.is_some_and(|was| was.site.changes != site.changes);
         let mut rules = self.consensus().gate().rule_changes();
@@ -307,7 +349,8 @@ impl Sites {
         }
     }
 
-    /// Why a restore from the archive would not be one of this cluster.
+    /// An error message if the archive has forked, that is, holds entries that this cluster lacks. A
+    /// restore would then not yield this cluster's state.
     pub(crate) fn fork(&self) -> Option<String> {
         let consensus = self.consensus();
         consensus.gate().facts(consensus.site().chain.epoch).is_forked.then(|| {
@@ -321,44 +364,47 @@ impl Sites {
         self.options.archiver.shared.archive(chain_id).without_retries()
     }
 
-    /// The fingerprint of the archive's URL.
-    fn store(&self) -> u64 {
+    /// The fingerprint of the URL by which this site reaches the archive.
+    fn store_fingerprint(&self) -> u64 {
         fingerprint(self.options.archiver.location())
     }
 
-    /// Changes the site, and logs the event.
+    /// Commits a change of the site's role or chain, and logs the event that comes with it.
     async fn change(&self, change: SiteChange) -> Result<(), SiteStepError> {
         let event = change.event.clone();
-        self.run(SiteCommand::Change(change)).await?;
+        self.propose_to_site(SiteCommand::Change(change)).await?;
         if let Some(SiteEvent { kind, epoch, revision, detail, .. }) = event {
             info!(event = kind.as_str(), epoch, revision, detail, "the site has changed");
         }
         Ok(())
     }
 
-    async fn run(&self, command: SiteCommand) -> Result<(), SiteStepError> {
+    /// Proposes a command that concerns the site's own state, and waits until it is applied.
+    async fn propose_to_site(&self, command: SiteCommand) -> Result<(), SiteStepError> {
         self.propose(Command::Site(Box::new(command))).await
     }
 
+    /// Proposes a command to this cluster's Raft log, and waits until it is applied. Fails also if
+    /// the state machine rejects it.
     async fn propose(&self, command: Command) -> Result<(), SiteStepError> {
         let deadline = Instant::now() + PROPOSAL_TIMEOUT + self.consensus().commit_time();
         self.consensus().propose(&Proposal::by_system(command), deadline).await?.result?;
         Ok(())
     }
 
-    /// This site's report for the other site.
-    fn report(&self, view: &SiteView) -> SiteReport {
-        let (reached, status) =
-            (self.consensus().read(Store::high_water_marks), self.consensus().own_record());
+    /// The part of this site's report to the witness that is the same for a primary and a standby.
+    fn basic_report(&self, view: &SiteView) -> SiteReport {
+        let reached = self.consensus().read(Store::high_water_marks);
+        let member = self.consensus().own_record();
         SiteReport {
             cluster_id: view.identity.cluster_id,
             site: self.name(),
-            endpoint: status.client_urls.into_iter().next().unwrap_or_default(),
+            endpoint: member.client_urls.into_iter().next().unwrap_or_default(),
             epoch: view.chain.epoch,
             term: view.term,
             revision: reached.revision,
             wall_ms: world::wall_clock_ms(),
-            store: Some(self.store()),
+            store: Some(self.store_fingerprint()),
             chain: Some(view.chain.id),
             rules_version: view.pair.gate_version,
             ..SiteReport::default()

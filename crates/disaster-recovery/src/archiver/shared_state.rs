@@ -72,6 +72,11 @@ pub(crate) struct PublishedArchiverState {
 }
 
 impl PublishedArchiverState {
+    /// The newest segment that the archiver knows, if it works on the chain `chain_id`.
+    pub(crate) fn tail_of(&self, chain_id: u64) -> Option<&ChainTail> {
+        self.tail.as_ref().filter(|_| self.status.chain == chain_id)
+    }
+
     /// Raises or ends the alarm that the newest point cannot be restored.
     pub(crate) fn set_damage(&mut self, why: Option<String>) {
         match (&self.damage, &why) {

@@ -196,10 +196,11 @@ impl PairHandle {
                 "the pause of automatic failover would stay at the earlier witness; run mainstay dr resume first",
             ));
         }
-        let found = sites.witness_at(&witness.endpoints).all_endpoints().await;
-        let (endpoints, voters) = found.map_err(|why| refused(why.to_string()))?;
-        let (urls, known) = (endpoints.join(","), sites.witness_at(&endpoints).responding().await);
-        witness.endpoints = endpoints;
+        let voters = sites.witness_at(&witness.endpoints).voters().await;
+        let voters = voters.map_err(|why| refused(why.to_string()))?;
+        let reached = sites.witness_at(&voters.endpoints).responding().await;
+        let urls = voters.endpoints.join(",");
+        witness.endpoints = voters.endpoints;
         if !dry_run {
             let rules =
                 PairRules { witness: Some(witness), has_left: false, ..stored.rules.clone() };
@@ -211,8 +212,8 @@ impl PairHandle {
             "the standby learns of it from the archive, and ignores the earlier witness from then on".to_owned(),
             "the earlier witness can then be stopped; change the option witness at the next restart".to_owned(),
         ];
-        steps.extend((known < voters).then(|| {
-            format!("warning: this site reaches {known} of its {voters} voters, so it may be lost with one site; start the others, and name a URL of each")
+        steps.extend((reached < voters.count).then(|| {
+            format!("warning: this site reaches {reached} of its {} voters, so it may be lost with one site; start the others, and name a URL of each", voters.count)
         }));
         Ok(steps)
     }

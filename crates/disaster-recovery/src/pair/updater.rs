@@ -127,10 +127,8 @@ impl Updater {
         if responds && !self.voters_asked.as_ref().is_some_and(is_recent) {
             self.voters_asked = Some((witness.endpoints.clone(), Instant::now()));
             // The task that renews the permit reports a witness that fails.
-            if let Ok((endpoints, _voters)) =
-                sites.witness_at(&witness.endpoints).all_endpoints().await
-            {
-                witness.endpoints = endpoints;
+            if let Ok(voters) = sites.witness_at(&witness.endpoints).voters().await {
+                witness.endpoints = voters.endpoints;
             }
         }
     }

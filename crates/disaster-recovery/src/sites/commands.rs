@@ -10,8 +10,8 @@ use mainstay_roles::{
 use mainstay_world::{self as world, BoxFuture, Instant};
 
 use crate::sites::{
-    PROPOSAL_TIMEOUT, RoleChangePlan, SiteStepError, SiteView, Sites, deadline::ORDER_VALID_FOR,
-    decision::Decision,
+    PROPOSAL_TIMEOUT, RoleChangeError, RoleChangePlan, SiteStepError, SiteView, Sites,
+    deadline::ORDER_VALID_FOR, decision::Decision,
 };
 
 /// How long an order is waited for: until one that was not carried out has expired.
@@ -26,34 +26,8 @@ const SUCCESSOR_SILENT: &str = "this site has handed over, but the other site ha
     site is known to take writes. Start the nodes of the other site, or run mainstay dr failover to make this \
     site the primary again";
 
-/// How often its progress is checked.
+/// How often the progress of an order is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
-
-/// An order that has not led to the state that it asked for.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum RoleChangeError {
-    /// Nothing was changed, for this reason.
-    #[error("{0}")]
-    Refused(String),
-    /// It was begun and given up, for this reason; the roles are as before.
-    #[error("the change was given up, and {0}")]
-    Undone(String),
-    /// It was stored, or may have been, and has not ended as asked; this says how things stand.
-    #[error("{0}")]
-    Unfinished(String),
-}
-
-impl From<Obstacle> for RoleChangeError {
-    fn from(obstacle: Obstacle) -> Self {
-        Self::Refused(obstacle.to_string())
-    }
-}
-
-fn no_quorum() -> RoleChangeError {
-    RoleChangeError::Refused(
-        "this site has no leader with a quorum; see mainstay status".to_owned(),
-    )
-}
 
 /// An order that this site can carry out, and that is not stored yet.
 pub struct CheckedOrder<'a> {
@@ -65,21 +39,24 @@ pub struct CheckedOrder<'a> {
 }
 
 impl<'a> CheckedOrder<'a> {
-    /// Stores the order, and waits until the primary that it asks for takes writes.
+    /// Stores the order in the site's replicated state, and waits until the site that it makes the
+    /// primary takes writes. A cancellation is complete as soon as it is stored.
     ///
     /// # Errors
     /// [`RoleChangeError`]. The order is refused if the site has changed since the check.
     pub fn carry_out(self) -> BoxFuture<'a, Result<RoleChangePlan, RoleChangeError>> {
         Box::pin(async move {
             let Self { order, decision, change, plan } = self;
-            let (sites, started) = (decision.sites, Instant::now());
-            let is_stored = match decision.change(&change).await {
+            let sites = decision.sites;
+            let started = Instant::now();
+            let is_stored = match decision.store_change(&change).await {
                 Err(SiteStepError::Refused(Refusal::SiteChanged)) => {
                     return Err(Obstacle::Busy.into());
                 }
                 Err(SiteStepError::Propose(ProposeError::RequestRejection(_))) => {
-                    return Err(no_quorum());
+                    return Err(RoleChangeError::no_quorum());
                 }
+                // After any other error, the change may still take effect.
                 stored => stored.is_ok(),
             };
             match order {
@@ -93,8 +70,8 @@ impl<'a> CheckedOrder<'a> {
 }
 
 impl Sites {
-    /// Checks an order, and carries it out unless it is a dry run. A switchover can name the site that
-    /// it must lead `to`.
+    /// Checks an operator's order, and carries it out unless it is a dry run. For a switchover, `to`
+    /// can name the site that must become the primary.
     ///
     /// # Errors
     /// [`RoleChangeError`].
@@ -110,8 +87,8 @@ impl Sites {
         })
     }
 
-    /// Checks an order against the newest state of this cluster, which this node has applied
-    /// afterwards.
+    /// Checks an operator's order against the newest committed state of this cluster, and plans it
+    /// without storing it. For a switchover, `to` can name the site that must become the primary.
     ///
     /// # Errors
     /// [`RoleChangeError::Refused`].
@@ -131,18 +108,16 @@ impl Sites {
                 Step::Wait(obstacle) => return Err(obstacle.into()),
                 other => unreachable!("an order is stored or refused, and not {other:?}"),
             };
-            to.map_or(Ok(()), |to| decision.check_successor(&change, to))?;
+            if let Some(to) = to {
+                decision.check_successor(&change, to)?;
+            }
             let plan = decision.plan(order, &change).await?;
             Ok(CheckedOrder { order, decision, change, plan })
         })
     }
 
-    pub(super) async fn current_view(&self) -> Result<SiteView, RoleChangeError> {
-        let current = self.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await;
-        current.ok().and_then(|()| self.view()).ok_or_else(no_quorum)
-    }
-
-    /// Waits for the end of an order that was `stored` after the view `before`.
+    /// Polls until an order has ended, and succeeds if the requested primary takes writes. `before` is
+    /// the site as it was when the order was `stored` as a change of its phase.
     async fn await_outcome(
         &self,
         before: &SiteView,
@@ -153,45 +128,47 @@ impl Sites {
             Instant::now() + self.with_store_calls(before.permit_ttl() + OPENING_LATE_AFTER, 10);
         while Instant::now() < deadline {
             world::sleep(POLL_INTERVAL).await;
-            let Some(view) = self.view().filter(|it| it.site.changes > before.site.changes) else {
+            let Some(view) = self.view().filter(|view| view.site.changes > before.site.changes)
+            else {
+                // This node has not applied the order yet.
                 continue;
             };
-            let awaits_successor = view.phase == Phase::Standby
-                && before.phase == Phase::Primary
+            // This site has handed over, and has not seen a segment of the new primary yet.
+            let awaits_successor = before.phase == Phase::Primary
+                && view.phase == Phase::Standby
                 && view.site.next_segment == 1;
             if awaits_successor {
-                // The new primary's report is awaited; the last response stays if this fails.
-                let _noted =
-                    world::timeout(PROPOSAL_TIMEOUT, self.read_witness(&view, view.chain.home))
-                        .await;
+                // This refreshes the observations, which keep the last response if it fails.
+                let read = self.read_witness(&view, view.chain.home);
+                let _observed = world::timeout(PROPOSAL_TIMEOUT, read).await;
             }
-            let last =
-                view.site.history.last().map(|event| event.detail.as_str()).unwrap_or_default();
-            let state = self.observations().witness;
-            let has_failed_over = self.has_failed_over(before, &view, &state);
-            match outcome(stored, &self.facts(&view), has_failed_over, &state) {
-                Outcome::Pending
-                    if awaits_successor
-                        && state.permit.is_none()
-                        && Instant::now() > opening_due =>
-                {
-                    return Err(RoleChangeError::Unfinished(SUCCESSOR_SILENT.to_owned()));
+            let witness = self.observations().witness;
+            let has_failed_over = self.has_failed_over(before, &view, &witness);
+            match outcome(stored, &self.facts(&view), has_failed_over, &witness) {
+                Outcome::Pending => {
+                    if awaits_successor && witness.permit.is_none() && Instant::now() > opening_due
+                    {
+                        return Err(RoleChangeError::Unfinished(SUCCESSOR_SILENT.to_owned()));
+                    }
                 }
-                Outcome::Pending => {}
                 Outcome::Done if view.phase != Phase::Primary => return Ok(()),
                 Outcome::Done => {
-                    if self.consensus().barrier(view.site.chain.epoch, deadline).await.is_ok() {
+                    // An acknowledged empty entry shows that this site takes writes.
+                    if self.consensus().barrier(view.gate_epoch(), deadline).await.is_ok() {
                         return Ok(());
                     }
                 }
                 Outcome::Undone => {
-                    return Err(RoleChangeError::Undone(format!("{}: {last}", self.standing())));
+                    let why = view.site.history.last().map_or("", |event| &event.detail);
+                    return Err(RoleChangeError::Undone(format!(
+                        "{}: {why}",
+                        self.describe_role()
+                    )));
                 }
                 Outcome::Superseded => {
-                    let text =
-                        format!("the roles have changed in another way, and {}", self.standing());
+                    let role = self.describe_role();
                     return Err(RoleChangeError::Unfinished(format!(
-                        "{text}; see mainstay dr history"
+                        "the roles have changed in another way, and {role}; see mainstay dr history"
                     )));
                 }
             }
@@ -199,17 +176,20 @@ impl Sites {
         Err(self.unfinished())
     }
 
-    /// Whether a failover has happened between two views, by the history or by the jump of the
-    /// revision that the witness knows.
-    fn has_failed_over(&self, before: &SiteView, now: &SiteView, state: &WitnessState) -> bool {
-        let mut since = now.site.history.iter().filter(|event| event.epoch > before.chain.epoch);
-        let jumped = self.consensus().read(Store::revision) + EPOCH_JUMP;
-        since.any(|event| matches!(event.kind, SiteEventKind::Failover | SiteEventKind::Deposed))
-            || state.successor_of(before.chain.epoch).is_some_and(|last| last.revision >= jumped)
+    /// Whether a failover has happened between the views `before` and `now`. Either this site's history
+    /// records it, or a later primary reports a revision that has jumped, as only a failover makes it do.
+    fn has_failed_over(&self, before: &SiteView, now: &SiteView, witness: &WitnessState) -> bool {
+        let is_in_history = now.site.history.iter().any(|event| {
+            event.epoch > before.chain.epoch
+                && matches!(event.kind, SiteEventKind::Failover | SiteEventKind::Deposed)
+        });
+        let revision_after_jump = self.consensus().read(Store::revision) + EPOCH_JUMP;
+        let successor = witness.successor_of(before.chain.epoch);
+        is_in_history || successor.is_some_and(|report| report.revision >= revision_after_jump)
     }
 
-    /// What this site is now.
-    fn standing(&self) -> &'static str {
+    /// Describes this site's current role, as a clause for a message to the operator.
+    fn describe_role(&self) -> &'static str {
         match self.phase() {
             Phase::Primary if self.consensus().is_site_open() => "this site takes writes",
             Phase::Primary => "this site is the primary",
@@ -221,9 +201,11 @@ impl Sites {
         }
     }
 
-    /// Says which site takes writes while an order has not ended, and how to go on.
+    /// The error for an order that has not ended in time. It tells the operator which site takes
+    /// writes, how to go on, and the last error that this node has seen.
     fn unfinished(&self) -> RoleChangeError {
-        let (seen, epoch) = (self.observations(), self.view().map_or(0, |view| view.chain.epoch));
+        let seen = self.observations();
+        let epoch = self.view().map_or(0, |view| view.chain.epoch);
         let advice = match self.phase() {
             Phase::HandingOver(_) if seen.witness.successor_of(epoch).is_none() => {
                 return RoleChangeError::Unfinished(format!(

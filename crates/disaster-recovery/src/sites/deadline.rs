@@ -1,6 +1,6 @@
 //! When a change of roles is overdue.
 //!
-//! A change that makes no progress is, whoever began it. An operator's failover and the second half
+//! A change that makes no progress is overdue, whoever began it. An operator's failover and the second half
 //! of a drill also have a deadline, so that they cannot take effect when the operator has long turned
 //! to something else.
 
@@ -21,12 +21,14 @@ const STALL_MAX: Duration = Duration::from_secs(10);
 /// What a leader remembers of its site's change.
 #[derive(Default)]
 pub(super) struct ChangeDeadline {
-    /// The term in which this node last led, and the order that it knew then.
-    order: Option<(u64, Option<SeenOrder>)>,
-    /// The changes and the segments of the site, and since when it has them.
-    progress: Option<((u64, u64), Instant)>,
+    /// The term in which this node last led and knew whether an order was under way.
+    watched_term: Option<u64>,
+    /// The order that was under way then.
+    order: Option<SeenOrder>,
+    progress: Option<Progress>,
 }
 
+/// An operator's failover, or the switch back of a drill, as this leader has seen it.
 #[derive(Clone, Copy)]
 struct SeenOrder {
     /// Its time in the history, which earlier formats lack.
@@ -34,60 +36,81 @@ struct SeenOrder {
     expires: Instant,
 }
 
+/// How far the site has come, and since when it has stood there.
+#[derive(Clone, Copy)]
+struct Progress {
+    site_changes: u64,
+    segments: u64,
+    since: Instant,
+}
+
 impl ChangeDeadline {
-    /// Takes the present state, and returns the time that the change has left; `None` if there is
-    /// none, or this node does not lead.
+    /// The time until the site's change of role is overdue; `None` if no change is under way, or this
+    /// node does not lead. A closed primary makes progress by archiving segments, a standby by applying
+    /// them.
     pub(super) fn time_left(&mut self, sites: &Sites, view: &SiteView) -> Option<Duration> {
         let archived = sites.archiver().shared.state.borrow().status.newest_segment;
         let segments = if view.site.is_closed() { archived } else { view.site.next_segment };
         self.time_left_at(view, segments, sites.with_store_calls(STALL_MAX, 4))
     }
 
+    /// The time until the site's change of role is overdue: when neither the site nor its count of
+    /// `segments` has changed for `stall_max`, or when the order for it expires, whichever comes first.
+    /// `None` if neither applies, or this node does not lead.
     fn time_left_at(
         &mut self,
         view: &SiteView,
         segments: u64,
-        stall: Duration,
+        stall_max: Duration,
     ) -> Option<Duration> {
         if !view.is_leader {
             *self = Self::default();
             return None;
         }
-        let (now, progress) = (Instant::now(), (view.site.changes, segments));
-        self.progress.take_if(|(before, _since)| *before != progress);
-        let stalls = self.progress.get_or_insert((progress, now)).1 + stall;
+        let now = Instant::now();
+        let site_changes = view.site.changes;
+        self.progress.take_if(|old| old.site_changes != site_changes || old.segments != segments);
+        let progress = self.progress.get_or_insert(Progress { site_changes, segments, since: now });
         let can_stall =
             matches!(view.phase, Phase::TakingOver(_) | Phase::Draining(_) | Phase::HandingOver(_));
-        let stalls = can_stall.then_some(stalls);
-        let order = self.order_of(view, now);
-        // An order that is still to be replayed from the log must not count as one that has just come.
-        self.order = (view.is_caught_up || order.is_some()).then_some((view.term, order));
-        let ends = stalls.into_iter().chain(order.map(|order| order.expires)).min()?;
-        Some(ends.since(now))
+        let stalls_at = can_stall.then_some(progress.since + stall_max);
+        self.order = self.order_under_way(view, now);
+        // A new leader that still replays its log may find an old order there, which must not count as
+        // one that has just arrived.
+        self.watched_term = (view.is_caught_up || self.order.is_some()).then_some(view.term);
+        let expires_at = self.order.map(|order| order.expires);
+        let overdue_at = stalls_at.into_iter().chain(expires_at).min()?;
+        Some(overdue_at.since(now))
     }
 
-    fn order_of(&self, view: &SiteView, now: Instant) -> Option<SeenOrder> {
-        let last = |kind| view.site.history.iter().rfind(|event| event.kind == kind);
-        let event = match view.phase.takeover() {
-            Some(Takeover::Requested | Takeover::Forced) => last(SiteEventKind::FailoverOrdered),
-            _ if view.owes_switch_back() => last(SiteEventKind::SwitchoverDrill),
+    /// The order that the site is carrying out, with its expiry: an operator's failover, or the switch
+    /// back of a drill. The expiry is fixed when this leader first sees the order.
+    fn order_under_way(&self, view: &SiteView, now: Instant) -> Option<SeenOrder> {
+        let kind = match view.phase.takeover() {
+            Some(Takeover::Requested | Takeover::Forced) => SiteEventKind::FailoverOrdered,
+            _ if view.owes_switch_back() => SiteEventKind::SwitchoverDrill,
             _ => return None,
         };
+        let event = view.site.history.iter().rfind(|event| event.kind == kind);
         let wall_ms = event.map(|event| event.wall_ms);
-        let known = self.order.filter(|(term, _order)| *term == view.term).map(|(_term, it)| it);
-        if let Some(order) = known.flatten().filter(|order| order.wall_ms == wall_ms) {
-            return Some(order);
+        let was_watching = self.watched_term == Some(view.term);
+        if was_watching && self.order.is_some_and(|seen| seen.wall_ms == wall_ms) {
+            return self.order;
         }
         let age_ms = wall_ms.map(|wall_ms| wall_ms.abs_diff(world::wall_clock_ms()));
-        Some(SeenOrder { wall_ms, expires: now + validity(age_ms, known.is_some()) })
+        Some(SeenOrder { wall_ms, expires: now + validity(age_ms, was_watching) })
     }
 }
 
-/// How long an order of this age by the wall clock is still valid. One that arrived while this node
-/// led is new, even if the clocks of the nodes differ.
+/// How much longer an order is valid that is `age_ms` old by the wall clock. An order of unknown age
+/// counts as new. So does one that `has_just_arrived` at this leader, if a difference between the
+/// clocks of the nodes can explain its age.
 fn validity(age_ms: Option<u64>, has_just_arrived: bool) -> Duration {
-    let age_ms = age_ms.filter(|age_ms| !has_just_arrived || *age_ms > WALL_SKEW_MS_MAX);
-    ORDER_VALID_FOR.saturating_sub(Duration::from_millis(age_ms.unwrap_or(0)))
+    match age_ms {
+        None => ORDER_VALID_FOR,
+        Some(age_ms) if has_just_arrived && age_ms <= WALL_SKEW_MS_MAX => ORDER_VALID_FOR,
+        Some(age_ms) => ORDER_VALID_FOR.saturating_sub(Duration::from_millis(age_ms)),
+    }
 }
 
 #[cfg(test)]
@@ -111,7 +134,8 @@ mod tests {
             rpo_ms: None,
             detail: String::new(),
         };
-        let (takeover, history) = (is_ordered.then_some(Takeover::Forced), vec![event]);
+        let takeover = is_ordered.then_some(Takeover::Forced);
+        let history = vec![event];
         SiteView {
             identity: Identity { cluster_id: 1, node_id: 1, epoch: 1 },
             phase: takeover.map_or(Phase::Standby, Phase::TakingOver),

@@ -6,7 +6,8 @@ use std::time::Duration;
 use mainstay_kv::{Chain, Store};
 use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
 use mainstay_roles::{
-    EndPut, Fact, Phase, Read, Readings, Rules, SiteFacts, Step, SuccessorChain, Tail, WitnessState,
+    EndPut, Fact, Phase, Read, Readings, Rules, SharedBucketProof, SiteFacts, Step, SuccessorChain,
+    Tail, WitnessState,
 };
 use mainstay_world::{self as world, Instant, planted, whole_ms, with_causes};
 
@@ -41,13 +42,16 @@ pub(super) struct Decision<'a> {
 }
 
 impl Sites {
-    /// The facts that take no call, without the memory of a leader.
+    /// The facts about the site that this node knows without calling the witness or the archive.
+    /// `is_overdue` and `end_put` have their defaults, because only the leader's task tracks them.
     pub(super) fn facts(&self, view: &SiteView) -> SiteFacts {
-        let (consensus, site, seen) = (self.consensus(), &view.site, self.observations.borrow());
-        let opened_with = site.reopened_at().or(site.opened_at).map(|at| at.sequence);
+        let consensus = self.consensus();
+        let site = &view.site;
+        let seen = self.observations.borrow();
+        let sequence_at_opening = site.reopened_at().or(site.opened_at).map(|at| at.sequence);
         SiteFacts {
             cluster_id: view.identity.cluster_id,
-            store: self.store(),
+            store: self.store_fingerprint(),
             format: consensus.settings().format,
             phase: view.phase,
             chain: view.chain,
@@ -57,8 +61,8 @@ impl Sites {
             is_chain_empty: site.next_segment == 1 && site.base.is_none(),
             doubts_store: seen.doubts_store,
             has_own_data: consensus.read(Store::revision) > 1,
-            has_ended: consensus.gate().facts(site.chain.epoch).has_ended,
-            awaits_first_write: opened_with == Some(consensus.read(Store::sequence)),
+            has_ended: consensus.gate().facts(view.gate_epoch()).has_ended,
+            awaits_first_write: sequence_at_opening == Some(consensus.read(Store::sequence)),
             owes_switch_back: view.owes_switch_back(),
             is_overdue: false,
             is_witness_lost: seen.is_witness_lost(),
@@ -68,11 +72,13 @@ impl Sites {
     }
 }
 
+/// Turns the result of a call into a fact for the state machine; a failure keeps its message.
 fn fact<T, E: std::error::Error>(result: Result<T, E>) -> Fact<T> {
     result.map_or_else(|error| Fact::Unknown(with_causes(&error)), Fact::Known)
 }
 
 impl<'a> Decision<'a> {
+    /// Begins a decision about the site as it is in `view`, with the facts that take no call.
     pub(super) fn new(sites: &'a Sites, view: SiteView) -> Self {
         Self { sites, facts: sites.facts(&view), view, tail: None, replicator: None }
     }
@@ -82,7 +88,8 @@ impl<'a> Decision<'a> {
         self.sites.archive(self.view.chain.id)
     }
 
-    /// Reads what `decide` asks for, and returns its first step that is no read.
+    /// Calls the pure function `decide` again and again, each time after reading the fact that it
+    /// has asked for, until it returns a step that is not a read.
     pub(super) async fn run(&mut self, decide: impl Fn(&SiteFacts) -> Step) -> Step {
         loop {
             match decide(&self.facts) {
@@ -92,9 +99,13 @@ impl<'a> Decision<'a> {
         }
     }
 
+    /// Makes the call that the state machine has asked for, and adds its result or its failure to the
+    /// facts of this decision.
     async fn read(&mut self, read: Read) {
-        let (sites, archive) = (self.sites, self.archive());
-        let (view, found) = (&self.view, &mut self.facts.read);
+        let sites = self.sites;
+        let archive = self.archive();
+        let view = &self.view;
+        let found = &mut self.facts.read;
         match read {
             Read::Witness(home) => found.witness = fact(sites.read_witness(view, home).await),
             Read::LastWitness => found.witness = fact(sites.last_witness(view)),
@@ -108,17 +119,18 @@ impl<'a> Decision<'a> {
             Read::Tail(chain) => self.facts.read.tail = fact(self.search_tail(chain).await),
             Read::LastTail => self.facts.read.tail = fact(self.archivers_tail().await),
             Read::ReportedSegment => {
-                let reported = found.witness.known().and_then(|it| it.newest_in(view.chain.epoch));
-                let proofs = self.replicator.as_mut().map(|it| &mut it.proofs);
+                let reported =
+                    found.witness.known().and_then(|witness| witness.newest_in(view.chain.epoch));
+                let proofs = self.replicator.as_mut().map(|replicator| &mut replicator.proofs);
                 found.reported_segment =
-                    fact(shared_store_proof::find(sites, view, reported, proofs).await);
+                    fact(shared_store_proof::find_reported(sites, view, reported, proofs).await);
             }
             Read::NewerBase => {
                 found.newer_base = fact(replication::has_newer_base(sites, view).await)
             }
             Read::HasLaterChain => {
-                let first = sites.archive(view.chain.home);
-                found.has_later_chain = fact(first.has_chain_after(view.chain.epoch).await);
+                let first_chain = sites.archive(view.chain.home);
+                found.has_later_chain = fact(first_chain.has_chain_after(view.chain.epoch).await);
             }
             Read::HasSegments(id) => {
                 let numbers = archive.sibling(id).segments_after(0).await;
@@ -139,98 +151,108 @@ impl<'a> Decision<'a> {
                 found.newest_chain = fact(newest);
             }
         }
-        planted!(sites.options.buggify, TakeoverUnproven, {
-            if let Fact::Known(WitnessState { primary: Some(last), .. }) =
-                &mut self.facts.read.witness
-            {
-                let (cluster_id, store) = (self.facts.cluster_id, self.facts.store);
-                let proof = mainstay_roles::SharedBucketProof {
-                    cluster_id,
-                    store,
-                    token: 0,
-                    is_read: true,
-                };
-                (last.proof, last.newest, self.facts.doubts_store) = (Some(proof), None, false);
-            }
-        });
+        planted!(sites.options.buggify, TakeoverUnproven, self.pretend_shared_archive());
     }
 
-    /// Notes the segment `number`, which is `found` unless it is missing or damaged.
+    /// A bug that the simulator can plant: it alters the facts as if both sites had proven that they
+    /// use the same archive.
+    fn pretend_shared_archive(&mut self) {
+        let SiteFacts { cluster_id, store, .. } = self.facts;
+        if let Fact::Known(WitnessState { primary: Some(report), .. }) =
+            &mut self.facts.read.witness
+        {
+            report.proof = Some(SharedBucketProof { cluster_id, store, token: 0, is_read: true });
+            report.newest = None;
+            self.facts.doubts_store = false;
+        }
+    }
+
+    /// Remembers the newest segment of the archive chain for the steps of this decision, and summarises
+    /// it for the state machine. `found` is `None` if the segment `number` is missing or damaged.
     pub(super) fn note_tail(&mut self, number: u64, found: Option<ChainTail>) -> Tail {
-        let closed_at = self.view.site.closed_at.filter(|_at| self.view.site.is_closed());
-        let is_at_closing = found
-            .as_ref()
-            .zip(closed_at)
-            .is_some_and(|(tail, closed_at)| tail.to.is_same_entry(&RestorePoint::from(closed_at)));
-        let tail = Tail { number, end: found.as_ref().and_then(|it| it.end), is_at_closing };
+        let is_at_closing = match (&found, self.view.site.closing_entry()) {
+            (Some(tail), Some(closing)) => tail.to.is_same_entry(&RestorePoint::from(closing)),
+            _ => false,
+        };
+        let end = found.as_ref().and_then(|tail| tail.end);
         self.tail = found;
-        tail
+        Tail { number, end, is_at_closing }
     }
 
+    /// Searches the object store for the newest segment of `chain`. The search has a time limit if the
+    /// change of role is overdue, or if an operator waits for the check of an order.
     async fn search_tail(&mut self, chain: Chain) -> Result<Tail, SiteStepError> {
         let archive = self.sites.archive(chain.id);
+        let checks_order = self.replicator.is_none();
+        let is_urgent = self.facts.is_overdue || checks_order;
+        let time_limit = self.sites.with_store_calls(URGENT_TAIL_MAX, 4);
         let search = async {
             let number = archive.newest_segment(0).await?.unwrap_or(0);
-            Ok::<_, ArchiveError>((number, readable_segment(&archive, number).await?))
+            let found = archive.readable_segment(number).await?;
+            Ok(self.note_tail(number, found))
         };
-        let (number, found) = if self.facts.is_overdue || self.replicator.is_none() {
-            let found = world::timeout(self.sites.with_store_calls(URGENT_TAIL_MAX, 4), search);
-            let silent =
-                |_elapsed| SiteStepError::Blocked("the archive does not respond".to_owned());
-            found.await.map_err(silent)??
-        } else {
-            search.await?
-        };
-        Ok(self.note_tail(number, found))
+        if !is_urgent {
+            return search.await;
+        }
+        world::timeout(time_limit, search).await.unwrap_or_else(|_elapsed| {
+            Err(SiteStepError::Blocked("the archive does not respond".to_owned()))
+        })
     }
 
+    /// The newest segment of this site's own chain, as the node's archiver knows it. Unless the chain
+    /// has ended, this fails while the archiver fails, and while the archive still lacks the entry by
+    /// which the site reopened after an abandoned switchover.
     async fn archivers_tail(&mut self) -> Result<Tail, SiteStepError> {
-        let (archiver, reopened_at) = (self.sites.archiver(), self.view.site.reopened_at());
+        let archiver = self.sites.archiver();
+        let reopened_at = self.view.site.reopened_at();
         if reopened_at.is_some() {
             // A node that does not lead may not have seen the newest segment.
             archiver.take_inventory().await;
         }
         let state = archiver.shared.state.borrow().clone();
-        let tail = state.tail.filter(|_tail| state.status.chain == self.view.chain.id);
-        let why = match &tail {
-            Some(tail) if tail.end.is_some() => None,
-            Some(tail) if reopened_at.is_some_and(|at| tail.to.position.index < at.index) => {
-                state.status.error.or_else(|| {
-                    Some("the archive still lacks the end of the last switchover".to_owned())
-                })
+        let tail = state.tail_of(self.view.chain.id);
+        let has_ended = tail.is_some_and(|tail| tail.end.is_some());
+        if !has_ended {
+            if let Some(why) = &state.status.error {
+                return Err(SiteStepError::Blocked(why.clone()));
             }
-            _ => state.status.error,
-        };
-        why.map_or(Ok(()), |why| Err(SiteStepError::Blocked(why)))?;
-        Ok(self.note_tail(tail.as_ref().map_or(0, |tail| tail.number), tail))
+            if tail.zip(reopened_at).is_some_and(|(tail, at)| tail.to.position.index < at.index) {
+                let why = "the archive still lacks the end of the last switchover";
+                return Err(SiteStepError::Blocked(why.to_owned()));
+            }
+        }
+        Ok(self.note_tail(tail.map_or(0, |tail| tail.number), tail.cloned()))
     }
 
-    /// Waits for a new report of a standby that has this site's revision, and that has been checked.
+    /// Before a switchover, polls the witness for a few seconds until the standby makes a new report
+    /// that shows it ready to take over at this site's current revision. Returns whether it has.
     async fn await_standby(&mut self) -> Result<bool, SiteStepError> {
-        let (sites, chain) = (self.sites, self.view.chain);
-        let old = self.facts.read.witness.known().and_then(|state| state.standby.clone());
-        let revision = sites.consensus().read(Store::revision);
-        let deadline = Instant::now() + sites.with_store_calls(CATCH_UP_MAX, 4);
-        let mut is_current = false;
-        while !is_current && Instant::now() < deadline {
+        let chain = self.view.chain;
+        let old_report = self.facts.read.witness.known().and_then(|state| state.standby.clone());
+        let revision = self.sites.consensus().read(Store::revision);
+        let deadline = Instant::now() + self.sites.with_store_calls(CATCH_UP_MAX, 4);
+        let mut has_caught_up = false;
+        while !has_caught_up && Instant::now() < deadline {
             world::sleep(POLL_INTERVAL).await;
-            let state = sites.read_witness(&self.view, chain.home).await?;
-            is_current = state.standby != old
-                && state.standby_in(chain.epoch).is_some_and(|it| it.revision >= revision)
-                && state.shares_store() == Some(true)
-                && state.permit_of(self.facts.cluster_id, chain.epoch).is_some();
+            let state = self.sites.read_witness(&self.view, chain.home).await?;
+            let target = state.switchover_target(self.facts.cluster_id, chain.epoch);
+            has_caught_up = state.standby != old_report
+                && target.is_some_and(|standby| standby.revision >= revision);
             self.facts.read.witness = Fact::Known(state);
         }
-        Ok(is_current)
+        Ok(has_caught_up)
     }
 
-    /// Goes by the recorded rules of the pair `home` from now on. A primary of an earlier release
-    /// records none, which leaves this node's options.
+    /// Makes a fenced cluster, which has no stored rules, use those that the pair `home` has recorded
+    /// in the archive, above all its witness. A primary of an earlier release records none; this
+    /// node's options then stay in force.
     async fn adopt_rules(&mut self, home: u64) -> Result<(), ArchiveError> {
         let recorded = RulesRecord::newest(&self.archive(), home).await?;
         self.sites.observations.send_modify(|seen| seen.note_recorded_rules(recorded));
-        if let Some(now) = self.sites.view().filter(|now| now.phase != Phase::Primary) {
-            (self.view.pair, self.view.witness) = (now.pair, now.witness);
+        // A new view has the recorded rules.
+        if let Some(new_view) = self.sites.view().filter(|view| view.phase != Phase::Primary) {
+            self.view.pair = new_view.pair;
+            self.view.witness = new_view.witness;
         }
         self.facts.rules = Rules::from(&*self.view.pair);
         self.facts.is_witness_lost = self.sites.observations.borrow().is_witness_lost();
@@ -238,21 +260,10 @@ impl<'a> Decision<'a> {
     }
 }
 
-/// The segment `number`; `None` if it is missing or damaged. A store that does not respond proves
-/// neither.
-pub(super) async fn readable_segment(
-    archive: &Archive,
-    number: u64,
-) -> Result<Option<ChainTail>, ArchiveError> {
-    match archive.segment(number).await {
-        Ok(found) => Ok(found.map(|(segment, digest)| ChainTail::of(&segment, digest))),
-        Err(ArchiveError::Object { .. } | ArchiveError::Missing { .. }) => Ok(None),
-        Err(error @ ArchiveError::Store { .. }) => Err(error),
-    }
-}
-
+/// Finds out how this site can get from its `own` archive chain to the chain `id` of a new primary:
+/// through the END marker of its own chain, only by loading a base backup of that primary, or not at all.
 async fn successor_chain(own: &Archive, id: u64) -> Result<SuccessorChain, ArchiveError> {
-    // END is older than any base after it.
+    // The bases are listed first. An END marker is written before any of them, so none is missed.
     let has_base = !own.sibling(id).bases().await?.is_empty();
     Ok(match (own.end().await?, has_base) {
         (Some(_end), _) => SuccessorChain::AfterEnd,

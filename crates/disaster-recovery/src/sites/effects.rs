@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mainstay_kv::{
-    HighWaterMarks, PAIR_FORMAT, SiteChange, SiteEvent, SiteEventKind, Store, Takeover,
+    Chain, HighWaterMarks, PAIR_FORMAT, SiteChange, SiteEvent, SiteEventKind, Store, Takeover,
 };
 use mainstay_roles::{
     ChainEnd, ChainEndKind, Change, Claim, EndPut, Event, Fact, Obstacle, Phase,
@@ -22,110 +22,141 @@ use crate::{
         tail::ChainTail,
     },
     sites::{
-        SiteStepError,
-        deadline::ORDER_VALID_FOR,
-        decision::{Decision, readable_segment},
-        inheritance, lost_writes,
+        SiteStepError, deadline::ORDER_VALID_FOR, decision::Decision, inheritance, lost_writes,
     },
 };
 
 /// The time limit for the put of END; it is repeated in the next step.
 const END_TIMEOUT: Duration = Duration::from_secs(3);
 
-const NOTHING: RestorePoint = RestorePoint {
+/// The point before the first entry.
+const ORIGIN: RestorePoint = RestorePoint {
     position: LogPosition { index: 0, term: 0 },
     sequence: 0,
     wall_ms: 0,
     state: None,
 };
 
+/// Where an END marker goes in its chain.
+struct EndPlace {
+    /// The segment before it, if that can be read.
+    previous: Option<ChainTail>,
+    /// The last point of the chain that the next primary keeps.
+    at: RestorePoint,
+}
+
 impl Decision<'_> {
-    /// Stores a change, and returns the event that the history has got.
-    pub(super) async fn change(&self, change: &Change) -> Result<Option<SiteEvent>, SiteStepError> {
-        let (sites, view) = (self.sites, &self.view);
-        // The first chain of a cluster is not stored.
-        let chain = if change.chain == view.chain { view.site.chain } else { change.chain };
+    /// Commits a change of the site's phase, and returns the event that it adds to the history. A site
+    /// that opens after a failover also skips all revisions that the old primary may have used.
+    pub(super) async fn store_change(
+        &self,
+        change: &Change,
+    ) -> Result<Option<SiteEvent>, SiteStepError> {
+        let view = &self.view;
         let event = match &change.event {
             Some(event) => self.describe(event).await?,
             None => None,
         };
-        // A cluster that is fenced again stores no epoch, and an order has not begun the next one.
-        let event = event.map(|it| SiteEvent { epoch: it.epoch.max(change.chain.epoch), ..it });
-        let mut jump_above = match change.event {
+        // The event belongs to the later of the epochs before and after the change.
+        let event =
+            event.map(|event| SiteEvent { epoch: event.epoch.max(change.chain.epoch), ..event });
+        let jump_above = match change.event {
             Some(Event::Opened(end)) if end.kind == ChainEndKind::Failover => self.numbers_used(),
             _ => None,
         };
-        let replaces_primary = (view.phase, change.phase) == (Phase::Replacing, Phase::Primary);
-        if replaces_primary {
-            // With retries, because the old primary is closed already.
-            let archive = sites.archiver().shared.archive(chain.id);
-            let archived = inheritance::findings(&archive, chain.home).await?.used.reachable_now();
-            jump_above = jump_above.map(|own| own.max(archived));
-            sites.observations().recorded_rules.iter().for_each(|record| {
-                sites.put_in_force(record, Heir::Replacement);
-            });
-        }
-        let (role, takeover) = (change.phase.role(), change.phase.takeover());
         let stored = SiteChange {
-            role,
-            chain,
-            takeover,
+            role: change.phase.role(),
+            // An unchanged chain keeps its stored form, which is the id 0 for a cluster's first one.
+            chain: if change.chain == view.chain { view.site.chain } else { change.chain },
+            takeover: change.phase.takeover(),
             jump_above,
             event: event.clone(),
             ..view.site.change()
         };
-        let mut upload = None;
-        if replaces_primary {
-            let written_by = Identity { cluster_id: chain.id, epoch: chain.epoch, ..view.identity };
-            let bases = &sites.archiver().shared.bases;
-            upload = Some(bases.prepare_initial(&sites.archive(chain.id), written_by).await);
+        if view.phase == Phase::Replacing && change.phase == Phase::Primary {
+            self.open_as_replacement(stored).await?;
+        } else {
+            self.sites.change(stored).await?;
         }
-        sites.change(stored).await?;
-        #[expect(clippy::disallowed_methods, reason = "a task for one upload")]
-        upload.map(world::spawn);
         Ok(event)
     }
 
-    /// The last report of the primary that this site replaces.
-    fn replaced_report(&self) -> Option<SiteReport> {
-        let seen = || self.sites.observations().witness;
-        let last = self.facts.read.witness.known().cloned().unwrap_or_else(seen).primary?;
-        Some(last.replaces.clone().map_or(last, |before| *before))
+    /// Commits the `change` by which a fenced cluster replaces the primary of a pair, with a state of
+    /// its own. It skips every revision that the archive knows, inherits the pair's rules, and uploads
+    /// a base backup of its state, which the other site needs in order to follow it.
+    async fn open_as_replacement(&self, mut change: SiteChange) -> Result<(), SiteStepError> {
+        let archiver = &self.sites.archiver().shared;
+        let Chain { id, epoch, home } = change.chain;
+        // This handle retries failed calls, because the old primary is closed already.
+        let archive = archiver.archive(id);
+        let archived = inheritance::findings(&archive, home).await?.used.reachable_now();
+        change.jump_above = change.jump_above.map(|own| own.max(archived));
+        if let Some(record) = &self.sites.observations().recorded_rules {
+            self.sites.put_in_force(record, Heir::Replacement);
+        }
+        let written_by = Identity { cluster_id: id, epoch, ..self.view.identity };
+        let upload = archiver.bases.prepare_initial(&self.sites.archive(id), written_by).await;
+        self.sites.change(change).await?;
+        #[expect(clippy::disallowed_methods, reason = "a task for one upload")]
+        world::spawn(upload);
+        Ok(())
     }
 
-    /// The highest numbers that the old primary can have used.
+    /// The last report that the primary which this site replaces has made to the witness. Once this
+    /// site has claimed the permit, that report is kept inside its claim.
+    fn replaced_report(&self) -> Option<SiteReport> {
+        let report = match self.facts.read.witness.known() {
+            Some(witness) => witness.primary.clone()?,
+            None => self.sites.observations().witness.primary?,
+        };
+        Some(report.replaces.as_deref().unwrap_or(&report).clone())
+    }
+
+    /// The point at which the newest segment that this decision has read ends; the origin without one.
+    fn end_of_tail(&self) -> RestorePoint {
+        self.tail.as_ref().map_or(ORIGIN, |tail| tail.to)
+    }
+
+    /// An upper bound on the sequence and the revision that the old primary can have reached before a
+    /// failover: the highest that this site, the archive or the witness knows, plus all that it could
+    /// have written since. `None` only with a bug that the simulator plants.
     fn numbers_used(&self) -> Option<HighWaterMarks> {
         planted!(self.sites.options.buggify, FailoverWithoutJump, return None);
-        let (own, written_ms) =
+        let (own, last_write_ms) =
             self.sites.consensus().read(|store| (store.high_water_marks(), store.wall_ms()));
-        let end = self.tail.as_ref().map_or(NOTHING, |tail| tail.to);
+        let end = self.end_of_tail();
         let archived = end.state.map_or(end.sequence, |state| state.revision);
-        let reported = self.replaced_report().map_or(0, |last| last.revision);
-        let reached = HighWaterMarks { sequence: end.sequence, revision: archived.max(reported) };
-        Some(reachable_in(own.max(reached), elapsed_at_most(written_ms, world::wall_clock_ms())))
+        let reported = self.replaced_report().map_or(0, |report| report.revision);
+        let known = HighWaterMarks { sequence: end.sequence, revision: archived.max(reported) };
+        Some(reachable_in(own.max(known), elapsed_at_most(last_write_ms, world::wall_clock_ms())))
     }
 
-    /// When the last write was acknowledged before this site opens by `change`, in milliseconds since
-    /// 1970; never later than it was.
+    /// If `change` opens this site as the primary: when the outage of writes began, in milliseconds
+    /// since 1970, for measuring the RTO. It errs on the early side, and is `None` if it is unknown.
     pub(super) fn outage_began_ms(&self, change: &Change) -> Option<u64> {
-        let written_ms = self.sites.consensus().read(Store::wall_ms);
-        match (self.view.phase, &change.event) {
-            (Phase::Replacing, _) => None,
-            (_, Some(Event::Opened(end))) if end.kind == ChainEndKind::Failover => {
-                // A primary that yields reports although it refuses writes.
-                let last = self.replaced_report().filter(|last| !last.yields)?;
-                Some(last.wall_ms.max(written_ms))
+        let last_write_ms = self.sites.consensus().read(Store::wall_ms);
+        match &change.event {
+            // Its own last write says nothing about the primary that it replaces.
+            _ if self.view.phase == Phase::Replacing => None,
+            Some(Event::Opened(end)) if end.kind == ChainEndKind::Failover => {
+                // A report shows that the old primary still took writes, unless it was letting its
+                // permit expire.
+                let report = self.replaced_report().filter(|report| !report.yields)?;
+                Some(report.wall_ms.max(last_write_ms))
             }
-            (_, Some(Event::Opened(_planned))) => Some(written_ms),
+            Some(Event::Opened(_switchover)) => Some(last_write_ms),
             _ => None,
         }
     }
 
-    /// The entry of the history for `event`; `None` if the format in force has none.
+    /// Words an `event` of the state machine as an entry for the site's history; `None` if the
+    /// replicated format in force cannot store it. For a deposed primary, this also writes the list of
+    /// its lost writes to the archive.
     pub(super) async fn describe(&self, event: &Event) -> Result<Option<SiteEvent>, SiteStepError> {
         use SiteEventKind as Kind;
 
-        let (sites, phase) = (self.sites, self.view.phase);
+        let sites = self.sites;
+        let phase = self.view.phase;
         let lossless = |kind, detail| SiteEvent { rpo_ms: Some(0), ..sites.event(kind, detail) };
         Ok(Some(match event {
             Event::Ordered if self.facts.format < PAIR_FORMAT => return Ok(None),
@@ -157,8 +188,8 @@ impl Decision<'_> {
             }
             Event::Refill(why) => sites.event(Kind::Fill, why.cause()),
             Event::Abandoned(why) => {
-                // What has held an overdue change up says more than that it is overdue.
-                let trouble = sites.observations().error.filter(|_it| *why == Obstacle::Overdue);
+                // For an overdue change, the error that has held it up is the better reason.
+                let trouble = sites.observations().error.filter(|_| *why == Obstacle::Overdue);
                 let is_failover = phase.takeover().is_some();
                 let kind =
                     if is_failover { Kind::FailoverAbandoned } else { Kind::SwitchoverAbandoned };
@@ -174,39 +205,49 @@ impl Decision<'_> {
         }))
     }
 
+    /// The history entry of a standby that has become the primary by a failover. It states an RPO only
+    /// if that is certainly zero, because only the old primary knows the size of any loss.
     fn describe_failover(&self) -> SiteEvent {
-        let (why, is_checked) = match self.view.phase.takeover() {
+        let (why, is_loss_checked) = match self.view.phase.takeover() {
             Some(Takeover::Forced) | None => ("an operator forced it", false),
             Some(Takeover::Requested) => ("an operator asked for it", true),
             Some(Takeover::Automatic) => ("the primary's permit expired", true),
         };
         let revision = self.sites.consensus().read(Store::revision);
         let detail = format!("took over with all writes up to revision {revision}: {why}");
-        // Only an RPO of zero is certain; the size of any loss is known only to the old primary.
-        let bound = self.replaced_report().and_then(|last| last.loss_ms_max);
-        let rpo_ms = bound.filter(|bound| *bound == 0 && is_checked);
+        let loss_ms_max = self.replaced_report().and_then(|report| report.loss_ms_max);
+        let rpo_ms = (is_loss_checked && loss_ms_max == Some(0)).then_some(0);
         SiteEvent { rpo_ms, ..self.sites.event(SiteEventKind::Failover, detail) }
     }
 
+    /// At a deposed primary whose archive chain has the END marker `end`: lists the writes after that
+    /// marker, which the new primary lacks, in the archive. Returns the history entry that sums them up.
     async fn report_lost_writes(&self, end: &ChainEnd) -> Result<SiteEvent, SiteStepError> {
-        let at = self.tail.as_ref().map_or(NOTHING, |tail| tail.to);
-        let (lost, by) = (lost_writes::report(self.sites, &self.view, &at).await?, end.successor);
-        let (detail, rpo_ms) = if end.successor_epoch >= self.view.chain.epoch + REPLACEMENT_EPOCHS
-        {
-            let detail = "replaced this site with a state of its own; earlier writes are only in \
-                          the archive";
-            (format!("cluster {by} {detail}; after them, {lost}"), None)
+        let last_kept = self.end_of_tail();
+        let lost = lost_writes::report(self.sites, &self.view, &last_kept).await?;
+        let by = end.successor;
+        let was_replaced = end.successor_epoch >= self.view.chain.epoch + REPLACEMENT_EPOCHS;
+        let detail = if was_replaced {
+            format!(
+                "cluster {by} replaced this site with a state of its own; earlier writes are only in \
+                 the archive; after them, {lost}"
+            )
         } else {
-            (format!("cluster {by} took over; {lost}"), lost.span_ms())
+            format!("cluster {by} took over; {lost}")
         };
-        let revision = at.state.map_or(0, |state| state.revision);
-        Ok(SiteEvent { revision, rpo_ms, ..self.sites.event(SiteEventKind::Deposed, detail) })
+        Ok(SiteEvent {
+            revision: last_kept.state.map_or(0, |state| state.revision),
+            rpo_ms: if was_replaced { None } else { lost.span_ms() },
+            ..self.sites.event(SiteEventKind::Deposed, detail)
+        })
     }
 
-    /// Makes a claim; returns whether it has taken the permit.
+    /// Claims the next epoch at the witness, by replacing the primary's report there if it is unchanged.
+    /// Returns whether that has given this site the permit, and notes it in the decision's facts.
     pub(super) async fn claim(&mut self, claim: Claim) -> Result<bool, SiteStepError> {
-        let (Claim { version, report, permit }, own) = (claim, self.sites.report(&self.view));
-        let SiteReport { site, endpoint, term, .. } = own;
+        let Claim { version, report, permit } = claim;
+        // The state machine does not know these fields.
+        let SiteReport { site, endpoint, term, .. } = self.sites.basic_report(&self.view);
         let report = SiteReport { site, endpoint, term, ..report };
         let witness = self.view.witness.as_ref().ok_or(Obstacle::NoWitness)?;
         let is_made = witness.report_primary(self.view.chain.home, version, report, permit).await?;
@@ -214,49 +255,67 @@ impl Decision<'_> {
         Ok(self.facts.read.has_permit)
     }
 
-    /// Creates END; returns whether the segment `number` is an END now. `end_put` says at any moment
-    /// whether one may have been sent.
+    /// Creates the END marker `end` as the segment `number` of the archive chain, unless that number is
+    /// taken. Returns whether that segment is an END marker now, whoever wrote it. `end_put` tracks
+    /// whether a marker may have been sent, even if this call fails or is cancelled.
     pub(super) async fn end_chain(
         &mut self,
-        (number, end): (u64, ChainEnd),
+        number: u64,
+        end: ChainEnd,
         end_put: &mut EndPut,
     ) -> Result<bool, SiteStepError> {
-        let (archive, view) = (self.archive(), &self.view);
-        let (previous, at) = match (view.phase, view.site.closed_at) {
-            (Phase::HandingOver(_), Some(closed_at)) => (self.tail.clone(), closed_at.into()),
+        let view = &self.view;
+        assert!(!view.site.is_primary(), "a site that takes writes ends no chain");
+        let archive = self.archive();
+        let EndPlace { previous, at } = match (view.phase, view.site.closing_entry()) {
+            (Phase::HandingOver(_), Some(closing)) => {
+                EndPlace { previous: self.tail.clone(), at: closing.into() }
+            }
             (Phase::Replacing, _) => {
+                // By this record, others find the chain that this cluster is about to begin.
                 let record = self.sites.archiver().shared.site_record(&view.site, view.identity);
                 record.write(&archive).await?;
-                (self.tail.clone(), self.tail.as_ref().map_or(NOTHING, |tail| tail.to))
+                EndPlace { previous: self.tail.clone(), at: self.end_of_tail() }
             }
-            _taking_over => self.end_of_standby(number).await?,
+            _taking_over => self.end_place_of_standby(number).await?,
         };
         let written_by =
             Identity { cluster_id: view.chain.id, epoch: view.chain.epoch, ..view.identity };
         let end = ChainEnd { wall_ms: world::wall_clock_ms(), ..end };
-        let mut segment = ChainTail::end(previous.as_ref(), written_by, at, end);
-        if segment.number != number {
-            (segment.number, segment.unbroken_since) = (number, number);
+        let mut marker = ChainTail::end(previous.as_ref(), written_by, at, end);
+        if marker.number != number {
+            // The segment before it cannot be read, so the marker follows a gap.
+            marker.number = number;
+            marker.unbroken_since = number;
         }
-        let mut found = Some(ChainTail::of(&segment, segment.to_bytes().1));
-        let mut is_needed = true;
-        planted!(self.sites.options.buggify, FailoverWithoutEnd, is_needed = view.site.is_closed());
-        if is_needed && !self.put_end(segment, end_put).await? {
-            found = readable_segment(&archive, number).await?;
-        }
+        let (_bytes, digest) = marker.to_bytes();
+        let own_tail = ChainTail::of(&marker, digest);
+        let mut skips_put = false;
+        planted!(
+            self.sites.options.buggify,
+            FailoverWithoutEnd,
+            skips_put = !view.site.is_closed()
+        );
+        let is_created = skips_put || self.put_end(marker, end_put).await?;
+        let found =
+            if is_created { Some(own_tail) } else { archive.readable_segment(number).await? };
         let tail = self.note_tail(number, found);
         self.facts.read.tail = Fact::Known(tail);
         Ok(tail.end.is_some())
     }
 
-    /// Returns false if the number is taken.
-    async fn put_end(&self, end: Segment, end_put: &mut EndPut) -> Result<bool, ArchiveError> {
+    /// Sends an END `marker` to the object store with a create-only put; returns false if its segment
+    /// number is taken. `end_put` says "in doubt" from before the put is sent, and is set back only if
+    /// an error proves that no marker exists.
+    async fn put_end(&self, marker: Segment, end_put: &mut EndPut) -> Result<bool, ArchiveError> {
         let archive = self.archive();
-        if std::mem::replace(end_put, EndPut::InDoubt) != EndPut::NotSent {
-            return Ok(archive.create_segment(end.into(), END_TIMEOUT).await?.is_some());
+        let before = std::mem::replace(end_put, EndPut::InDoubt);
+        if before != EndPut::NotSent {
+            return Ok(archive.create_segment(marker.into(), END_TIMEOUT).await?.is_some());
         }
-        let deadline = self.sites.with_store_calls(END_TIMEOUT, 4);
-        match archive.create_segment_unhedged(&end, deadline).await {
+        // No marker was sent so far. With a single call, a clear error shows that this still holds.
+        let time_limit = self.sites.with_store_calls(END_TIMEOUT, 4);
+        match archive.create_segment_unhedged(&marker, time_limit).await {
             Ok(()) => Ok(true),
             Err(error) if error.kind == ObjectErrorKind::AlreadyExists => Ok(false),
             Err(error) => {
@@ -270,30 +329,36 @@ impl Decision<'_> {
         }
     }
 
-    /// The segment before a standby's END at `number`, and the standby's state.
-    async fn end_of_standby(
-        &self,
-        number: u64,
-    ) -> Result<(Option<ChainTail>, RestorePoint), SiteStepError> {
-        let (archive, site) = (self.archive(), &self.view.site);
-        let last = site.next_segment - 1;
-        let applied = readable_segment(&archive, last).await?;
-        // A base can be ahead of the segments.
+    /// Where a standby that fails over puts its END marker, as the segment `number`: at the state that
+    /// it has applied. Unless the failover is forced, this fails if the segment that the standby applied
+    /// last is gone from the archive, or holds more than was applied.
+    async fn end_place_of_standby(&self, number: u64) -> Result<EndPlace, SiteStepError> {
+        let archive = self.archive();
+        let site = &self.view.site;
+        let last_number = site.next_segment - 1;
+        let last_applied = archive.readable_segment(last_number).await?;
+        // The standby is at the end of that segment, or at its base backup if that is later.
+        let of_segment = last_applied.as_ref().map(|segment| segment.to.position);
         let of_base = site.base.map(|base| LogPosition { index: base.index, term: base.term });
-        let known = applied.iter().map(|tail| tail.to.position).chain(of_base);
+        let position = of_segment.into_iter().chain(of_base).max_by_key(|position| position.index);
         let at = self.sites.consensus().read(|store| RestorePoint {
-            position: known.max_by_key(|at| at.index).unwrap_or(NOTHING.position),
+            position: position.unwrap_or(ORIGIN.position),
             sequence: store.sequence(),
             wall_ms: store.wall_ms(),
             state: Some(StoreFingerprint { revision: store.revision(), hash: store.hash() }),
         });
-        let is_other = applied.as_ref().map_or(last > 0, |tail| tail.to.sequence > at.sequence);
-        if is_other && site.takeover != Some(Takeover::Forced) {
-            let missing = ArchiveError::Missing { name: archive.names().segment(last) };
+        let matches_archive = match &last_applied {
+            Some(segment) => segment.to.sequence <= at.sequence,
+            None => last_number == 0,
+        };
+        if !matches_archive && site.takeover != Some(Takeover::Forced) {
+            let missing = ArchiveError::Missing { name: archive.names().segment(last_number) };
             return Err(SiteStepError::Blocked(format!(
                 "{missing}, or is not the one that was applied"
             )));
         }
-        Ok((if number == last + 1 { applied } else { self.tail.clone() }, at))
+        // A forced failover may skip segments that it cannot apply.
+        let previous = if number == site.next_segment { last_applied } else { self.tail.clone() };
+        Ok(EndPlace { previous, at })
     }
 }

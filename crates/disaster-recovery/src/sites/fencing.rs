@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use futures_util::future::select_ok;
 use mainstay_kv::Chain;
-use mainstay_roles::{Phase, WitnessState, chain_after};
+use mainstay_roles::{Phase, SiteFacts, WitnessState, chain_after};
 use mainstay_world::{self as world, BoxFuture, Instant, planted};
 
 use crate::{
     ArchiveError, ArchiveSurvey,
     archive::{rules_record::RulesRecord, site_record::SiteRecord},
-    sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites, decision::Decision},
+    sites::{SiteStepError, SiteView, Sites, WitnessError},
 };
 
 /// How long a cluster without a witness waits for its archive. It then takes writes, as it does in
@@ -28,161 +28,194 @@ const UNCHECKED_MAX: Duration = Duration::from_secs(2);
 /// clocks of both sites.
 const STANDBY_GONE_AFTER_MS: u64 = 10_000;
 
+/// The epoch under which the write gate knows a cluster whose role has never changed.
+const NEW_CLUSTER_EPOCH: u64 = 0;
+
 impl Sites {
-    pub(super) fn fence(&self, is_fenced: bool) {
-        // A cluster in its own first chain has the epoch 0 at its gate.
-        self.consensus().gate().note(0, |facts| facts.is_fenced = is_fenced);
+    /// Closes or opens the write gate of a new cluster, whose site name another cluster may hold.
+    pub(super) fn set_fenced(&self, is_fenced: bool) {
+        self.consensus().gate().note(NEW_CLUSTER_EPOCH, |facts| facts.is_fenced = is_fenced);
     }
 
+    /// Whether the write gate is closed because another cluster holds, or may hold, this site's name.
     pub(super) fn is_fenced(&self) -> bool {
-        self.consensus().gate().facts(0).is_fenced
+        self.consensus().gate().facts(NEW_CLUSTER_EPOCH).is_fenced
     }
 
-    /// Lets a new cluster take writes and archive.
+    /// Lets a new cluster take writes and archive, after its site name has been found to be free.
     pub(super) fn admit(&self) {
-        self.fence(false);
+        self.set_fenced(false);
         self.observations.send_modify(|seen| seen.fenced_by = None);
         self.archiver().shared.inputs.send_modify(|inputs| inputs.is_admitted = true);
     }
 }
 
-/// The pair in which another cluster holds the name of this site; if there is one, this is fenced.
+/// Checks whether a cluster of an existing pair holds this new cluster's site name. If so, this fences
+/// the new cluster, and returns the id of that pair. A cluster that is in no pair itself begins to take
+/// writes if the check takes long, and is fenced later if it has to be.
 pub(super) async fn name_holder(
     sites: &Sites,
     view: &SiteView,
 ) -> Result<Option<u64>, SiteStepError> {
-    let may_open = view.phase == Phase::Fenced
+    let may_open_unchecked = view.phase == Phase::Fenced
         && !view.pair.rules.is_paired()
         && sites.observations.borrow().fenced_by.is_none();
+    // The wait counts from the first attempt of this check.
     let mut since = Instant::now();
     sites.observations.send_modify(|seen| since = *seen.name_checked_since.get_or_insert(since));
     let open_meanwhile = async {
         world::sleep_until(since + UNCHECKED_MAX).await;
-        sites.fence(false);
+        sites.set_fenced(false);
         std::future::pending().await
     };
-    let mut found = tokio::select! {
+    let mut holder = tokio::select! {
         biased;
-        never = open_meanwhile, if may_open => never,
-        found = pair_with_own_name(sites, view) => found?,
+        never = open_meanwhile, if may_open_unchecked => never,
+        holder = pair_with_own_name(sites, view) => holder?,
     };
-    planted!(sites.options.buggify, SecondPrimary, found = None);
-    if found.is_some() {
-        sites.fence(true);
-        // After a restart, the log may still hold a change of roles.
-        let is_current =
-            sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok();
-        if !is_current || sites.consensus().site().chain.id != 0 {
+    planted!(sites.options.buggify, SecondPrimary, holder = None);
+    if holder.is_some() {
+        sites.set_fenced(true);
+        // After a restart, the log may still hold a change of roles, so the cluster only seems new.
+        let is_new = sites.catch_up().await && sites.consensus().site().chain.id == 0;
+        if !is_new {
             return Err(SiteStepError::Blocked("its log is not applied yet".to_owned()));
         }
-        sites.observations.send_modify(|seen| seen.fenced_by = found);
-    }
-    Ok(found)
-}
-
-async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64>, SiteStepError> {
-    let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
-    // Rules are stored only after the check has passed.
-    if view.pair.version > 0 || is_established(sites, view, own).await {
-        return Ok(None);
-    }
-    let archive = sites.archive(own.home);
-    let survey = ArchiveSurvey::take(&archive).await?;
-    let others = || survey.histories().iter().filter(|history| history.home != own.home);
-    let origin = view.site.chain.home;
-    let mut taken = Vec::new();
-    let mut witness_error = None;
-    if let Some(witness) = &view.witness {
-        let name = sites.name();
-        for (home, state) in
-            witness.pairs().await.map_err(|it| witness_error = Some(it)).unwrap_or_default()
-        {
-            let shares_store =
-                state.primary.as_ref().and_then(|last| last.store) == Some(own.store);
-            let is_related =
-                home == origin || shares_store || others().any(|history| history.home == home);
-            if home != own.home && is_related && may_hold_name(home, &state, &name) {
-                taken.push(home);
-            }
-        }
-    }
-    // A cluster that has archived here was admitted, or is older than this check.
-    if archive.segments_after(0).await?.is_empty() {
-        let pairs = others().filter(|history| history.is_paired());
-        let with_name =
-            pairs.filter(|pair| pair.sites.iter().any(|record| record.site == own.site));
-        taken.extend(with_name.map(|pair| pair.home));
-    }
-    let holder = if taken.contains(&origin) { Some(origin) } else { taken.first().copied() };
-    let holder = match (holder, witness_error) {
-        // The archive alone can show that the name is taken, but not that it is free.
-        (None, Some(error)) => return Err(error.into()),
-        // A pair that was dissolved is one no longer, except to a cluster that would join it again.
-        (Some(home), _) if !sites.consensus().gate().rules().is_paired => {
-            let recorded = RulesRecord::newest(&archive, home).await?;
-            holder.filter(|_home| !recorded.is_some_and(|rules| rules.has_left))
-        }
-        _ => holder,
-    };
-    if holder.is_none() {
-        // The inherited rules must hold for the first write.
-        sites.inherit_rules().await?;
+        sites.observations.send_modify(|seen| seen.fenced_by = holder);
     }
     Ok(holder)
 }
 
-/// The chain that the pair `home` writes now, or whose END names this cluster, as far as the archive
-/// and the `state` of the witness know.
+/// Searches the witness and the archive for a pair in which another cluster holds this new cluster's
+/// site name, and returns the id of that pair. If the name is free, this also puts in force the rules
+/// that a restored cluster inherits, because they must hold from its first write.
+async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64>, SiteStepError> {
+    let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
+    // Rules are stored only after this check has passed.
+    let has_stored_rules = view.pair.version > 0;
+    if has_stored_rules || was_admitted_before(sites, view, own).await {
+        return Ok(None);
+    }
+    let archive = sites.archive(own.home);
+    let survey = ArchiveSurvey::take(&archive).await?;
+    let at_witness = name_holders_at_witness(sites, view, own, &survey).await;
+    let mut holders = at_witness.clone().unwrap_or_default();
+    // A cluster that has archived here was admitted, or is older than this check.
+    if archive.segments_after(0).await?.is_empty() {
+        let in_archive = survey.histories().iter().filter(|history| {
+            let has_name = history.sites.iter().any(|record| record.site == own.site);
+            history.home != own.home && history.is_paired() && has_name
+        });
+        holders.extend(in_archive.map(|pair| pair.home));
+    }
+    let restored_from = view.site.chain.home;
+    match holders.iter().find(|home| **home == restored_from).or(holders.first()) {
+        // The archive alone can show that the name is taken, but not that it is free.
+        None => {
+            if let Err(error) = at_witness {
+                return Err(error.into());
+            }
+        }
+        Some(&home) if sites.consensus().gate().rules().is_paired => return Ok(Some(home)),
+        // A dissolved pair does not hold a name against a cluster that is in no pair itself.
+        Some(&home) => {
+            let recorded = RulesRecord::newest(&archive, home).await?;
+            let is_dissolved = recorded.is_some_and(|rules| rules.has_left);
+            if !is_dissolved {
+                return Ok(Some(home));
+            }
+        }
+    }
+    sites.inherit_rules().await?;
+    Ok(None)
+}
+
+/// The ids of the pairs at the witness in which a site may have this new cluster's name. A witness can
+/// serve unrelated pairs, so a pair counts only if this cluster was restored from it or shares its archive.
+async fn name_holders_at_witness(
+    sites: &Sites,
+    view: &SiteView,
+    own: SiteRecord,
+    survey: &ArchiveSurvey,
+) -> Result<Vec<u64>, WitnessError> {
+    let Some(witness) = &view.witness else { return Ok(Vec::new()) };
+    let name = sites.name();
+    let restored_from = view.site.chain.home;
+    let mut holders = Vec::new();
+    for (home, state) in witness.pairs().await? {
+        let reports_same_store =
+            state.primary.as_ref().is_some_and(|report| report.store == Some(own.store));
+        let is_in_archive = survey.histories().iter().any(|history| history.home == home);
+        let is_related = home == restored_from || reports_same_store || is_in_archive;
+        if home != own.home && is_related && may_hold_name(home, &state, &name) {
+            holders.push(home);
+        }
+    }
+    Ok(holders)
+}
+
+/// Finds the archive chain that the pair `home` writes now, for a fenced cluster that may replace its
+/// primary. The search starts at the chain that the primary has reported to the `witness`, or else at the
+/// newest one in the archive. It follows END markers from there, but stops at one that names this cluster.
 pub(super) async fn newest_chain(
     sites: &Sites,
     view: &SiteView,
     home: u64,
-    state: Option<&WitnessState>,
+    witness: Option<&WitnessState>,
 ) -> Result<Chain, ArchiveError> {
-    let own = view.identity.cluster_id;
-    // Its own report is that of an earlier attempt.
-    let last = state.and_then(|state| state.primary.as_ref()).filter(|it| it.cluster_id != own);
-    let last = last.map(|last| last.replaces.as_deref().unwrap_or(last));
-    let mut id = last.and_then(|last| last.chain).unwrap_or(home);
-    if last.is_none() {
-        let survey = ArchiveSurvey::take(&sites.archive(home)).await?;
-        let chains = survey.history_of(home).map_or(&[][..], |history| &history.chains);
-        match chains.last() {
-            Some(newest) => id = newest.id,
-            // An early release has moved the archive after the first chain had ended.
-            None => {
-                if let [only] = survey.open_chains().await?[..] {
-                    id = only;
-                }
-            }
-        }
-    }
+    let own_id = view.identity.cluster_id;
+    let report = witness
+        .and_then(|witness| witness.primary.as_ref())
+        // This cluster's own report is left from an earlier attempt.
+        .filter(|report| report.cluster_id != own_id)
+        // While a standby is failing over, the report that it replaces names the current chain.
+        .map(|report| report.replaces.as_deref().unwrap_or(report));
+    let id = match report {
+        Some(report) => report.chain.unwrap_or(home),
+        None => newest_chain_in_archive(sites, home).await?,
+    };
     let archive = sites.archive(id);
-    let epoch = match archive.segments_after(0).await?.first() {
-        Some(first) => archive.segment(*first).await?.map(|(first, _)| first.written_by.epoch),
+    let first_segment = match archive.segments_after(0).await?.first() {
+        Some(number) => archive.segment(*number).await?,
         None => None,
     };
-    let epoch = epoch.or(last.map(|last| last.epoch)).unwrap_or(view.identity.epoch);
+    let epoch = match first_segment {
+        Some((segment, _digest)) => segment.written_by.epoch,
+        None => report.map_or(view.identity.epoch, |report| report.epoch),
+    };
     let mut chain = Chain { id, epoch, home };
     while let Some((end, _at)) = sites.archive(chain.id).end().await?
         && end.successor_epoch > chain.epoch
-        && end.successor != own
+        && end.successor != own_id
     {
         chain = chain_after(chain, &end);
     }
     Ok(chain)
 }
 
-/// The chain that a fenced cluster can follow as the standby of the pair `home`: it has no data, it has
-/// the name of a site that has been the primary, and the pair lacks a standby.
+/// The id of the newest chain that the archive lists for the pair `home`. If it finds none, this is
+/// `home` itself, which is also the id of the pair's first chain.
+async fn newest_chain_in_archive(sites: &Sites, home: u64) -> Result<u64, ArchiveError> {
+    let survey = ArchiveSurvey::take(&sites.archive(home)).await?;
+    if let Some(newest) = survey.history_of(home).and_then(|history| history.chains.last()) {
+        return Ok(newest.id);
+    }
+    // If an early release moved the archive after a failover, nothing links its chain to the pair.
+    Ok(if let [only] = survey.open_chains().await?[..] { only } else { home })
+}
+
+/// The id of the archive chain that this fenced cluster can follow as the new standby of the pair `home`.
+/// `None` unless the cluster has no data, the pair lacks a standby, and the archive records a site of
+/// that pair with this cluster's name.
 pub(super) async fn chain_to_follow(
-    decision: &Decision<'_>,
+    sites: &Sites,
+    view: &SiteView,
+    facts: &SiteFacts,
     home: u64,
 ) -> Result<Option<u64>, ArchiveError> {
-    let Decision { sites, view, facts, .. } = decision;
-    let known = facts.read.witness.known().zip(facts.read.newest_chain.known());
-    let Some((state, chain)) = known.filter(|_known| !facts.has_own_data) else { return Ok(None) };
-    if !lacks_standby(state, &sites.name(), world::wall_clock_ms()) {
+    let Some(witness) = facts.read.witness.known() else { return Ok(None) };
+    let Some(chain) = facts.read.newest_chain.known() else { return Ok(None) };
+    if facts.has_own_data || !lacks_standby(witness, &sites.name(), world::wall_clock_ms()) {
         return Ok(None);
     }
     let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
@@ -190,10 +223,13 @@ pub(super) async fn chain_to_follow(
     Ok(records.iter().any(|record| record.site == own.site).then_some(chain.id))
 }
 
-/// Whether a site of another name is the working primary, and no standby reports.
+/// Whether a site called `name` could become the standby: according to the witness, a site with another
+/// name is the working primary, and no standby has reported lately.
 fn lacks_standby(state: &WitnessState, name: &str, now_ms: u64) -> bool {
     let Some(primary) = &state.primary else { return false };
-    let is_working = state.permit.is_some() && primary.replaces.is_none();
+    let is_failing_over = primary.replaces.is_some();
+    let is_working = state.permit.is_some() && !is_failing_over;
+    // The standby's last report stays at the witness after that site has become the primary.
     let has_standby = state.standby.as_ref().is_some_and(|standby| {
         standby.cluster_id != primary.cluster_id
             && now_ms.saturating_sub(standby.wall_ms) < STANDBY_GONE_AFTER_MS
@@ -201,26 +237,31 @@ fn lacks_standby(state: &WitnessState, name: &str, now_ms: u64) -> bool {
     is_working && primary.site != name && !has_standby
 }
 
-/// Whether the archive has the cluster's own record, or the witness its report; as soon as one says
-/// so.
-async fn is_established(sites: &Sites, view: &SiteView, own: SiteRecord) -> bool {
+/// Whether this cluster has passed the check of its site name before a restart: the archive has its `own`
+/// record, or the witness has its report as a primary. Both are asked at once, and the first yes counts.
+async fn was_admitted_before(sites: &Sites, view: &SiteView, own: SiteRecord) -> bool {
+    // For `select_ok`, yes is `Ok`, and both no and a failure are `Err`.
     let in_archive: BoxFuture<'_, Result<(), ()>> = Box::pin(async move {
-        own.exists(&sites.archive(own.home)).await.unwrap_or(false).then_some(()).ok_or(())
+        let has_record = own.exists(&sites.archive(own.home)).await.unwrap_or(false);
+        if has_record { Ok(()) } else { Err(()) }
     });
     let at_witness = Box::pin(async move {
-        let state = view.witness.as_ref().ok_or(())?.read(own.home).await;
-        state.ok().and_then(|state| state.primary).map(drop).ok_or(())
+        let Some(witness) = &view.witness else { return Err(()) };
+        let has_report = witness.read(own.home).await.is_ok_and(|state| state.primary.is_some());
+        if has_report { Ok(()) } else { Err(()) }
     });
     select_ok([in_archive, at_witness]).await.is_ok()
 }
 
-/// Whether a site of the pair `home` has this name. After a failover, the name of the lost site is
-/// not known there until it has reported again.
+/// Whether a site of the pair `home` may be called `name`, judged by the pair's reports at the witness.
 fn may_hold_name(home: u64, state: &WitnessState, name: &str) -> bool {
     let Some(primary) = &state.primary else { return false };
+    // The standby's last report stays at the witness after that site has become the primary.
     let standby = state.standby.as_ref().filter(|standby| standby.cluster_id != primary.cluster_id);
-    primary.site == name
-        || standby.map_or(primary.cluster_id != home, |standby| standby.site == name)
+    // `home` is the id of the first primary. If another cluster is the primary and no standby reports,
+    // a site was lost, and it may have any name.
+    let has_failed_over = primary.cluster_id != home;
+    primary.site == name || standby.map_or(has_failed_over, |standby| standby.site == name)
 }
 
 #[cfg(test)]

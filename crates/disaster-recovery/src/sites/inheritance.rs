@@ -14,14 +14,16 @@ use crate::{
 };
 
 impl Sites {
-    /// Reads the rules that a cluster without stored rules inherits, and puts them in force on this
-    /// node. `None` if it inherits none.
+    /// For a cluster that was restored from another one, or has replaced it: reads that cluster's rules
+    /// from the archive, and puts them in force on this node. `None` if there is no such cluster, or
+    /// its rules are missing or damaged.
     ///
     /// # Errors
     /// The archive does not respond.
     pub(crate) async fn inherit_rules(&self) -> Result<Option<(RulesRecord, Heir)>, ArchiveError> {
         let chain = self.consensus().site().chain;
         if chain.home == 0 {
+            // This cluster has no predecessor.
             return Ok(None);
         }
         let record = match RulesRecord::newest(&self.archive(chain.home), chain.home).await {
@@ -32,12 +34,15 @@ impl Sites {
             }
             read => read?,
         };
-        let heir = if chain.id == 0 { Heir::Restored } else { Heir::Replacement };
-        record.iter().for_each(|record| self.put_in_force(record, heir));
-        Ok(record.map(|record| (record, heir)))
+        let Some(record) = record else { return Ok(None) };
+        let has_changed_role = chain.id != 0;
+        let heir = if has_changed_role { Heir::Replacement } else { Heir::Restored };
+        self.put_in_force(&record, heir);
+        Ok(Some((record, heir)))
     }
 
-    /// Makes this node follow inherited rules until rules are stored.
+    /// Makes this node's write gate follow the rules that it inherits from an earlier cluster's
+    /// `record`, until this cluster has stored rules of its own.
     pub(super) fn put_in_force(&self, record: &RulesRecord, heir: Heir) {
         self.consensus().gate().inherit(record.inherited_by(heir, self.proposed_rules()));
     }
@@ -48,7 +53,8 @@ impl Sites {
     }
 }
 
-/// What the store of `archive` holds of the pair `home`, and of all other clusters.
+/// Surveys the object store of `archive`: how far the pair of sites `home` has come, and which
+/// revisions and epochs any cluster there has used.
 pub(super) async fn findings(
     archive: &Archive,
     home: u64,

@@ -20,8 +20,9 @@ const PART_BYTES: usize = 4 * 1024 * 1024;
 #[derive(Debug, Default)]
 pub(super) struct LostWrites {
     count: u64,
-    /// The times of the first and the last one.
-    times_ms: Option<(u64, u64)>,
+    /// When the first and the last one were proposed, in milliseconds since 1970; 0 without any.
+    first_ms: u64,
+    last_ms: u64,
     /// Entries after END that were purged from the log.
     purged: u64,
     location: String,
@@ -30,15 +31,21 @@ pub(super) struct LostWrites {
 }
 
 impl LostWrites {
-    /// From the first lost write to the last, both included; `None` if the first ones are not known,
-    /// or if probably none was acknowledged.
+    /// The time span from the first lost write to the last, both included, in milliseconds: the RPO of
+    /// the failover. `None` if the first ones were purged from the log, or if the writes still waited
+    /// for the archive, so that probably none was acknowledged.
     pub(super) fn span_ms(&self) -> Option<u64> {
-        let span_ms = self.times_ms.map_or(0, |(first, last)| last.saturating_sub(first) + 1);
-        (self.purged == 0 && (self.count == 0 || !self.waited_for_archive)).then_some(span_ms)
+        match self {
+            Self { purged: 1.., .. } => None,
+            Self { count: 0, .. } => Some(0),
+            Self { waited_for_archive: true, .. } => None,
+            Self { first_ms, last_ms, .. } => Some(last_ms.saturating_sub(*first_ms) + 1),
+        }
     }
 }
 
 impl fmt::Display for LostWrites {
+    /// Sums the lost writes up in a clause for the site's history.
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self { count: 0, purged: 0, .. } => formatter.write_str("no write was lost"),
@@ -60,34 +67,44 @@ impl fmt::Display for LostWrites {
     }
 }
 
-/// Writes the report of a closed site whose chain ends at `end`. It can be repeated.
+/// At a deposed primary: lists the writes in its Raft log after `end`, the last point that the new
+/// primary has kept, as text objects in the archive, and returns a summary. It is safe to retry.
 pub(super) async fn report(
     sites: &Sites,
     view: &SiteView,
     end: &RestorePoint,
 ) -> Result<LostWrites, SiteStepError> {
     assert!(!view.site.is_primary(), "a site has closed before its lost writes are counted");
-    let (consensus, archive) = (sites.consensus(), sites.archive(view.chain.id));
+    let consensus = sites.consensus();
+    let archive = sites.archive(view.chain.id);
     let directory = archive.names().lost_writes();
-    let kept = end.position.index.max(view.site.opened_at.map_or(0, |at| at.index));
-    let closed = view.site.closed_at.map_or(0, |at| at.index);
-    let mut after = kept.max(consensus.raft_position().purged.unwrap_or(0).min(closed));
-    let location = format!("{}/{directory}", archive.location().trim_end_matches('/'));
-    let mut lost = LostWrites { purged: after - kept, location, ..LostWrites::default() };
-    lost.waited_for_archive = consensus.gate().rules().ack == ArchiveAck::After;
+    // The lost entries lie between these two log indexes; the first ones may have been purged.
+    let last_kept = end.position.index.max(view.site.opened_at.map_or(0, |at| at.index));
+    let closed_at = view.site.closing_entry().map_or(0, |at| at.index);
+    let last_purged = consensus.raft_position().purged.unwrap_or(0).min(closed_at);
+    let mut next = last_kept.max(last_purged) + 1;
+    let mut lost = LostWrites {
+        purged: last_purged.saturating_sub(last_kept),
+        location: format!("{}/{directory}", archive.location().trim_end_matches('/')),
+        waited_for_archive: consensus.gate().rules().ack == ArchiveAck::After,
+        ..LostWrites::default()
+    };
     loop {
-        let entries = consensus.applied_entries(after + 1..closed, PART_BYTES).await?;
+        let entries = consensus.applied_entries(next..closed_at, PART_BYTES).await?;
         let Some(last) = entries.last() else { return Ok(lost) };
-        let name = format!("{directory}{:020}-{:020}.txt", after + 1, last.index);
-        after = last.index;
+        let name = format!("{directory}{next:020}-{:020}.txt", last.index);
+        next = last.index + 1;
         let mut text = String::new();
         for envelope in entries.iter().filter_map(|entry| Envelope::from_bytes(&entry.payload).ok())
         {
-            if let Some(line) = line(&envelope) {
-                let _infallible = writeln!(text, "{line}");
-                lost.count += 1;
-                lost.times_ms.get_or_insert((envelope.wall_ms, 0)).1 = envelope.wall_ms;
+            // Only a write has a line.
+            let Some(line) = line(&envelope) else { continue };
+            let _infallible = writeln!(text, "{line}");
+            if lost.count == 0 {
+                lost.first_ms = envelope.wall_ms;
             }
+            lost.last_ms = envelope.wall_ms;
+            lost.count += 1;
         }
         if !text.is_empty() {
             archive.create_once(&name, text.into()).await?;

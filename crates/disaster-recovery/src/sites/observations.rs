@@ -41,8 +41,8 @@ pub struct SiteObservations {
     pub(super) recorded_rules: Option<RulesRecord>,
     /// When a new cluster first looked whether its site's name is taken.
     pub(super) name_checked_since: Option<Instant>,
-    /// Since when reads of the witness fail, and why the last one has.
-    read_failure: Option<(Instant, WitnessError)>,
+    /// Set while reads of the witness fail.
+    read_failure: Option<ReadFailure>,
     /// The endpoints at which `witness` was read.
     witness_endpoints: Vec<String>,
     /// The version of a primary's report that is older than one which this witness had before.
@@ -51,24 +51,37 @@ pub struct SiteObservations {
     pub(super) lost_pause_until_ms: Option<u64>,
     /// When the standby's report was last seen to change.
     standby_reported_at: Option<Instant>,
-    /// On a standby's leader: the token of its newest proof, and when it last read the chain.
+    /// On a standby's leader: the token of its newest proof object.
     pub(super) proof: Option<u64>,
+    /// On a standby's leader: when it last read the chain.
     pub(super) followed_at: Option<Instant>,
 }
 
+/// An unbroken run of failed reads of the witness.
+#[derive(Debug, Clone)]
+struct ReadFailure {
+    since: Instant,
+    last_error: WitnessError,
+}
+
 impl SiteObservations {
+    /// Stores the `state` with which the witness at `endpoints` has responded. A comparison with the
+    /// previous response shows whether the witness was replaced or restored to an earlier state, and
+    /// whether the standby has reported anew.
     fn note_witness(&mut self, endpoints: &[String], mut state: WitnessState) {
-        let is_same = state.cluster_id == self.witness.cluster_id;
-        let is_outdated =
+        let is_same_cluster = state.cluster_id == self.witness.cluster_id;
+        // A report whose version has gone back stays outdated until the primary replaces it.
+        let has_gone_back =
             state.version < self.witness.version || self.outdated_version == Some(state.version);
-        self.outdated_version = (is_same && is_outdated).then_some(state.version);
-        state.is_outdated = self.outdated_version.is_some();
+        state.is_outdated = is_same_cluster && has_gone_back;
+        self.outdated_version = state.is_outdated.then_some(state.version);
+        // A replaced or restored witness may have lost a pause of automatic failover.
         if state.paused_until_ms.is_some() {
             self.lost_pause_until_ms = None;
-        } else if !is_same || state.is_outdated {
+        } else if !is_same_cluster || state.is_outdated {
             self.lost_pause_until_ms = self.lost_pause_until_ms.or(self.witness.paused_until_ms);
         }
-        if !is_same {
+        if !is_same_cluster {
             self.standby_reported_at = None;
         } else if state.standby != self.witness.standby {
             self.standby_reported_at = Some(Instant::now());
@@ -79,19 +92,22 @@ impl SiteObservations {
         self.witness = state;
     }
 
+    /// At a fenced cluster: stores the rules that its pair has recorded in the archive. New rules may
+    /// name another witness, so earlier failures to read the witness no longer count.
     pub(super) fn note_recorded_rules(&mut self, recorded: Option<RulesRecord>) {
-        // What is known of the witness of the options says nothing of that one.
-        self.read_failure.take_if(|_failure| self.recorded_rules != recorded);
+        if self.recorded_rules != recorded {
+            self.read_failure = None;
+        }
         self.recorded_rules = recorded;
     }
 
+    /// Whether all reads of the witness have failed for long enough that it counts as lost.
     pub(super) fn is_witness_lost(&self) -> bool {
-        self.read_failure
-            .as_ref()
-            .is_some_and(|(since, _why)| since.elapsed() >= WITNESS_LOST_AFTER)
+        let failure = self.read_failure.as_ref();
+        failure.is_some_and(|failure| failure.since.elapsed() >= WITNESS_LOST_AFTER)
     }
 
-    /// The witness that responded last.
+    /// The URLs and the cluster id of the witness that responded last; `None` if none has.
     pub(crate) fn responding_witness(&self) -> Option<PairWitness> {
         let cluster_id = Some(self.witness.cluster_id).filter(|id| *id != 0)?;
         Some(PairWitness {
@@ -100,26 +116,28 @@ impl SiteObservations {
         })
     }
 
-    /// The report of the standby, if it has changed within `age_max`.
+    /// The standby's report at the witness, if this node has seen it change within `age_max`.
     pub(crate) fn standby_within(&self, age_max: Duration) -> Option<&SiteReport> {
-        self.standby_reported_at.filter(|at| at.elapsed() < age_max)?;
-        self.witness.standby.as_ref()
+        let is_recent = self.standby_reported_at.is_some_and(|at| at.elapsed() < age_max);
+        self.witness.standby.as_ref().filter(|_| is_recent)
     }
 }
 
 impl Sites {
-    /// This node's latest observations.
+    /// A copy of what this node has last observed of the witness and of the other site.
     #[must_use]
     pub fn observations(&self) -> SiteObservations {
         self.observations.borrow().clone()
     }
 
-    /// The longest time span of acknowledged writes that a failover would lose now, in milliseconds;
-    /// `None` unless there is a standby for which that was checked.
+    /// The longest time span of acknowledged writes that a failover would lose now, in milliseconds.
+    /// `None` means unknown: a bound is stated only if this site has a quorum, the witness responds,
+    /// and the standby keeps up with the primary's archive.
     #[must_use]
     pub fn loss_ms_max(&self) -> Option<u64> {
-        let (view, seen) = (self.view()?, self.observations());
-        let last = seen.witness.primary.as_ref().filter(|last| last.epoch == view.chain.epoch)?;
+        let view = self.view()?;
+        let seen = self.observations();
+        let report = seen.witness.primary_in(view.chain.epoch)?;
         if seen.witness_error.is_some()
             || self.last_witness(&view).is_err()
             || !self.consensus().status().has_quorum
@@ -127,63 +145,74 @@ impl Sites {
             return None;
         }
         if view.site.is_primary() {
-            let is_followed = seen.standby_within(STANDBY_SILENCE_MAX).is_some_and(|it| !it.lags)
+            let standby = seen.standby_within(STANDBY_SILENCE_MAX);
+            let is_followed = standby.is_some_and(|standby| !standby.lags)
                 && seen.witness.shares_store() == Some(true)
                 && seen.witness.current_report(view.pair.witness_version).is_some();
-            return last.loss_ms_max.filter(|_bound| is_followed);
+            return report.loss_ms_max.filter(|_| is_followed);
         }
         let follows = matches!(view.phase, Phase::Standby | Phase::TakingOver(_))
             && seen.error.is_none()
             && seen.keeps_up;
-        self.facts(&view).loss_ms_max(&seen.witness).ok().filter(|_bound| follows)
+        self.facts(&view).loss_ms_max(&seen.witness).ok().filter(|_| follows)
     }
 
-    /// Whether the witness responds, and has no report by which a failover could be judged.
+    /// Whether the witness responds, but has no current report of the primary, so that the standby
+    /// cannot tell what a failover would lose.
     #[must_use]
     pub fn lacks_report(&self) -> bool {
-        self.view().is_some_and(|view| {
-            let bound = self.last_witness(&view).map(|it| self.facts(&view).loss_ms_max(&it));
-            view.witness.is_some() && bound == Ok(Err(Obstacle::Unreported))
-        })
+        let Some(view) = self.view().filter(|view| view.witness.is_some()) else { return false };
+        let Ok(witness) = self.last_witness(&view) else { return false };
+        self.facts(&view).loss_ms_max(&witness) == Err(Obstacle::Unreported)
     }
 
-    /// Reads the state of the pair `home` at the witness of the rules, and notes the response.
+    /// Reads what the witness that the rules name holds for the pair `home`, and updates this node's
+    /// observations with the result. Fails also if another cluster than the expected one responds.
     pub(super) async fn read_witness(
         &self,
         view: &SiteView,
         home: u64,
     ) -> Result<WitnessState, WitnessError> {
-        let (Some(witness), Some(stored)) = (&view.witness, &view.pair.rules.witness) else {
+        let (Some(client), Some(named)) = (&view.witness, &view.pair.rules.witness) else {
             return Err(WitnessError("the rules name none".to_owned()));
         };
-        let mut read = witness.read(home).await;
-        self.observations.send_modify(|seen| {
-            if let Ok(state) = &mut read
-                && home == view.chain.home
-            {
-                seen.note_witness(&stored.endpoints, state.clone());
-                state.is_outdated = seen.witness.is_outdated;
+        let mut result = client.read(home).await;
+        self.observations.send_modify(|seen| match &mut result {
+            Ok(state) => {
+                seen.read_failure = None;
+                // A fenced cluster also reads the state of a pair that is not its own.
+                if home == view.chain.home {
+                    seen.note_witness(&named.endpoints, state.clone());
+                    state.is_outdated = seen.witness.is_outdated;
+                }
             }
-            let since =
-                seen.read_failure.as_ref().map_or_else(Instant::now, |(since, _why)| *since);
-            seen.read_failure = read.as_ref().err().map(|why| (since, why.clone()));
+            Err(error) => {
+                let since = seen.read_failure.as_ref().map_or_else(Instant::now, |run| run.since);
+                seen.read_failure = Some(ReadFailure { since, last_error: error.clone() });
+            }
         });
-        read.and_then(|state| check_identity(&state, view).map(|()| state))
+        let state = result?;
+        check_identity(&state, view)?;
+        Ok(state)
     }
 
-    /// The last response of the witness of the rules, unless a read has failed since.
+    /// The witness's last response to this node, without a call. Fails if there is none yet, if a read
+    /// has failed since, or if it came from another cluster than the rules name.
     pub(super) fn last_witness(&self, view: &SiteView) -> Result<WitnessState, WitnessError> {
         let seen = self.observations.borrow();
-        match &seen.read_failure {
-            Some((_since, why)) => Err(why.clone()),
-            None if seen.witness.cluster_id == 0 => {
-                Err(WitnessError("it has not responded yet".to_owned()))
-            }
-            None => check_identity(&seen.witness, view).map(|()| seen.witness.clone()),
+        if let Some(failure) = &seen.read_failure {
+            return Err(failure.last_error.clone());
         }
+        if seen.witness.cluster_id == 0 {
+            return Err(WitnessError("it has not responded yet".to_owned()));
+        }
+        check_identity(&seen.witness, view)?;
+        Ok(seen.witness.clone())
     }
 }
 
+/// Fails if the response `state` came from another cluster than the one that the rules name as the
+/// witness, for example because the witness was rebuilt at the same URLs.
 fn check_identity(state: &WitnessState, view: &SiteView) -> Result<(), WitnessError> {
     match view.pair.rules.witness.as_ref().and_then(|witness| witness.cluster_id) {
         Some(stored) if stored != state.cluster_id => Err(WitnessError(format!(

@@ -20,7 +20,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 const ATTEMPTS: u32 = 10;
 
 impl Sites {
-    /// Pauses automatic failover for `duration` from now, or ends the pause; returns the steps.
+    /// Pauses automatic failover for `duration` from now, or with `None` ends the pause. Returns a
+    /// description of the effect for the operator; a dry run only checks and describes.
     ///
     /// # Errors
     /// [`RoleChangeError`].
@@ -31,28 +32,34 @@ impl Sites {
     ) -> BoxFuture<'_, Result<Vec<String>, RoleChangeError>> {
         Box::pin(async move {
             let refused = |why: &str| RoleChangeError::Refused(why.to_owned());
-            if duration.is_some_and(|it| !(PAUSE_MIN..=PAUSE_MAX).contains(&it)) {
+            if duration.is_some_and(|duration| !(PAUSE_MIN..=PAUSE_MAX).contains(&duration)) {
                 return Err(refused("a pause lasts from 1 s to 24 h; repeat it to prolong it"));
             }
             let view = self.current_view().await?;
             let witness = view.witness.as_ref().ok_or(Obstacle::NoWitness)?;
             self.check_not_replaced().await.map_err(RoleChangeError::Refused)?;
-            let step = duration.map_or("automatic failover is no longer paused".to_owned(), |it| {
-                format!("the standby does not take over by itself for {} s, or until mainstay dr resume", it.as_secs())
-            });
+            let effect = match duration {
+                Some(duration) => format!(
+                    "the standby does not take over by itself for {} s, or until mainstay dr resume",
+                    duration.as_secs()
+                ),
+                None => "automatic failover is no longer paused".to_owned(),
+            };
+            // The write fails if the primary's report has changed since the check.
             for _attempt in 0..ATTEMPTS {
                 let state = self.read_witness(&view, view.chain.home).await;
                 let state = state.map_err(|error| refused(&with_causes(&error)))?;
-                match (&state.primary, &state.standby) {
-                    (None, _) => return Err(refused("the witness knows no primary of this pair")),
-                    _ if duration.is_none() => {}
-                    (Some(last), _) if last.replaces.is_some() => return Err(Obstacle::Busy.into()),
-                    (_, Some(standby)) if !standby.can_pause => {
-                        return Err(refused(
-                            "the standby runs a release that knows no pause; upgrade it, or set the rule failover to observe",
-                        ));
-                    }
-                    _ => {}
+                let Some(primary) = &state.primary else {
+                    return Err(refused("the witness knows no primary of this pair"));
+                };
+                let is_failing_over = primary.replaces.is_some();
+                if duration.is_some() && is_failing_over {
+                    return Err(Obstacle::Busy.into());
+                }
+                if duration.is_some() && state.standby.is_some_and(|standby| !standby.can_pause) {
+                    return Err(refused(
+                        "the standby runs a release that knows no pause; upgrade it, or set the rule failover to observe",
+                    ));
                 }
                 let unknown =
                     |error| RoleChangeError::Unfinished(format!("{error}; see mainstay dr status"));
@@ -62,15 +69,16 @@ impl Sites {
                         .await
                         .map_err(unknown)?
                 {
-                    return Ok(vec![step]);
+                    return Ok(vec![effect]);
                 }
             }
             Err(refused("the report of the primary changed at every attempt; repeat this"))
         })
     }
 
-    /// Writes the rest of a pause that the witness has lost, if this node leads. The primary does that
-    /// before its first report there, without which the standby does not take over.
+    /// On a leader: if the witness has lost a pause of automatic failover, because it was rebuilt or
+    /// restored, writes the pause again for the remaining time. The primary does this before its first
+    /// report there, and the standby does not take over without that report.
     pub(super) async fn restore_lost_pause(
         &self,
         view: &SiteView,
@@ -78,10 +86,11 @@ impl Sites {
         state: &WitnessState,
     ) -> Result<(), WitnessError> {
         let lost_until_ms = self.observations.borrow().lost_pause_until_ms;
-        let Some(until_ms) = lost_until_ms.filter(|_until| view.is_leader) else { return Ok(()) };
+        let Some(until_ms) = lost_until_ms.filter(|_| view.is_leader) else { return Ok(()) };
         let left = Duration::from_millis(until_ms.saturating_sub(wall_clock_ms())).min(PAUSE_MAX);
         if left >= PAUSE_MIN {
             if !witness.pause(view.chain.home, state.version, Some(left)).await? {
+                // The primary's report has changed meanwhile; the next step tries again.
                 return Ok(());
             }
             info!(

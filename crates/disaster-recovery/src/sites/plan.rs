@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use mainstay_kv::{Store, Takeover};
+use mainstay_kv::{Chain, Store, Successor, Takeover};
 use mainstay_roles::{
-    Change, Obstacle, Order, Phase, REPLACEMENT_EPOCHS, Read, Step, checked_loss_ms,
+    Change, Obstacle, Order, Phase, REPLACEMENT_EPOCHS, Read, SiteFacts, Step, checked_loss_ms,
 };
 use mainstay_world as world;
 
 use crate::{
     InheritedRules,
     archive::rules_record::Heir,
-    sites::{RoleChangeError, Sites, decision::Decision, inheritance, succession::label},
+    sites::{RoleChangeError, Sites, decision::Decision, inheritance},
 };
 
 /// What an order does.
@@ -33,14 +33,19 @@ pub struct RoleChangePlan {
     pub epoch: u64,
 }
 
+/// What to call a site in a message: its name, or its cluster id if it has none.
+pub(super) fn label(name: &str, cluster_id: u64) -> String {
+    if name.is_empty() { format!("cluster {cluster_id}") } else { format!("site {name}") }
+}
+
 impl Decision<'_> {
-    /// Describes the `change` by which `order` is stored.
+    /// Describes for the operator what `order` will do, which has been checked and is to be stored as
+    /// `change`.
     pub(super) async fn plan(
         &mut self,
         order: Order,
         change: &Change,
     ) -> Result<RoleChangePlan, RoleChangeError> {
-        let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
         let mut plan = RoleChangePlan {
             kept_revision: self.sites.consensus().read(Store::revision),
             // A change of roles makes about ten calls, and waits for one poll of the standby.
@@ -50,75 +55,96 @@ impl Decision<'_> {
         };
         match change.phase {
             _ if matches!(order, Order::Cancel | Order::ForcedCancel) => {
-                plan.steps = self.cancellation()
+                plan.steps = self.cancellation_steps()
             }
-            Phase::Draining(to) | Phase::HandingOver(to) => {
-                let standby = label(&self.standby_name(), to.cluster_id);
-                plan.steps = texts(&[
-                    "this site stops taking writes, archives the rest and ends its chain",
-                    &format!(
-                        "{standby} applies the rest, opens at the same revision and takes the permit"
-                    ),
-                    "this site becomes its standby",
-                ]);
-                plan.steps.extend(
-                    to.is_drill.then(|| "the sites switch back in the same way".to_owned()),
-                );
-                (plan.loss_ms_max, plan.epoch) = (Some(0), plan.epoch + u64::from(to.is_drill));
-            }
-            Phase::TakingOver(takeover) => {
-                plan.steps = texts(&[
-                    if takeover == Takeover::Forced {
-                        NO_PERMIT
-                    } else {
-                        "this site takes the permit"
-                    },
-                    "it applies what the chain holds and ends the chain, which fences the old primary",
-                    "it opens with a higher revision; watches end as compacted, leases begin anew",
-                ]);
-                match checked_loss_ms(&self.facts) {
-                    Ok(bound) => plan.loss_ms_max = Some(bound),
-                    Err(Step::Wait(overridden)) => {
-                        plan.overrides = Some(overridden.cause());
-                        plan.steps.push(self.writes_given_up().await?);
-                    }
-                    Err(other) => unreachable!("the order was checked, and still needs {other:?}"),
-                }
-            }
-            _replacing => {
-                self.sites.check_encryption()?;
-                let rules = self.facts.rules;
-                let waits = rules.has_witness && !rules.has_left && !self.facts.is_witness_lost;
-                let (home, keys) =
-                    (change.chain.home, self.sites.consensus().read(Store::key_count));
-                let closes = format!(
-                    "this cluster closes the primary of the pair {home}, and waits for its permit to expire"
-                );
-                plan.steps = texts(&[
-                    if waits { &closes } else { NO_PERMIT },
-                    "it ends the pair's chain, whose points can still be restored",
-                    &format!(
-                        "it opens with its own state (keys: {keys}), and the other site is filled with that"
-                    ),
-                ]);
-                plan.steps.push(self.sites.rules_after_replacement());
-                plan.steps.extend(self.newer_state_of_pair(home).await);
-                plan.overrides =
-                    Some("every write of the pair that this cluster lacks is lost".to_owned());
-                plan.duration += self.view.permit_ttl();
-                (plan.kept_revision, plan.epoch) = (0, change.chain.epoch + REPLACEMENT_EPOCHS);
-            }
+            Phase::Draining(to) | Phase::HandingOver(to) => self.plan_switchover(&mut plan, to),
+            Phase::TakingOver(takeover) => self.plan_failover(&mut plan, takeover).await?,
+            _replacing => self.plan_replacement(&mut plan, change.chain).await?,
         }
         Ok(plan)
     }
 
-    /// The name under which the standby has reported to the witness.
+    /// Fills in the `plan` of a switchover `to` the standby, which loses no write.
+    fn plan_switchover(&self, plan: &mut RoleChangePlan, to: Successor) {
+        let standby = label(&self.standby_name(), to.cluster_id);
+        plan.steps = vec![
+            "this site stops taking writes, archives the rest and ends its chain".to_owned(),
+            format!("{standby} applies the rest, opens at the same revision and takes the permit"),
+            "this site becomes its standby".to_owned(),
+        ];
+        plan.loss_ms_max = Some(0);
+        if to.is_drill {
+            plan.steps.push("the sites switch back in the same way".to_owned());
+            plan.epoch += 1;
+        }
+    }
+
+    /// Fills in the `plan` of a failover to this standby: its steps, and either the bound on the loss, or
+    /// the safety check that force overrides and the writes that are given up.
+    async fn plan_failover(
+        &mut self,
+        plan: &mut RoleChangePlan,
+        takeover: Takeover,
+    ) -> Result<(), Obstacle> {
+        let steps = [
+            if takeover == Takeover::Forced { NO_PERMIT } else { "this site takes the permit" },
+            "it applies what the chain holds and ends the chain, which fences the old primary",
+            "it opens with a higher revision; watches end as compacted, leases begin anew",
+        ];
+        plan.steps = steps.map(str::to_owned).into();
+        match checked_loss_ms(&self.facts) {
+            Ok(bound) => plan.loss_ms_max = Some(bound),
+            Err(Step::Wait(overridden)) => {
+                plan.overrides = Some(overridden.cause());
+                plan.steps.push(self.writes_given_up().await?);
+            }
+            Err(other) => unreachable!("the order was checked, and still needs {other:?}"),
+        }
+        Ok(())
+    }
+
+    /// Fills in the `plan` by which this fenced cluster replaces the primary of `chain` with a state of
+    /// its own. Fails if it would stop encrypting the pair's archive.
+    async fn plan_replacement(
+        &self,
+        plan: &mut RoleChangePlan,
+        chain: Chain,
+    ) -> Result<(), RoleChangeError> {
+        self.sites.check_encryption()?;
+        let rules = self.facts.rules;
+        let waits_for_permit = rules.has_witness && !rules.has_left && !self.facts.is_witness_lost;
+        let home = chain.home;
+        let keys = self.sites.consensus().read(Store::key_count);
+        plan.steps = vec![
+            if waits_for_permit {
+                format!(
+                    "this cluster closes the primary of the pair {home}, and waits for its permit to expire"
+                )
+            } else {
+                NO_PERMIT.to_owned()
+            },
+            "it ends the pair's chain, whose points can still be restored".to_owned(),
+            format!(
+                "it opens with its own state (keys: {keys}), and the other site is filled with that"
+            ),
+            self.sites.rules_after_replacement(),
+        ];
+        plan.steps.extend(self.newer_state_of_pair(home).await);
+        plan.overrides = Some("every write of the pair that this cluster lacks is lost".to_owned());
+        plan.duration += self.view.permit_ttl();
+        plan.kept_revision = 0;
+        plan.epoch = chain.epoch + REPLACEMENT_EPOCHS;
+        Ok(())
+    }
+
+    /// The site name in the standby's report to the witness; empty if this decision has read none.
     pub(super) fn standby_name(&self) -> String {
         let report = self.facts.read.witness.known().and_then(|state| state.standby.as_ref());
         report.map(|standby| standby.site.clone()).unwrap_or_default()
     }
 
-    /// How far the pair has come that this cluster would replace, if the archive tells it.
+    /// A warning for the plan of a forced replacement: up to which revision the archive has writes of the
+    /// pair `home`, which would be lost. `None` if the archive has none, or cannot be read.
     async fn newer_state_of_pair(&self, home: u64) -> Option<String> {
         let end = inheritance::findings(&self.sites.archive(home), home).await.ok()?.own?;
         let age_s = world::wall_clock_ms().saturating_sub(end.wall_ms) / 1_000;
@@ -129,47 +155,56 @@ impl Decision<'_> {
         ))
     }
 
-    fn cancellation(&self) -> Vec<String> {
-        let (back, doubt) = match self.view.phase {
-            Phase::Draining(_) => ("this site gives the switchover up, and takes writes again", None),
-            Phase::HandingOver(_) => (
-                "this site gives the switchover up, and takes writes again",
-                Some("its chain may have ended: the standby then opens, and the writes that this site acknowledges until it notices are lost"),
+    /// The steps in the plan of a cancellation: what this site returns to, and a warning if the change of
+    /// role may have taken effect already.
+    fn cancellation_steps(&self) -> Vec<String> {
+        let result = match self.view.phase {
+            Phase::Draining(_) | Phase::HandingOver(_) => {
+                "this site gives the switchover up, and takes writes again"
+            }
+            Phase::Replacing => "this site gives the failover up, and is fenced again",
+            _taking_over => "this site gives the failover up, and stays the standby",
+        };
+        let has_read_archive = self.facts.read.tail.known().is_some();
+        let warning = match self.view.phase {
+            Phase::Draining(_) => None,
+            Phase::HandingOver(_) => Some(
+                "its chain may have ended: the standby then opens, and the writes that this site acknowledges until it notices are lost",
             ),
-            phase => (
-                if phase == Phase::Replacing {
-                    "this site gives the failover up, and is fenced again"
-                } else {
-                    "this site gives the failover up, and stays the standby"
-                },
-                self.facts.read.tail.known().is_none().then_some(
-                    "whether it has closed the old primary already could not be checked; see mainstay dr status there",
-                ),
+            _failover if has_read_archive => None,
+            _failover => Some(
+                "whether it has closed the old primary already could not be checked; see mainstay dr status there",
             ),
         };
-        [back].into_iter().chain(doubt).map(str::to_owned).collect()
+        [result].into_iter().chain(warning).map(str::to_owned).collect()
     }
 
-    /// Which writes a forced failover gives up, as far as archive and witness know of them.
+    /// Describes which writes a forced failover gives up, by comparing this standby's revision with the
+    /// end of the archive and with the primary's last report. Fails if the archive cannot be read.
     async fn writes_given_up(&mut self) -> Result<String, Obstacle> {
         let chain = self.view.chain;
-        let read = self
-            .run(|facts| facts.read.tail.require(Read::Tail(chain)).err().unwrap_or(Step::Idle));
-        if let Step::Wait(obstacle) = read.await {
+        // This sets `self.tail`, unless the check of the order has read it already.
+        let read_tail = |facts: &SiteFacts| {
+            facts.read.tail.require(Read::Tail(chain)).err().unwrap_or(Step::Idle)
+        };
+        if let Step::Wait(obstacle) = self.run(read_tail).await {
             return Err(obstacle);
         }
         let own = self.sites.consensus().read(Store::revision);
-        let lost = match self.tail.as_ref().and_then(|tail| tail.to.state).map(|it| it.revision) {
+        let archived_state = self.tail.as_ref().and_then(|tail| tail.to.state);
+        let lost = match archived_state.map(|state| state.revision) {
             Some(archived) if archived > own => format!(
                 "after revision {archived}, and those after revision {own} that it cannot read from the archive"
             ),
             _ => format!("after revision {own}"),
         };
-        let last = self.sites.observations().witness.primary.filter(|it| it.epoch == chain.epoch);
-        let reached = last.map_or("how far the primary has come is unknown".to_owned(), |last| {
-            let age_s = world::wall_clock_ms().saturating_sub(last.wall_ms) / 1_000;
-            format!("the primary reported revision {} {age_s} s ago", last.revision)
-        });
+        let reached = match self.sites.observations().witness.primary_in(chain.epoch) {
+            Some(report) => {
+                let age_s = world::wall_clock_ms().saturating_sub(report.wall_ms) / 1_000;
+                format!("the primary reported revision {} {age_s} s ago", report.revision)
+            }
+            None => "how far the primary has come is unknown".to_owned(),
+        };
         Ok(format!("it gives up all writes {lost}; {reached}"))
     }
 }
@@ -178,10 +213,11 @@ const NO_PERMIT: &str = "this site does not wait for the permit: a primary that 
                          writes until it notices, and they are lost";
 
 impl Sites {
-    /// Which rules are in force when this cluster has replaced the primary, as a clause.
+    /// A step for the plan of a forced replacement, which says what rules this cluster will follow as the
+    /// primary: those that the pair has recorded in the archive, or else its own options.
     fn rules_after_replacement(&self) -> String {
-        let (recorded, proposed) = (self.observations().recorded_rules, self.proposed_rules());
-        match recorded.filter(|record| record.inherited.is_some()) {
+        let proposed = self.proposed_rules();
+        match self.observations().recorded_rules.filter(|record| record.inherited.is_some()) {
             Some(record) => {
                 let rules = InheritedRules::of(&record.inherited_by(Heir::Replacement, proposed));
                 format!("it keeps the rules of the pair: {rules}")
@@ -194,12 +230,13 @@ impl Sites {
         }
     }
 
-    /// Refuses a replacement that would archive in the clear what the pair encrypts: a cluster cannot
-    /// inherit a key.
+    /// Rejects the replacement of a primary by this cluster if the pair encrypts its archive and this
+    /// cluster has no key in use. It inherits the pair's other rules, but cannot inherit a key.
     fn check_encryption(&self) -> Result<(), RoleChangeError> {
         let recorded = self.observations().recorded_rules;
         let encrypts = self.consensus().gate().pair().rules.key_in_use().is_some();
-        if encrypts || !recorded.is_some_and(|rules| rules.is_encrypted) {
+        let pair_encrypts = recorded.is_some_and(|rules| rules.is_encrypted);
+        if encrypts || !pair_encrypts {
             return Ok(());
         }
         let why = "the pair encrypts its archive, and this cluster would not; put the key in the \

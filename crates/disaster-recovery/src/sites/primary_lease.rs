@@ -8,12 +8,12 @@
 mod former_witness;
 mod report;
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use mainstay_kv::{SiteRole, Store};
 use mainstay_roles::{
-    LeaseStep, PERMIT_TTL_DEFAULT, PrimaryLeaseChange, SharedBucketProof, SiteReport, WitnessState,
-    lease_step,
+    LeaseStep, PERMIT_TTL_DEFAULT, Phase, PrimaryLeaseChange, SharedBucketProof, SiteReport,
+    WitnessState, lease_step,
 };
 use mainstay_world::{self as world, CrashPoint, Instant, planted};
 use tracing::{error, info, warn};
@@ -47,6 +47,7 @@ const STANDBY_REPORT_WAIT: Duration = Duration::from_secs(1);
 /// The pause while the rules name no witness; a change of them ends it.
 const PAUSE_WITHOUT_WITNESS: Duration = Duration::from_secs(60 * 60);
 
+/// What a node remembers between two calls to the witness.
 struct LeaseRenewalLoop {
     sites: Sites,
     reporter: PrimaryReporter,
@@ -54,335 +55,396 @@ struct LeaseRenewalLoop {
     confirmed_since: Option<Instant>,
     /// Whether the last step found the witness ahead of this cluster.
     seemed_forked: bool,
-    /// At a standby: a reported segment that it has not reached, and since when.
-    unreached: Option<(u64, Instant)>,
+    unreached: Option<UnreachedSegment>,
 }
 
-/// Runs for as long as the node does.
+/// A segment that the primary has reported, and that this standby has not applied yet.
+#[derive(Clone, Copy)]
+struct UnreachedSegment {
+    number: u64,
+    /// When this node first saw the report.
+    since: Instant,
+}
+
+/// The task that talks to the witness; it runs on every node, for as long as the node does. It takes a
+/// step, and sleeps until the next one is due or something changes that the step depends on.
 pub(super) async fn run(sites: Sites) {
-    let shared = Arc::clone(&sites.options.archiver.shared);
     let mut task = LeaseRenewalLoop {
         reporter: PrimaryReporter::new(sites.clone()),
-        sites,
+        sites: sites.clone(),
         confirmed_since: None,
         seemed_forked: false,
         unreached: None,
     };
-    let (mut state, mut inputs) = (shared.state.subscribe(), shared.inputs.subscribe());
-    let (mut former, mut seen) = (FormerWitness::default(), task.sites.observations.subscribe());
+    let mut former_witness = FormerWitness::default();
+    let mut archiver = sites.archiver().shared.state.subscribe();
+    let mut inputs = sites.archiver().shared.inputs.subscribe();
+    let mut observations = sites.observations.subscribe();
     loop {
-        let recorded = seen.borrow().recorded_rules.clone();
-        let view = task.sites.view();
-        view.iter().for_each(|view| former.follow(view));
-        let waits_for = |state: &PublishedArchiverState| (state.store_change, state.has_polled);
-        let (archiver, is_admitted) = (waits_for(&state.borrow()), inputs.borrow().is_admitted);
-        let pause = match view.as_ref().map(|view| (view, &view.witness)) {
-            Some((view, Some(witness))) => {
-                let step = task.step(view, witness).await;
-                let pause = *step.as_ref().unwrap_or(&(interval(view) / 2));
-                task.set_witness_error(step.err());
-                pause
-            }
-            Some((_view, None)) => {
-                task.forget_witness();
-                PAUSE_WITHOUT_WITNESS
-            }
+        let recorded_rules = observations.borrow().recorded_rules.clone();
+        let view = sites.view();
+        if let Some(view) = &view {
+            former_witness.withdraw_if_replaced(view);
+        }
+        let PublishedArchiverState { store_change, has_polled, .. } = *archiver.borrow();
+        let is_admitted = inputs.borrow().is_admitted;
+        let pause = match &view {
+            Some(view) => task.step(view).await,
+            // The node is in no cluster yet.
             None => PERMIT_TTL_DEFAULT / RENEWALS / 2,
         };
         let woken = async {
             tokio::select! {
                 biased;
-                _changed = state.wait_for(|state| waits_for(state) != archiver) => {}
-                _changed = inputs.wait_for(|inputs| inputs.is_admitted != is_admitted) => {}
-                _changed = seen.wait_for(|seen| seen.recorded_rules != recorded) => {}
+                _changed = archiver.wait_for(|now| now.store_change != store_change || now.has_polled != has_polled) => {}
+                _changed = inputs.wait_for(|now| now.is_admitted != is_admitted) => {}
+                _changed = observations.wait_for(|now| now.recorded_rules != recorded_rules) => {}
             }
         };
-        task.sites.wait(view.as_ref(), pause, woken).await;
+        sites.wait(view.as_ref(), pause, woken).await;
     }
 }
 
-fn interval(view: &SiteView) -> Duration {
+/// The time between two renewals of the primary's permit. A longer time to live than the default does
+/// not make them rarer.
+fn renewal_interval(view: &SiteView) -> Duration {
     view.permit_ttl().min(PERMIT_TTL_DEFAULT) / RENEWALS
 }
 
 impl LeaseRenewalLoop {
-    /// Returns the time until the next step.
-    async fn step(
+    /// Does one round of calls to the witness, if the rules name one, and publishes whether it has
+    /// failed. Returns the pause before the next round.
+    async fn step(&mut self, view: &SiteView) -> Duration {
+        let Some(witness) = &view.witness else {
+            self.forget_witness();
+            return PAUSE_WITHOUT_WITNESS;
+        };
+        let result = self.call_witness(view, witness).await;
+        self.set_witness_error(result.as_ref().err());
+        result.unwrap_or(renewal_interval(view) / 2)
+    }
+
+    /// Reads the witness, and does what the state machine decides about the permit, the primary's lease
+    /// there: a primary holds it or steps down, and a standby reports or gives it back. Returns the
+    /// pause before the next round.
+    async fn call_witness(
         &mut self,
         view: &SiteView,
         witness: &WitnessClient,
     ) -> Result<Duration, WitnessError> {
         self.sites.options.buggify.pause(CrashPoint::BeforeWitnessRead).await;
-        let brief =
+        // The task that changes roles is woken when this part of the witness's state changes.
+        let watched =
             |state: &WitnessState| (state.permit.is_some(), state.newest_in(view.chain.epoch));
-        let (began, before) = (Instant::now(), brief(&self.sites.observations.borrow().witness));
+        let watched_before = watched(&self.sites.observations.borrow().witness);
+        let read_began = Instant::now();
         let state = self.sites.read_witness(view, view.chain.home).await;
-        let read_took = began.elapsed();
+        let read_took = read_began.elapsed();
         self.update_archiver(view, state.as_ref().ok());
         let state = state?;
         self.sites.restore_lost_pause(view, witness, &state).await?;
-        if before != brief(&state) {
+        if watched(&state) != watched_before {
             self.sites.wake_reconciler.notify_one();
         }
         self.update_progress(view, &state);
-        let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
-        let mut step = lease_step(&self.sites.facts(view), &state);
-        planted!(
-            self.sites.options.buggify,
-            KeepPermit,
-            if matches!(step, LeaseStep::GiveBack(_)) {
-                step = LeaseStep::Idle
-            }
-        );
-        match step {
-            LeaseStep::Stop(holder) | LeaseStep::Close(holder) => {
-                let mut has_ended = matches!(step, LeaseStep::Close(_));
-                planted!(self.sites.options.buggify, ForgetHigherEpoch, has_ended = false);
-                gate.note(epoch, |facts| {
-                    (facts.permit_until, facts.has_ended) = (None, facts.has_ended || has_ended);
-                    facts.denied_until =
-                        state.permit.map(|_held| Instant::now() + PERMIT_TTL_DEFAULT);
-                });
-                self.sites.wake_reconciler.notify_one();
+        let interval = renewal_interval(view);
+        match lease_step(&self.sites.facts(view), &state) {
+            step @ (LeaseStep::Stop(claimant) | LeaseStep::Close(claimant)) => {
+                self.step_down(view, &state, matches!(step, LeaseStep::Close(_)));
                 if view.site.is_closed() {
-                    return Ok(interval(view));
+                    return Ok(interval);
                 }
                 return Err(WitnessError(format!(
-                    "cluster {holder} has taken the permit to fail over; if that site is gone for \
+                    "cluster {claimant} has taken the permit to fail over; if that site is gone for \
                      good, delete the keys below mainstay/sites/{}/ at the witness",
                     view.chain.home
                 )));
             }
-            LeaseStep::Renew(_) | LeaseStep::Take | LeaseStep::Yield => {
-                // A standby may have given the permit back.
-                gate.note(epoch, |facts| facts.denied_until = None);
-                if self.hold_permit(view, witness, (&state, began), &step).await? {
-                    // A change of the rules is reported as soon as possible: writes wait for the
-                    // archive until then.
-                    let is_reported = gate.facts(epoch).permit_version == view.pair.gate_version;
-                    return Ok(if is_reported { interval(view) } else { interval(view) / 5 });
+            step @ (LeaseStep::Renew(_) | LeaseStep::Take | LeaseStep::Yield) => {
+                let gate = self.sites.consensus().gate().clone();
+                // No other site claims the permit now; a standby may have given it back.
+                gate.note(view.gate_epoch(), |facts| facts.denied_until = None);
+                if self.hold_permit(view, witness, &state, read_began, &step).await? {
+                    // Writes wait for the archive until the witness knows of a change of the rules.
+                    let are_rules_reported =
+                        gate.facts(view.gate_epoch()).permit_version == view.pair.gate_version;
+                    return Ok(if are_rules_reported { interval } else { interval / 5 });
                 }
             }
-            LeaseStep::GiveBack(before) => {
-                let (home, release) = (view.chain.home, PrimaryLeaseChange::Release);
-                if view.is_leader
-                    && self.is_confirmed(view).await
-                    && witness.report_primary(home, state.version, *before, release).await?
-                {
-                    info!("the failover was given up, so the permit is free for the primary again");
-                }
+            LeaseStep::GiveBack(old_report) => {
+                self.give_back(view, witness, state.version, *old_report).await?;
             }
             LeaseStep::Idle if view.site.role == SiteRole::Standby => {
-                // A write to a node that is lost with the primary waits for its whole deadline, and
-                // must not keep the next read from finding the permit expired.
+                // A write to a node of the witness that was lost with the primary waits for its whole
+                // deadline. That must not keep the next read from finding the permit expired.
                 let wait_max =
                     STANDBY_REPORT_WAIT + 4 * read_took + self.sites.consensus().commit_time();
-                world::timeout(wait_max, self.report_as_standby(view, witness))
-                    .await
-                    .unwrap_or(Ok(()))?;
+                let report = world::timeout(wait_max, self.report_as_standby(view, witness));
+                report.await.unwrap_or(Ok(()))?;
             }
             LeaseStep::Idle => {}
         }
-        Ok(interval(view) / 2)
+        Ok(interval / 2)
     }
 
-    fn forget_witness(&self) {
-        self.sites.observations.send_modify(|observations| {
-            (observations.witness, observations.witness_error) = (WitnessState::default(), None);
-            observations.compaction_error = None;
+    /// Tells the write gate that this site no longer holds the permit, because another site claims a
+    /// later epoch at the witness. If that claim is final, this site's epoch has ended for good.
+    fn step_down(&self, view: &SiteView, state: &WitnessState, mut is_final: bool) {
+        planted!(self.sites.options.buggify, ForgetHigherEpoch, is_final = false);
+        self.sites.consensus().gate().note(view.gate_epoch(), |facts| {
+            facts.permit_until = None;
+            facts.has_ended |= is_final;
+            facts.denied_until = state.permit.map(|_held| Instant::now() + PERMIT_TTL_DEFAULT);
         });
-        let inputs = &self.sites.options.archiver.shared.inputs;
+        self.sites.wake_reconciler.notify_one();
+    }
+
+    /// On the leader of a standby that has abandoned a failover: releases the permit and restores the
+    /// primary's `old_report` at the witness, unless the report there has changed since `version`.
+    async fn give_back(
+        &self,
+        view: &SiteView,
+        witness: &WitnessClient,
+        version: u64,
+        old_report: SiteReport,
+    ) -> Result<(), WitnessError> {
+        planted!(self.sites.options.buggify, KeepPermit, return Ok(()));
+        let release = PrimaryLeaseChange::Release;
+        if view.is_leader
+            && self.is_confirmed(view).await
+            && witness.report_primary(view.chain.home, version, old_report, release).await?
+        {
+            info!("the failover was given up, so the permit is free for the primary again");
+        }
+        Ok(())
+    }
+
+    /// Clears all that this node has learnt from a witness, because the rules name none.
+    fn forget_witness(&self) {
+        self.sites.observations.send_modify(|seen| {
+            seen.witness = WitnessState::default();
+            seen.witness_error = None;
+            seen.compaction_error = None;
+        });
+        let inputs = &self.sites.archiver().shared.inputs;
         inputs.send_if_modified(|inputs| std::mem::take(&mut inputs.is_other_store));
     }
 
-    /// Passes on what the witness knows of the chain, or that it does not respond.
+    /// Tells the archiver that the witness was queried, and what this site has reported there: its
+    /// newest segment, and whether it used another archive URL. `state` is `None` if the query failed.
     fn update_archiver(&self, view: &SiteView, state: Option<&WitnessState>) {
-        let shared = &self.sites.options.archiver.shared;
-        let last = state.map(|state| state.report_of(view.identity.cluster_id, view.chain.epoch));
-        if let Some(newest) = last.flatten().and_then(|last| last.newest) {
-            shared.reported_segment.send_replace((view.chain.id, newest.number));
+        let archiver = &self.sites.archiver().shared;
+        let own_report = state.and_then(|state| view.own_report(state));
+        if let Some(newest) = own_report.and_then(|report| report.newest) {
+            archiver.reported_segment.send_replace((view.chain.id, newest.number));
         }
-        shared.inputs.send_if_modified(|inputs| {
+        archiver.inputs.send_if_modified(|inputs| {
             let before = *inputs;
             inputs.has_queried_witness = true;
-            if let Some(last) = last {
-                let store = last.and_then(|last| last.store);
-                inputs.is_other_store = store.is_some_and(|store| store != self.sites.store());
+            if state.is_some() {
+                let reported_store = own_report.and_then(|report| report.store);
+                inputs.is_other_store =
+                    reported_store.is_some_and(|store| store != self.sites.store_fingerprint());
             }
             *inputs != before
         });
     }
 
-    /// Renews or takes the permit, and returns whether the site holds it. `state` was read after
-    /// `began`.
+    /// Renews or takes the permit, the primary's lease at the witness, as `step` says, and tells the
+    /// write gate until when it is valid. The leader also updates the site's report. Returns whether the
+    /// site holds the permit. `state` is the result of the read that started at `read_began`.
     async fn hold_permit(
         &mut self,
         view: &SiteView,
         witness: &WitnessClient,
-        (state, began): (&WitnessState, Instant),
+        state: &WitnessState,
+        read_began: Instant,
         step: &LeaseStep,
     ) -> Result<bool, WitnessError> {
-        let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
-        let last = state.report_of(view.identity.cluster_id, view.chain.epoch);
-        if !self.may_hold_permit(view, state).await || self.is_behind(view, last) {
+        let wants_permit = matches!(view.phase, Phase::Primary | Phase::Draining(_));
+        assert!(wants_permit, "only a primary renews the permit, until its last entry is archived");
+        let own_report = view.own_report(state);
+        if !self.may_hold_permit(view, state).await || self.is_behind_own_report(view, own_report) {
             return Ok(false);
         }
-        let mut version = last.map_or(0, |last| last.rules_version);
-        let (mut held, mut ttl) = (None, None);
+        let mut rules_version = own_report.map_or(0, |report| report.rules_version);
+        let mut renewed = None;
+        let mut ttl = None;
         match *step {
-            // A leader announces a shorter time before it takes a permit with it.
             LeaseStep::Renew(permit) if witness.renew(permit.lease).await? => {
-                let announced = last.and_then(|last| last.permit_ttl_ms).unwrap_or(u64::MAX);
-                (held, ttl) =
-                    (Some(permit), Some(Duration::from_millis(permit.ttl_ms.min(announced))));
+                renewed = Some(permit);
+                // The leader announces a shorter time to live before it takes a permit with it.
+                let announced_ms = own_report.and_then(|report| report.permit_ttl_ms);
+                ttl = Some(Duration::from_millis(
+                    permit.ttl_ms.min(announced_ms.unwrap_or(u64::MAX)),
+                ));
             }
             LeaseStep::Take if view.is_leader => {
                 let take = PrimaryLeaseChange::Take(view.permit_ttl());
                 if let Some(reported) = self.reporter.report(view, witness, state, take).await? {
-                    (version, ttl) = (reported, Some(view.permit_ttl()));
+                    rules_version = reported;
+                    ttl = Some(view.permit_ttl());
                 }
             }
             _ => {}
         }
-        let mut begins = began;
-        planted!(self.sites.options.buggify, PermitFromAnswer, begins = Instant::now());
-        // 5 % less, for the difference of clock rates.
-        let note_permit = |version| {
-            let Some(until) = ttl.map(|ttl| begins + ttl - ttl / 20) else { return };
-            gate.note(epoch, |facts| {
-                (facts.permit_until, facts.permit_version) = (Some(until), version)
-            });
-        };
-        note_permit(version);
+        // The permit counts from before the calls, and 5 % less for the difference of clock rates.
+        let mut valid_from = read_began;
+        planted!(self.sites.options.buggify, PermitFromAnswer, valid_from = Instant::now());
+        let valid_until = ttl.map(|ttl| valid_from + ttl - ttl / 20);
+        self.note_permit(view, valid_until, rules_version);
         if view.is_leader && *step != LeaseStep::Take {
-            let change = self.reporter.change_of_permit(view, state, held);
-            note_permit(
-                self.reporter.report(view, witness, state, change).await?.unwrap_or(version),
-            );
+            let change = self.reporter.change_of_permit(view, state, renewed);
+            let reported = self.reporter.report(view, witness, state, change).await?;
+            self.note_permit(view, valid_until, reported.unwrap_or(rules_version));
             self.reporter.compact(witness, state.version).await;
         }
-        Ok(ttl.is_some())
+        Ok(valid_until.is_some())
     }
 
-    /// Whether the site has a quorum, and no reason to doubt that its chain is open and its own.
+    /// Tells the write gate that the site holds the permit until `valid_until`, and which version of the
+    /// rules the witness knows. Does nothing if the permit was not obtained.
+    fn note_permit(&self, view: &SiteView, valid_until: Option<Instant>, rules_version: u64) {
+        if valid_until.is_some() {
+            self.sites.consensus().gate().note(view.gate_epoch(), |facts| {
+                facts.permit_until = valid_until;
+                facts.permit_version = rules_version;
+            });
+        }
+    }
+
+    /// Whether this node may renew or take the primary's permit: it can follow the pair's rules, its site
+    /// has a quorum, and nothing suggests that the site's archive chain has ended or forked.
     async fn may_hold_permit(&mut self, view: &SiteView, state: &WitnessState) -> bool {
-        let is_able = self.sites.consensus().gate().rules().obstacle.is_none();
-        if !is_able || !self.is_confirmed(view).await {
+        let can_follow_rules = self.sites.consensus().gate().rules().obstacle.is_none();
+        if !can_follow_rules || !self.is_confirmed(view).await {
             return false;
         }
         let confirmed_for = self.confirmed_since.get_or_insert_with(Instant::now).elapsed();
-        let facts = self.sites.consensus().gate().facts(view.site.chain.epoch);
-        let archiver = self.sites.options.archiver.shared.state.borrow();
-        let fresh = self.sites.with_store_calls(POLL_FRESH, 2);
-        // A new witness does not know whether this site was replaced; the chain does.
-        let has_polled = archiver.status.chain == view.chain.id
-            && archiver.polled_at.is_some_and(|at| at.elapsed() < fresh);
-        (state.primary.is_some() || has_polled)
-            && (archiver.has_polled || confirmed_for > FIRST_POLL_TIMEOUT)
-            && !facts.has_ended
-            && !facts.is_forked
+        let facts = self.sites.consensus().gate().facts(view.gate_epoch());
+        let archiver = self.sites.archiver().shared.state.borrow();
+        // A witness without a report does not know whether this site was replaced; the chain does.
+        let poll_age_max = self.sites.with_store_calls(POLL_FRESH, 2);
+        let has_polled_lately = archiver.status.chain == view.chain.id
+            && archiver.polled_at.is_some_and(|at| at.elapsed() < poll_age_max);
+        let would_know_successor = state.primary.is_some() || has_polled_lately;
+        // After a start, the archiver gets a few seconds to find an end or a fork of the chain.
+        let has_waited_for_archiver = archiver.has_polled || confirmed_for > FIRST_POLL_TIMEOUT;
+        would_know_successor && has_waited_for_archiver && !facts.has_ended && !facts.is_forked
     }
 
-    /// Whether this cluster has reported more than it has now, after a read index. That is a fork;
-    /// the term may be published a moment late, so it must be seen twice.
-    fn is_behind(&mut self, view: &SiteView, last: Option<&SiteReport>) -> bool {
+    /// Whether this cluster has reported a higher revision or term to the witness than it has now, after
+    /// a read index. It has then lost committed entries, which is a fork. A new term can be published a
+    /// moment late, so the write gate is closed only when this is seen twice in a row.
+    fn is_behind_own_report(&mut self, view: &SiteView, report: Option<&SiteReport>) -> bool {
         let consensus = self.sites.consensus();
-        let (revision, term) = (consensus.read(Store::revision), consensus.raft_position().term);
-        let mut is_behind = last.is_some_and(|last| last.revision > revision || last.term > term);
+        let revision = consensus.read(Store::revision);
+        let term = consensus.raft_position().term;
+        let mut is_behind =
+            report.is_some_and(|report| report.revision > revision || report.term > term);
         planted!(self.sites.options.buggify, AdoptFork, is_behind = false);
-        if std::mem::replace(&mut self.seemed_forked, is_behind) && is_behind {
+        if is_behind && self.seemed_forked {
             error!("{FORK_ALARM}");
-            consensus.gate().note(view.site.chain.epoch, |facts| facts.is_forked = true);
+            consensus.gate().note(view.gate_epoch(), |facts| facts.is_forked = true);
         }
+        self.seemed_forked = is_behind;
         is_behind
     }
 
-    /// Whether the site has a quorum, and is unchanged since `view`.
+    /// Confirms with a Raft read index that the site has a quorum, and that neither its role nor its rules
+    /// have changed since `view` was taken.
     async fn is_confirmed(&self, view: &SiteView) -> bool {
         let consensus = self.sites.consensus();
-        let mut has_quorum = consensus
-            .read_index(Instant::now() + READ_INDEX_TIMEOUT + consensus.commit_time())
-            .await
-            .is_ok();
+        let deadline = Instant::now() + READ_INDEX_TIMEOUT + consensus.commit_time();
+        let mut has_quorum = consensus.read_index(deadline).await.is_ok();
         planted!(self.sites.options.buggify, PermitWithoutQuorum, has_quorum = true);
         has_quorum
             && consensus.site().changes == view.site.changes
             && consensus.gate().pair().version == view.pair.version
     }
 
-    /// A report says that the standby could take over: it has a quorum and reads the chain.
+    /// On the standby's leader: reports to the witness, with the name of the object that is to prove a
+    /// shared archive. A report says that the standby could take over, so none is made unless the site
+    /// has a quorum and has read the archive lately.
     async fn report_as_standby(
         &self,
         view: &SiteView,
         witness: &WitnessClient,
     ) -> Result<(), WitnessError> {
-        let (own, home) = (view.identity.cluster_id, view.chain.home);
-        let observations = self.sites.observations();
-        let fresh =
+        let seen = self.sites.observations();
+        let poll_age_max =
             self.sites.with_store_calls(POLL_FRESH, 4) + self.sites.consensus().commit_time();
-        let follows = observations.error.is_none()
-            && observations.followed_at.is_some_and(|at| at.elapsed() < fresh);
-        if let Some(token) = observations.proof.filter(|_token| view.is_leader && follows)
-            && self.is_confirmed(view).await
-        {
-            let proof = SharedBucketProof {
-                cluster_id: own,
-                store: self.sites.store(),
-                token,
-                is_read: false,
-            };
-            let failover =
-                self.sites.consensus().voter_options().most_common(|it| &it.pair.failover);
-            let (proof, lags) = (Some(proof), !observations.keeps_up);
-            let report =
-                SiteReport { proof, lags, failover, can_pause: true, ..self.sites.report(view) };
-            witness.report_standby(home, report).await?;
+        let follows =
+            seen.error.is_none() && seen.followed_at.is_some_and(|at| at.elapsed() < poll_age_max);
+        let Some(token) = seen.proof else { return Ok(()) };
+        if !view.is_leader || !follows || !self.is_confirmed(view).await {
+            return Ok(());
         }
-        Ok(())
+        let proof = SharedBucketProof {
+            cluster_id: view.identity.cluster_id,
+            store: self.sites.store_fingerprint(),
+            token,
+            is_read: false,
+        };
+        let report = SiteReport {
+            proof: Some(proof),
+            lags: !seen.keeps_up,
+            failover: self
+                .sites
+                .consensus()
+                .voter_options()
+                .most_common(|voter| &voter.pair.failover),
+            can_pause: true,
+            ..self.sites.basic_report(view)
+        };
+        witness.report_standby(view.chain.home, report).await
     }
 
-    /// Compares a standby with the primary's report.
+    /// Publishes whether this standby keeps up with the primary: whether it applies the newest segment
+    /// in the primary's report within a few seconds. The clock runs for one reported segment at a time.
     fn update_progress(&mut self, view: &SiteView, state: &WitnessState) {
-        let consensus = self.sites.consensus();
         if view.site.role != SiteRole::Standby {
             self.unreached = None;
-            return self
-                .sites
-                .observations
-                .send_modify(|observations| observations.keeps_up = false);
+            self.sites.observations.send_modify(|seen| seen.keeps_up = false);
+            return;
         }
-        if let Some(primary) = &state.primary
-            && primary.epoch == view.chain.epoch
+        let consensus = self.sites.consensus();
+        if let Some(primary) = state.primary_in(view.chain.epoch)
             && primary.revision <= consensus.read(Store::revision)
         {
+            // This standby has all that the primary had at the time of its report.
             consensus.gate().note(primary.epoch, |facts| facts.current_as_of_ms = primary.wall_ms);
         }
         let reported = state.newest_in(view.chain.epoch).map_or(0, |segment| segment.number);
-        let (next, reach_max) = (
-            view.site.next_segment,
-            self.sites.with_store_calls(REACH_MAX, 2) + consensus.commit_time(),
-        );
-        let reached =
-            self.unreached.take_if(|(number, _since)| *number < next || *number > reported);
-        let has_reached =
-            reported < next || reached.is_some_and(|(_number, since)| since.elapsed() <= reach_max);
-        if reported >= next {
-            self.unreached.get_or_insert((reported, Instant::now()));
+        let is_applied = |number| number < view.site.next_segment;
+        let time_limit = self.sites.with_store_calls(REACH_MAX, 2) + consensus.commit_time();
+        let is_late = |segment: UnreachedSegment| segment.since.elapsed() > time_limit;
+        // The wait ends when the segment is applied, or the primary no longer reports that far.
+        let awaited = self
+            .unreached
+            .take_if(|segment| is_applied(segment.number) || segment.number > reported);
+        let was_in_time = is_applied(reported) || awaited.is_some_and(|segment| !is_late(segment));
+        if !is_applied(reported) {
+            self.unreached
+                .get_or_insert(UnreachedSegment { number: reported, since: Instant::now() });
         }
-        let lags = self.unreached.is_some_and(|(_number, since)| since.elapsed() > reach_max);
-        self.sites.observations.send_modify(|observations| {
-            observations.keeps_up = has_reached || observations.keeps_up && !lags;
-        });
+        let lags = self.unreached.is_some_and(is_late);
+        // While a segment is awaited and not late, the last verdict stands.
+        self.sites
+            .observations
+            .send_modify(|seen| seen.keeps_up = was_in_time || (seen.keeps_up && !lags));
     }
 
-    fn set_witness_error(&self, error: Option<WitnessError>) {
-        self.sites.observations.send_modify(|observations| {
-            match (&observations.witness_error, &error) {
+    /// Publishes why the last round of calls to the witness has failed, or that it has succeeded. Logs
+    /// when an outage begins and when it ends.
+    fn set_witness_error(&self, error: Option<&WitnessError>) {
+        self.sites.observations.send_modify(|seen| {
+            match (&seen.witness_error, error) {
                 (None, Some(error)) => warn!(%error, "there is no automatic failover for now"),
                 (Some(_before), None) => info!("the witness can be used again"),
                 _ => {}
             }
-            observations.witness_error = error.map(|error| error.to_string());
+            seen.witness_error = error.map(WitnessError::to_string);
         });
     }
 }

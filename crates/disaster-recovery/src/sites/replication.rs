@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use futures_util::future::{TryFutureExt, join_all, try_join_all};
-use mainstay_kv::{Command, Refusal, SiteCommand, SiteEventKind, Store};
+use mainstay_kv::{Command, Refusal, SiteCommand, SiteEventKind, SiteRole, Store};
 use mainstay_roles::{ChainEndKind, Phase, SegmentAtWitness, Segments, WitnessState};
 use mainstay_world::{self as world, Instant, planted};
 use tracing::error;
 
 use crate::{
-    ArchiveError,
+    Archive, ArchiveError,
     archive::segment::Segment,
     sites::{SiteStepError, SiteView, Sites, shared_store_proof::SharedBucketProofs},
 };
@@ -41,130 +41,183 @@ const PAUSE_AFTER_DIVERGENCE: Duration = Duration::from_secs(30);
 /// What the leader of a standby remembers between two steps.
 #[derive(Default)]
 pub(super) struct StandbyReplicator {
-    /// How many segments the last step found, and when one was last found.
-    found: u64,
+    /// How many segments the last step applied.
+    applied: u64,
+    /// When a segment was last found.
     found_at: Option<Instant>,
+    /// When a listing last showed that the chain has no further segment.
     listed_at: Option<Instant>,
     pub(super) proofs: SharedBucketProofs,
 }
 
 impl StandbyReplicator {
-    /// Applies the next segments. `state` is what the witness had before.
+    /// Reads the next segments of the primary's archive chain and applies their entries to this
+    /// standby. Returns whether there were any, or whether the chain has ended or is broken. `witness`
+    /// is the state that the witness had before this call.
     pub(super) async fn follow(
         &mut self,
         sites: &Sites,
         view: &SiteView,
-        state: Option<&WitnessState>,
+        witness: Option<&WitnessState>,
     ) -> Result<Segments, SiteStepError> {
-        let (archive, next) = (sites.archive(view.chain.id), view.site.next_segment);
-        let ahead = (2 * std::mem::take(&mut self.found)).clamp(1, AHEAD_MAX);
-        let mut reads = join_all((next..next + ahead).map(|number| archive.segment(number))).await;
+        assert_eq!(view.site.role, SiteRole::Standby, "only a standby applies the chain");
+        let archive = sites.archive(view.chain.id);
+        let next = view.site.next_segment;
+        // A standby that is behind reads twice as many segments as it applied in the last step.
+        let count = (2 * std::mem::take(&mut self.applied)).clamp(1, AHEAD_MAX);
+        let mut reads = join_all((next..next + count).map(|number| archive.segment(number))).await;
+        let readable = reads.iter().map_while(|read| read.as_ref().ok()?.as_ref());
+        let sequence = sites.consensus().read(Store::sequence);
+        let applicable = gapless_prefix(readable.map(|(segment, _digest)| segment), sequence);
         // Segments are proposed together: with slow disks, a commit for each would fall behind.
-        let mut sequence = sites.consensus().read(Store::sequence);
-        let connected = reads.iter().map_while(|read| {
-            let (segment, _digest) = read.as_ref().ok()?.as_ref()?;
-            let is_connected = segment.from.sequence <= sequence && segment.end().is_none();
-            sequence = sequence.max(segment.to.sequence);
-            is_connected.then_some(segment)
-        });
-        let connected: Vec<&Segment> = connected.collect();
-        apply(sites, view, &connected).await?;
-        let rest = reads.split_off(connected.len());
+        apply(sites, view, &applicable).await?;
+        let first_unapplied = reads.split_off(applicable.len()).into_iter().next();
         for (segment, digest) in reads.into_iter().flatten().flatten() {
-            (self.found, self.found_at) = (self.found + 1, Some(Instant::now()));
-            let (number, digest) = (segment.number, *digest.as_bytes());
-            self.proofs.record_reached(SegmentAtWitness { number, digest });
+            self.applied += 1;
+            self.found_at = Some(Instant::now());
+            let digest = *digest.as_bytes();
+            self.proofs.record_reached(SegmentAtWitness { number: segment.number, digest });
         }
-        let next_end = rest.first().and_then(|read| read.as_ref().ok()?.as_ref()?.0.end());
-        let is_handed_over = next_end.is_some_and(|end| end.kind != ChainEndKind::Failover);
-        match rest.into_iter().next() {
+        // The applied entries may have changed the rules, so anything but the END marker of a
+        // switchover is left to the next decision, which knows the new ones.
+        match first_unapplied {
             Some(Err(error @ ArchiveError::Store { .. })) => return Err(error.into()),
-            // The next decision knows the rules that the entries have brought.
-            _ if self.found > 0 && !is_handed_over => {}
-            None | Some(Ok(None)) => {}
-            Some(Err(damaged)) => return Ok(Segments::Broken(damaged.to_string())),
-            Some(Ok(Some((segment, _digest)))) => {
-                self.found_at = Some(Instant::now());
-                let is_connected = segment.from.sequence <= sites.consensus().read(Store::sequence);
-                let Some(end) = segment.end().filter(|_end| is_connected) else {
-                    let why = format!("entries are missing before segment {}", segment.number);
-                    return Ok(Segments::Broken(why));
-                };
-                planted!(
-                    sites.options.buggify,
-                    FailoverNotResumed,
-                    if end.kind == ChainEndKind::Failover {
-                        return Err(SiteStepError::Blocked("the chain has ended".to_owned()));
-                    }
-                );
-                return Ok(Segments::Ended(*end));
+            Some(Err(damage)) if self.applied == 0 => {
+                return Ok(Segments::Broken(damage.to_string()));
             }
+            Some(Ok(Some((segment, _digest)))) if self.applied == 0 || is_switchover(&segment) => {
+                self.found_at = Some(Instant::now());
+                return end_or_gap(sites, &segment);
+            }
+            _ => {}
         }
-        sites.observations.send_modify(|findings| findings.followed_at = Some(Instant::now()));
-        if self.found > 0 {
+        sites.observations.send_modify(|seen| seen.followed_at = Some(Instant::now()));
+        if self.applied > 0 {
             return Ok(Segments::Applied);
         }
-        let is_reported =
-            state.is_some_and(|it| it.newest_in(view.chain.epoch).is_some() && it.permit.is_some());
-        let is_listed = self.listed_at.is_some_and(|at| at.elapsed() < LISTING_INTERVAL);
-        if view.phase != Phase::Standby || !is_reported && !is_listed {
-            // A listing may miss a segment that is created while it runs.
-            if !archive.segments_after(next).await?.is_empty() {
-                let is_gone = archive.segment(next).await?.is_none();
-                let gone = || Segments::Broken(format!("segment {next} is gone"));
-                return Ok(if is_gone { gone() } else { Segments::Applied });
-            }
-            self.listed_at = Some(Instant::now());
-        }
-        Ok(Segments::NoneNew)
+        self.check_missing_segment(&archive, view, witness).await
     }
 
-    /// Renews the proofs after a decision, and returns the time until the next one.
-    pub(super) async fn rest(
+    /// Finds out whether the standby's next segment, which is missing, is not written yet or was
+    /// deleted. That takes a listing, so an idle standby checks only now and then, and not at all while
+    /// a live primary reports its newest segment to the witness.
+    async fn check_missing_segment(
+        &mut self,
+        archive: &Archive,
+        view: &SiteView,
+        witness: Option<&WitnessState>,
+    ) -> Result<Segments, SiteStepError> {
+        let primary_reports = witness.is_some_and(|witness| {
+            witness.newest_in(view.chain.epoch).is_some() && witness.permit.is_some()
+        });
+        let has_listed_lately = self.listed_at.is_some_and(|at| at.elapsed() < LISTING_INTERVAL);
+        if view.phase == Phase::Standby && (primary_reports || has_listed_lately) {
+            return Ok(Segments::NoneNew);
+        }
+        let next = view.site.next_segment;
+        if archive.segments_after(next).await?.is_empty() {
+            self.listed_at = Some(Instant::now());
+            return Ok(Segments::NoneNew);
+        }
+        // There are later segments, but the missing one may have been created just before them.
+        Ok(match archive.segment(next).await? {
+            None => Segments::Broken(format!("segment {next} is gone")),
+            // The next decision applies it.
+            Some(_segment) => Segments::Applied,
+        })
+    }
+
+    /// Ends a step of the standby: renews its proof that it shares the primary's object store, and
+    /// returns the pause before the next poll of the archive. There is none while segments keep coming.
+    pub(super) async fn finish_step(
         &mut self,
         sites: &Sites,
         view: &SiteView,
     ) -> Result<Duration, SiteStepError> {
-        let is_standby = view.phase == Phase::Standby;
-        if is_standby {
+        let is_taking_over = view.phase != Phase::Standby;
+        if !is_taking_over {
             self.proofs.renew(sites, view).await?;
         }
         let is_idle = self.found_at.get_or_insert_with(Instant::now).elapsed() > IDLE_AFTER;
-        Ok(match self.found {
-            0 if is_idle && is_standby => IDLE_INTERVAL,
+        Ok(match self.applied {
+            0 if is_idle && !is_taking_over => IDLE_INTERVAL,
             0 => INTERVAL,
             _ => Duration::ZERO,
         })
     }
 }
 
-/// Proposes the entries of consecutive segments that are not applied yet, and their checkpoints.
+/// The leading `segments` that a store can apply after the entry `sequence`: those before the first
+/// gap in the entries, or the END marker of the chain.
+fn gapless_prefix<'a>(
+    segments: impl Iterator<Item = &'a Segment>,
+    mut sequence: u64,
+) -> Vec<&'a Segment> {
+    let prefix = segments.take_while(|segment| {
+        let connects = segment.from.sequence <= sequence;
+        sequence = sequence.max(segment.to.sequence);
+        connects && segment.end().is_none()
+    });
+    prefix.collect()
+}
+
+/// Whether `segment` is the END marker by which a primary has handed over, as opposed to one of a
+/// failover or a segment with entries.
+fn is_switchover(segment: &Segment) -> bool {
+    segment.end().is_some_and(|end| end.kind != ChainEndKind::Failover)
+}
+
+/// Says why the standby could not apply `segment`, the next one of its archive chain: either it is the
+/// END marker and all entries before it are applied, or entries are missing.
+fn end_or_gap(sites: &Sites, segment: &Segment) -> Result<Segments, SiteStepError> {
+    let connects = segment.from.sequence <= sites.consensus().read(Store::sequence);
+    let Some(end) = segment.end().filter(|_| connects) else {
+        let why = format!("entries are missing before segment {}", segment.number);
+        return Ok(Segments::Broken(why));
+    };
+    if end.kind == ChainEndKind::Failover {
+        planted!(
+            sites.options.buggify,
+            FailoverNotResumed,
+            return Err(SiteStepError::Blocked("the chain has ended".to_owned()))
+        );
+    }
+    Ok(Segments::Ended(*end))
+}
+
+/// Proposes to the standby's own Raft log those entries of consecutive archive segments that it has not
+/// applied yet. A checkpoint after each segment makes every replica compare its hash with the primary's.
 async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<(), SiteStepError> {
-    let (epoch, mut proposed) = (view.chain.epoch, sites.consensus().read(Store::sequence));
+    let epoch = view.chain.epoch;
+    let mut last_sequence = sites.consensus().read(Store::sequence);
+    // Each command comes with the number of its segment, for the error message.
     let mut commands = Vec::new();
     for segment in segments {
-        let (number, hash) = (segment.number, segment.to.state.map(|state| state.hash));
-        let envelopes = segment.entries().iter().filter(|entry| !entry.payload.is_empty());
-        for (source_sequence, entry) in (segment.from.sequence + 1..).zip(envelopes) {
-            if source_sequence > proposed {
-                let (source_term, envelope) = (entry.term, entry.payload.clone());
+        // Only entries with a payload count in the sequence.
+        let entries = segment.entries().iter().filter(|entry| !entry.payload.is_empty());
+        for (source_sequence, entry) in (segment.from.sequence + 1..).zip(entries) {
+            if source_sequence > last_sequence {
                 let command = Command::Replicated {
                     source_epoch: epoch,
                     source_sequence,
-                    source_term,
-                    envelope,
+                    source_term: entry.term,
+                    envelope: entry.payload.clone(),
                 };
                 sites.consensus().versions().check_command(&command, || false)?;
-                commands.push((number, command));
-                proposed = source_sequence;
+                commands.push((segment.number, command));
+                last_sequence = source_sequence;
             }
         }
-        let checkpoint =
-            SiteCommand::Checkpoint { epoch, segment: number, sequence: segment.to.sequence, hash };
-        commands.push((number, Command::Site(Box::new(checkpoint))));
+        let checkpoint = SiteCommand::Checkpoint {
+            epoch,
+            segment: segment.number,
+            sequence: segment.to.sequence,
+            hash: segment.to.state.map(|state| state.hash),
+        };
+        commands.push((segment.number, Command::Site(Box::new(checkpoint))));
     }
-    for commands in commands.chunks(PROPOSALS_MAX) {
-        let proposals = commands.iter().map(|(number, command)| {
+    for batch in commands.chunks(PROPOSALS_MAX) {
+        let proposals = batch.iter().map(|(number, command)| {
             sites.propose(command.clone()).map_err(move |error| (number, error))
         });
         let Err((number, error)) = try_join_all(proposals).await else { continue };
@@ -180,11 +233,17 @@ async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<
     Ok(())
 }
 
-/// Whether the newest base is another one than the standby has loaded, and beyond what it has applied.
+/// Whether the archive has a base backup that would bring this standby forward: one that it has not
+/// loaded yet, and that lies beyond what it has applied.
 pub(super) async fn has_newer_base(sites: &Sites, view: &SiteView) -> Result<bool, ArchiveError> {
-    let (archive, site) = (sites.archive(view.chain.id), &view.site);
+    let archive = sites.archive(view.chain.id);
     let Some(name) = archive.usable_bases().await?.pop() else { return Ok(false) };
-    let (base, sequence) = (archive.base(&name).await?, sites.consensus().read(Store::sequence));
-    let is_new = site.base.is_none_or(|old| (old.index, old.upload) != (name.index, name.upload));
-    Ok(is_new && (base.at.sequence > sequence || base.next_segment > site.next_segment))
+    let newest = archive.base(&name).await?;
+    let is_loaded = view
+        .site
+        .base
+        .is_some_and(|loaded| loaded.index == name.index && loaded.upload == name.upload);
+    let is_ahead = newest.at.sequence > sites.consensus().read(Store::sequence)
+        || newest.next_segment > view.site.next_segment;
+    Ok(!is_loaded && is_ahead)
 }

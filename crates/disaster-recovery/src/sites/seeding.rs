@@ -7,94 +7,104 @@ use mainstay_kv::{
     StoreRestorer,
 };
 use mainstay_replica::versions::UnsupportedFormat;
-use mainstay_world::Instant;
 
 use crate::{
     ArchiveSurvey,
-    archive::object_names::BaseSnapshotName,
-    sites::{PROPOSAL_TIMEOUT, SiteStepError, SiteView, Sites},
+    sites::{SiteStepError, SiteView, Sites},
 };
 
 /// Bytes of a base in one entry: a few milliseconds of applying.
 const PIECE_BYTES: usize = 512 * 1024;
 
-/// Makes a new cluster the standby of `chain`, or else of the only chain that has not ended.
+/// Makes a new, empty cluster the standby of the archive chain `chain_id`, or else of the only chain that
+/// has not ended. It only stores that role; a later step loads the primary's base backup.
 pub(super) async fn join(
     sites: &Sites,
     view: &SiteView,
-    chain: Option<u64>,
+    chain_id: Option<u64>,
 ) -> Result<(), SiteStepError> {
-    let blocked = |why: String| Err(SiteStepError::Blocked(why));
-    // After a restart, the log may still hold keys.
-    let is_current = sites.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok();
-    if !is_current || sites.consensus().read(Store::revision) > 1 {
+    // After a restart, the log may hold keys that are not applied yet. The next decision sees them.
+    let is_empty = sites.catch_up().await && sites.consensus().read(Store::revision) <= 1;
+    if !is_empty {
         return Ok(());
     }
     let location = sites.archiver().location();
-    let id = match chain {
+    let id = match chain_id {
         Some(id) => id,
-        None => match ArchiveSurvey::take(&sites.archive(0)).await?.open_chains().await?[..] {
-            [only] => only,
-            [] => {
-                return blocked(format!(
-                    "no cluster archives to {location} yet; wait for the primary, or give it this --archive"
-                ));
-            }
-            ref several => {
-                let ids = several.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-                return blocked(format!(
-                    "several clusters archive to {location}: {ids}; name one with --standby-cluster"
-                ));
-            }
-        },
+        None => only_open_chain(sites).await?,
     };
     let archive = sites.archive(id);
     let Some(name) = archive.bases().await?.pop() else {
-        return blocked(format!("there is no base of cluster {id} at {location} yet"));
+        let why = format!("there is no base of cluster {id} at {location} yet");
+        return Err(SiteStepError::Blocked(why));
     };
-    // The home of the pair is taken from the base once that has arrived.
+    // The id of the pair, `home`, is taken from the base once that has arrived.
     let chain = Chain { id, epoch: archive.base(&name).await?.written_by.epoch, home: 0 };
     let event = sites.event(SiteEventKind::Fill, format!("became the standby of {location}"));
     let event = Some(SiteEvent { epoch: chain.epoch, ..event });
     sites.change(SiteChange { role: SiteRole::Filling, chain, event, ..view.site.change() }).await
 }
 
-/// Fills the standby from the newest base of its chain.
+/// The id of the only chain in the archive that has not ended. Fails with advice for the operator if no
+/// cluster archives there, or several do.
+async fn only_open_chain(sites: &Sites) -> Result<u64, SiteStepError> {
+    let location = sites.archiver().location();
+    // A survey covers the whole store, whichever chain its handle is for.
+    let why = match ArchiveSurvey::take(&sites.archive(0)).await?.open_chains().await?[..] {
+        [only] => return Ok(only),
+        [] => format!(
+            "no cluster archives to {location} yet; wait for the primary, or give it this --archive"
+        ),
+        ref several => {
+            let ids = several.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+            format!(
+                "several clusters archive to {location}: {ids}; name one with --standby-cluster"
+            )
+        }
+    };
+    Err(SiteStepError::Blocked(why))
+}
+
+/// Loads a base backup of the primary into this standby, by proposing it to the standby's Raft log in
+/// pieces. It continues the base that an earlier attempt has begun, and otherwise takes the newest one.
 pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
+    assert_eq!(view.site.role, SiteRole::Filling, "a base replaces only a state that was given up");
     let archive = sites.archive(view.chain.id);
     let progress = sites.consensus().read(Store::fill_progress);
-    let is_begun = |name: &&BaseSnapshotName| {
-        progress
-            .is_some_and(|(base, _bytes)| (base.index, base.upload) == (name.index, name.upload))
-    };
     let names = archive.usable_bases().await?;
-    let Some(name) = names.iter().find(is_begun).or(names.last()) else {
+    let begun = progress.and_then(|(base, _bytes)| {
+        names.iter().find(|name| name.index == base.index && name.upload == base.upload)
+    });
+    let Some(name) = begun.or(names.last()) else {
         return Err(SiteStepError::Blocked("the primary has not archived a base yet".to_owned()));
     };
     let archived = archive.base(name).await?;
     let mut reader = archive.read_base(&archived);
-    let mut next = reader.next_chunk().await?;
+    let mut next_chunk = reader.next_chunk().await?;
     let base = PrimaryBaseSnapshot {
         index: name.index,
         term: archived.at.position.term,
         upload: name.upload,
         next_segment: archived.next_segment,
-        format: format_of(sites, next.as_deref().unwrap_or_default())?,
+        format: format_of(sites, next_chunk.as_deref().unwrap_or_default())?,
     };
-    let arrived =
-        progress.filter(|(begun, _bytes)| *begun == base).map_or(0, |(_base, bytes)| bytes);
-    let (mut offset, mut pending) = (0, BytesMut::new());
-    while let Some(chunk) = next {
+    let bytes_applied = match progress {
+        Some((begun, bytes)) if begun == base => bytes,
+        _ => 0,
+    };
+    // The chunks, each after its length, form one stream of bytes, which is cut into pieces.
+    let mut pending = BytesMut::new();
+    let mut offset = 0;
+    while let Some(chunk) = next_chunk {
         pending.put_u32_le(u32::try_from(chunk.len()).expect("chunks are bounded by storage"));
         pending.put(chunk);
-        next = reader.next_chunk().await?;
-        while pending.len() >= PIECE_BYTES || next.is_none() && !pending.is_empty() {
+        next_chunk = reader.next_chunk().await?;
+        while pending.len() >= PIECE_BYTES || (next_chunk.is_none() && !pending.is_empty()) {
             let bytes = pending.split_to(pending.len().min(PIECE_BYTES)).freeze();
             let len = bytes.len() as u64;
-            if offset >= arrived {
-                sites
-                    .run(SiteCommand::Fill { epoch: view.chain.epoch, base, offset, bytes })
-                    .await?;
+            if offset >= bytes_applied {
+                let piece = SiteCommand::Fill { epoch: view.chain.epoch, base, offset, bytes };
+                sites.propose_to_site(piece).await?;
             }
             offset += len;
         }
@@ -102,11 +112,12 @@ pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
     Ok(())
 }
 
-/// The replicated format that the first chunk of a snapshot states, if this program knows it.
-fn format_of(sites: &Sites, first: &[u8]) -> Result<u64, SiteStepError> {
-    let mut restore = StoreRestorer::new();
-    restore.push(first)?;
-    let format = restore.stated().map_or(0, |stated| stated.format);
-    let known = sites.consensus().versions().formats;
-    if format > known.1 { Err(UnsupportedFormat { format, known }.into()) } else { Ok(format) }
+/// The replicated format that the first chunk of a snapshot states. Fails if it is newer than this
+/// binary supports.
+fn format_of(sites: &Sites, first_chunk: &[u8]) -> Result<u64, SiteStepError> {
+    let mut restorer = StoreRestorer::new();
+    restorer.push(first_chunk)?;
+    let format = restorer.stated().map_or(0, |stated| stated.format);
+    let known @ (_oldest, newest) = sites.consensus().versions().formats;
+    if format > newest { Err(UnsupportedFormat { format, known }.into()) } else { Ok(format) }
 }

@@ -12,15 +12,15 @@ use mainstay_roles::{Phase, ReportedSegment, SegmentAtWitness};
 use mainstay_world::{self as world, Instant};
 
 use crate::{
-    ArchiveError,
+    Archive, ArchiveError,
     archive::{object_names::ObjectNames, site_record::FormatRecord},
-    sites::{SiteView, Sites, decision::readable_segment},
+    sites::{SiteView, Sites},
 };
 
 /// How long an object that the primary has read serves as the proof.
 const RENEW_AFTER: Duration = Duration::from_secs(60);
 
-/// The same for one that it has not found.
+/// How soon an object that the primary has not found is replaced.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// How many applied segments are remembered, so that a report of one needs no call.
@@ -29,70 +29,97 @@ const REACHED_MAX: usize = 512;
 /// The proofs of a standby's leader.
 #[derive(Default)]
 pub(super) struct SharedBucketProofs {
+    /// Whether the archive is known to have the record of this site.
     is_recorded: bool,
     /// The newest format that this leader has told the primary that the site can follow.
     announced_format: u64,
-    /// The newest object, and when it was written.
-    written: Option<(u64, Instant)>,
-    /// The object that the primary has last looked for.
+    /// The newest proof object.
+    written: Option<ProofObject>,
+    /// The token of the object that the primary has last looked for.
     checked: Option<u64>,
+    /// The segments that this leader has applied last.
     reached: VecDeque<SegmentAtWitness>,
 }
 
+/// An object that the standby has written for the primary to read.
+#[derive(Clone, Copy)]
+struct ProofObject {
+    /// The random part of its name.
+    token: u64,
+    written_at: Instant,
+}
+
 impl SharedBucketProofs {
-    /// Writes the site's records and a new object when they are due.
+    /// Keeps up the standby's proof that both sites use one object store: it writes an object with a
+    /// random name, and the primary reports to the witness whether it has found it. A new object is
+    /// written some time after each such report, and objects that have served are deleted.
     pub(super) async fn renew(
         &mut self,
         sites: &Sites,
         view: &SiteView,
     ) -> Result<(), ArchiveError> {
-        let result = sites.observations.borrow().witness.primary.as_ref().and_then(|it| it.proof);
-        let result = result.filter(|proof| proof.cluster_id == view.identity.cluster_id);
-        let is_due = self.written.is_none_or(|(token, at)| {
-            result.is_some_and(|proof| {
-                let wait = if proof.is_read { RENEW_AFTER } else { RETRY_AFTER };
-                proof.token == token && at.elapsed() > wait
-            })
-        });
-        if self
-            .written
-            .zip(result)
-            .is_some_and(|((token, _at), read)| read.is_read && read.token == token)
+        let verdict =
+            sites.observations.borrow().witness.primary.as_ref().and_then(|report| report.proof);
+        let verdict = verdict.filter(|proof| proof.cluster_id == view.identity.cluster_id);
+        let mut is_due = self.written.is_none();
+        if let (Some(object), Some(verdict)) = (self.written, verdict)
+            && verdict.token == object.token
         {
-            sites.observations.send_modify(|findings| findings.doubts_store = false);
+            let lifetime = if verdict.is_read { RENEW_AFTER } else { RETRY_AFTER };
+            is_due = object.written_at.elapsed() > lifetime;
+            if verdict.is_read {
+                sites.observations.send_modify(|seen| seen.doubts_store = false);
+            }
         }
         let archive = sites.archive(view.chain.id);
-        let format = sites.consensus().format_of_members();
-        if format > sites.consensus().settings().format.max(self.announced_format) {
-            let (home, cluster_id) = (view.chain.home, view.identity.cluster_id);
-            FormatRecord { home, cluster_id, format }.write(&archive).await?;
-            self.announced_format = format;
-        }
-        let is_due = is_due && view.witness.is_some();
-        if !self.is_recorded || is_due {
+        self.announce_format(sites, view, &archive).await?;
+        // Without a witness, the primary would never learn the object's name.
+        let writes_object = is_due && view.witness.is_some();
+        if !self.is_recorded || writes_object {
             let record = sites.options.archiver.shared.site_record(&view.site, view.identity);
             if !record.exists(&archive).await? {
                 record.write(&archive).await?;
             }
             self.is_recorded = true;
         }
-        if is_due {
-            let token = write(sites, view).await?;
-            sites.observations.send_modify(|findings| findings.proof = Some(token));
-            let old = self.written.replace((token, Instant::now()));
-            if let Some((unread, _at)) = old.filter(|(old, _at)| Some(*old) != self.checked) {
-                discard(sites, view, unread);
+        if writes_object {
+            let token = write_object(sites, view).await?;
+            sites.observations.send_modify(|seen| seen.proof = Some(token));
+            // The object that the primary has last looked for stays until it has looked for another.
+            if let Some(old) =
+                self.written.replace(ProofObject { token, written_at: Instant::now() })
+                && Some(old.token) != self.checked
+            {
+                discard_object(sites, view, old.token);
             }
         }
-        if let Some(result) = result
-            && let Some(old) = self.checked.replace(result.token).filter(|old| *old != result.token)
+        if let Some(verdict) = verdict
+            && let Some(old_token) = self.checked.replace(verdict.token)
+            && old_token != verdict.token
         {
-            discard(sites, view, old);
+            discard_object(sites, view, old_token);
         }
         Ok(())
     }
 
-    /// Notes a segment that this standby has applied.
+    /// Tells the primary, by a record in the archive, when all members of this standby support a newer
+    /// replicated format than the one in force. The primary raises the format only then.
+    async fn announce_format(
+        &mut self,
+        sites: &Sites,
+        view: &SiteView,
+        archive: &Archive,
+    ) -> Result<(), ArchiveError> {
+        let format = sites.consensus().format_of_members();
+        if format > sites.consensus().settings().format.max(self.announced_format) {
+            let cluster_id = view.identity.cluster_id;
+            FormatRecord { home: view.chain.home, cluster_id, format }.write(archive).await?;
+            self.announced_format = format;
+        }
+        Ok(())
+    }
+
+    /// Remembers a segment that this standby has applied, and forgets the oldest one beyond the limit.
     pub(super) fn record_reached(&mut self, segment: SegmentAtWitness) {
         if self.reached.len() == REACHED_MAX {
             self.reached.pop_front();
@@ -101,63 +128,74 @@ impl SharedBucketProofs {
     }
 }
 
-/// How far the standby is from the segment that the primary has `reported`. The leader passes its
-/// `proofs`, after it has found no further segment.
-pub(super) async fn find(
+/// Checks whether the standby has applied, or can still reach, the segment that the primary has
+/// `reported` to the witness as its newest. The leader's task passes its `proofs`, and calls this when
+/// it has applied all that it could find; the check of an operator's order passes none.
+pub(super) async fn find_reported(
     sites: &Sites,
     view: &SiteView,
     reported: Option<SegmentAtWitness>,
     proofs: Option<&mut SharedBucketProofs>,
 ) -> Result<ReportedSegment, ArchiveError> {
-    let is_new = |new: &_| proofs.as_ref().is_none_or(|proofs| !proofs.reached.contains(new));
-    let Some(reported) = reported.filter(is_new) else { return Ok(ReportedSegment::Applied) };
-    let found = readable_segment(&sites.archive(view.chain.id), reported.number).await?;
-    let found = found.filter(|found| *found.digest.as_bytes() == reported.digest);
-    let (sequence, seen) = (sites.consensus().read(Store::sequence), sites.observations());
-    let is_applied = reported.number < view.site.next_segment
-        && found.as_ref().is_some_and(|found| found.to.sequence <= sequence);
-    match proofs {
-        Some(proofs) if is_applied => proofs.record_reached(reported),
-        // A replica that catches up would pass this check later, so the next proof has to be read
-        // first. A standby that takes over reads the witness after the chain, and may just be behind.
-        Some(proofs) if view.phase == Phase::Standby => {
-            proofs.written = None;
-            sites.observations.send_modify(|findings| findings.doubts_store = true);
+    let Some(reported) = reported else { return Ok(ReportedSegment::Applied) };
+    if proofs.as_ref().is_some_and(|proofs| proofs.reached.contains(&reported)) {
+        return Ok(ReportedSegment::Applied);
+    }
+    let found = sites.archive(view.chain.id).readable_segment(reported.number).await?;
+    let found = found.filter(|segment| *segment.digest.as_bytes() == reported.digest);
+    let sequence = sites.consensus().read(Store::sequence);
+    if reported.number < view.site.next_segment
+        && found.as_ref().is_some_and(|segment| segment.to.sequence <= sequence)
+    {
+        if let Some(proofs) = proofs {
+            proofs.record_reached(reported);
         }
-        _ => {}
+        return Ok(ReportedSegment::Applied);
+    }
+    let seen = sites.observations();
+    // This site may be reading a lagging copy of the primary's bucket, which would pass the check
+    // later. So the doubt stays until the primary has read a new proof object. A standby that takes
+    // over raises no doubt: it reads the witness after the chain, and so may just be behind.
+    if let Some(proofs) = proofs
+        && view.phase == Phase::Standby
+    {
+        proofs.written = None;
+        sites.observations.send_modify(|seen| seen.doubts_store = true);
     }
     let is_stuck = !seen.keeps_up && seen.error.is_some();
-    Ok(match found {
-        _ if is_applied => ReportedSegment::Applied,
-        Some(_segment) if !is_stuck => ReportedSegment::Reachable,
-        _ => ReportedSegment::Missing,
-    })
+    let can_reach = found.is_some() && !is_stuck;
+    Ok(if can_reach { ReportedSegment::Reachable } else { ReportedSegment::Missing })
 }
 
 impl Sites {
-    /// Whether the store takes this node's writes.
+    /// Whether the object store accepts this node's writes; false before the node is in a cluster.
     pub(crate) async fn probe_store(&self) -> bool {
         let Some(view) = self.view() else { return false };
         probe(self, &view).await.is_ok()
     }
 }
 
-/// Checks that the store takes this site's writes.
+/// Checks that the object store accepts this site's writes, by creating an object and deleting it.
 pub(super) async fn probe(sites: &Sites, view: &SiteView) -> Result<(), ArchiveError> {
-    write(sites, view).await.map(|token| discard(sites, view, token))
+    let token = write_object(sites, view).await?;
+    discard_object(sites, view, token);
+    Ok(())
 }
 
-/// Creates an object with a random name, and returns its token.
-async fn write(sites: &Sites, view: &SiteView) -> Result<u64, ArchiveError> {
-    let (token, text) = (world::random_u64(), Bytes::from_static(b"for the primary to read\n"));
+/// Creates a small object in the archive, and returns the random token from which its name is made.
+async fn write_object(sites: &Sites, view: &SiteView) -> Result<u64, ArchiveError> {
+    let token = world::random_u64();
     let name = ObjectNames::new(view.chain.home).proof(token);
-    sites.archive(view.chain.id).create_once(&name, text).await.map(|()| token)
+    let content = Bytes::from_static(b"for the primary to read\n");
+    sites.archive(view.chain.id).create_once(&name, content).await?;
+    Ok(token)
 }
 
-/// Deletes an object that has served; without the right to delete, it stays.
-fn discard(sites: &Sites, view: &SiteView, token: u64) {
-    let (archive, name) =
-        (sites.archive(view.chain.id), ObjectNames::new(view.chain.home).proof(token));
+/// Deletes the proof object `token` in the background. A failure is ignored: the site may lack the
+/// right to delete, and the object does no harm.
+fn discard_object(sites: &Sites, view: &SiteView, token: u64) {
+    let archive = sites.archive(view.chain.id);
+    let name = ObjectNames::new(view.chain.home).proof(token);
     #[expect(clippy::disallowed_methods, reason = "a task for one call")]
     world::spawn(async move { drop(archive.delete(&name).await) });
 }

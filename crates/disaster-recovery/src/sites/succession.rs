@@ -10,24 +10,20 @@ use mainstay_world::{self as world, BoxFuture, with_causes};
 
 use crate::{
     archive::site_record::{SiteRecord, fingerprint},
-    sites::{RoleChangeError, RoleChangePlan, SiteView, Sites, decision::Decision},
+    sites::{RoleChangeError, RoleChangePlan, SiteView, Sites, decision::Decision, plan::label},
 };
 
 /// How long a command waits for the witness and the archive to name a successor, if both are fast.
 const SUCCESSOR_SEARCH_MAX: Duration = Duration::from_secs(2);
 
-/// What to call a site in a sentence.
-pub(super) fn label(name: &str, cluster_id: u64) -> String {
-    if name.is_empty() { format!("cluster {cluster_id}") } else { format!("site {name}") }
-}
-
-/// Whether an operator means this site with `text`, which is a name or a cluster id.
+/// Whether the `text` that an operator has given is the `name` or the `cluster_id` of a site.
 fn is_meant(text: &str, name: &str, cluster_id: u64) -> bool {
     !text.is_empty() && (text == name || text == cluster_id.to_string())
 }
 
 impl Sites {
-    /// The result of a switchover `to` a site, if that is this one and it is the primary already.
+    /// Makes a switchover `to` a named site repeatable: if that is this site, and it is the primary
+    /// already, returns a plan that says that nothing changes. Otherwise returns `None`.
     ///
     /// # Errors
     /// [`RoleChangeError::Refused`] if this site has no quorum, or is that primary but takes no writes.
@@ -36,7 +32,8 @@ impl Sites {
         to: &'a str,
     ) -> BoxFuture<'a, Result<Option<RoleChangePlan>, RoleChangeError>> {
         Box::pin(async move {
-            let (view, name) = (self.current_view().await?, self.name());
+            let view = self.current_view().await?;
+            let name = self.name();
             if view.phase != Phase::Primary || !is_meant(to, &name, view.identity.cluster_id) {
                 return Ok(None);
             }
@@ -56,13 +53,15 @@ impl Sites {
         })
     }
 
-    /// Whether this primary has the name of the site with which its pair began. It is another cluster
-    /// than that one if the site was built anew.
+    /// Whether this primary is a rebuilt cluster with the site name of its pair's first primary, as
+    /// recorded in the archive. A failback would then lead away from the original site.
     pub(super) async fn has_name_of_first_primary(
         &self,
         view: &SiteView,
     ) -> Result<bool, Obstacle> {
-        let (name, home) = (self.name(), view.chain.home);
+        let name = self.name();
+        // A pair is identified by the cluster id of its first primary.
+        let home = view.chain.home;
         if view.phase != Phase::Primary || name.is_empty() || home == view.identity.cluster_id {
             return Ok(false);
         }
@@ -70,30 +69,30 @@ impl Sites {
         let records = records.map_err(|error| Obstacle::Archive(with_causes(&error)))?;
         Ok(records
             .iter()
-            .any(|record| (record.cluster_id, record.site) == (home, fingerprint(&name))))
+            .any(|record| record.cluster_id == home && record.site == fingerprint(&name)))
     }
 
-    /// Fails if this site takes itself for the primary, and the witness or the archive names its
-    /// successor. One that does not respond names none.
+    /// Fails if this site believes that it is the primary, although the witness or the archive shows that
+    /// another site has taken over. If they do not respond in time, the check passes.
     pub(crate) async fn check_not_replaced(&self) -> Result<(), String> {
         let is_paired_primary =
             |view: &SiteView| view.phase == Phase::Primary && view.pair.rules.is_paired();
         let Some(view) = self.view().filter(is_paired_primary) else { return Ok(()) };
-        let wait = self.with_store_calls(SUCCESSOR_SEARCH_MAX, 4);
+        let time_limit = self.with_store_calls(SUCCESSOR_SEARCH_MAX, 4);
         let archive = self.archive(view.chain.id);
-        let (_noted, end) = join(
-            world::timeout(wait, self.read_witness(&view, view.chain.home)),
-            world::timeout(wait, archive.end()),
+        let (_observed, chain_end) = join(
+            world::timeout(time_limit, self.read_witness(&view, view.chain.home)),
+            world::timeout(time_limit, archive.end()),
         )
         .await;
-        // The last response of the witness stays true if it has failed since.
+        // If that read has failed, an earlier response that names a successor is still true.
         let witness = self.observations().witness;
-        let successor = match (witness.successor_of(view.chain.epoch), end) {
-            (Some(report), _) => label(&report.site, report.cluster_id),
-            (None, Ok(Ok(Some((end, _at))))) => {
-                label(view.pair.rules.site_name(end.successor).unwrap_or_default(), end.successor)
-            }
-            (None, _open_or_unknown) => return Ok(()),
+        let successor = if let Some(report) = witness.successor_of(view.chain.epoch) {
+            label(&report.site, report.cluster_id)
+        } else if let Ok(Ok(Some((end, _at)))) = chain_end {
+            label(view.pair.rules.site_name(end.successor).unwrap_or_default(), end.successor)
+        } else {
+            return Ok(());
         };
         Err(format!(
             "{successor} has replaced this site as the primary; send the command there, or name both \
@@ -103,7 +102,8 @@ impl Sites {
 }
 
 impl Decision<'_> {
-    /// Refuses a switchover, stored by `change`, that would not lead `to` the site that was named.
+    /// If `change` begins a switchover, checks that the standby is the site that the operator has named
+    /// with `to`.
     pub(super) fn check_successor(&self, change: &Change, to: &str) -> Result<(), RoleChangeError> {
         let (Phase::Draining(successor) | Phase::HandingOver(successor)) = change.phase else {
             return Ok(());

@@ -20,8 +20,10 @@ use mainstay_roles::{PrimaryLease, PrimaryLeaseChange, SiteReport, WitnessState}
 use mainstay_world::{Net, wall_clock_ms, whole_ms, with_causes};
 use serde::{Serialize, de::DeserializeOwned};
 
-/// The time limit of a call, and the least one of an attempt at one node.
+/// The time limit of a call.
 const CALL_MAX: Duration = Duration::from_secs(4);
+
+/// The least time limit of an attempt at one node.
 const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 
 /// Revisions of the witness that stay readable: the reports of about an hour.
@@ -52,6 +54,14 @@ pub(crate) struct WitnessClient {
     compaction_due: AtomicU64,
 }
 
+/// The URLs at which a witness is known, and its size.
+pub(crate) struct WitnessVoters {
+    /// The URLs, sorted.
+    pub(crate) endpoints: Vec<String>,
+    /// How many voters it has.
+    pub(crate) count: usize,
+}
+
 impl WitnessClient {
     /// A client of the witness at `endpoints`, for the node of `consensus`.
     pub(super) fn new(
@@ -69,55 +79,57 @@ impl WitnessClient {
             // The rules hold only URLs that were parsed before.
             ..ClientOptions::new(endpoints.iter().filter_map(|url| url.parse().ok()).collect())
         };
-        let client = Client::new(net, options).with_credentials(credentials);
-        let (cluster_id, compaction_due) = (AtomicU64::new(0), AtomicU64::new(0));
-        Self { endpoints: endpoints.to_vec(), client, consensus, cluster_id, compaction_due }
+        Self {
+            endpoints: endpoints.to_vec(),
+            client: Client::new(net, options).with_credentials(credentials),
+            consensus,
+            cluster_id: AtomicU64::new(0),
+            compaction_due: AtomicU64::new(0),
+        }
     }
 
+    /// The URLs of the witness with which this client was made.
     pub(super) fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
 
-    /// The cluster of the node at `url`, if that responds.
+    /// Asks the one node at `url` for its cluster id; `None` if it does not respond.
     async fn cluster_at(&self, url: &str) -> Option<u64> {
-        let (endpoints, timeout) = (vec![url.parse().ok()?], 2 * ATTEMPT_MAX);
-        let options =
-            ClientOptions { endpoints, discover: false, timeout, ..self.client.options().clone() };
+        let options = ClientOptions {
+            endpoints: vec![url.parse().ok()?],
+            discover: false,
+            timeout: 2 * ATTEMPT_MAX,
+            ..self.client.options().clone()
+        };
         Some(self.client.with_options(options).sites_of_voters().await.ok()?.header.cluster_id)
     }
 
-    /// The cluster id of a witness that is not in use yet, if it responds and is independent of both
-    /// sites.
+    /// Checks a witness before the pair begins to use it, and returns its cluster id. It must respond,
+    /// must be independent of both sites, and all its URLs that respond must lead to the same cluster.
     pub(crate) async fn probe(&self) -> Result<u64, WitnessError> {
+        // No pair has the id 0; the read only shows that this site may use the witness.
         let cluster_id = self.read(0).await?.cluster_id;
         self.check_independent_of(&self.consensus.gate().pair().rules.sites).await?;
-        let found = join_all(self.endpoints.iter().map(|url| self.cluster_at(url))).await;
-        // A node of the witness may be down.
-        match self
-            .endpoints
-            .iter()
-            .zip(found)
-            .find(|(_url, id)| id.is_some_and(|id| id != cluster_id))
-        {
-            Some((url, Some(other))) => Err(WitnessError(format!(
-                "{url} is a node of cluster {other}, and another URL of cluster {cluster_id}"
-            ))),
-            _ => Ok(cluster_id),
+        let responses = join_all(self.endpoints.iter().map(|url| self.cluster_at(url))).await;
+        for (url, response) in self.endpoints.iter().zip(responses) {
+            if let Some(other) = response.filter(|id| *id != cluster_id) {
+                return Err(WitnessError(format!(
+                    "{url} is a node of cluster {other}, and another URL of cluster {cluster_id}"
+                )));
+            }
         }
+        Ok(cluster_id)
     }
 
-    /// At how many of the URLs a node responds.
+    /// At how many of the witness's URLs a node responds.
     pub(crate) async fn responding(&self) -> usize {
-        join_all(self.endpoints.iter().map(|url| self.cluster_at(url)))
-            .await
-            .iter()
-            .flatten()
-            .count()
+        let responses = join_all(self.endpoints.iter().map(|url| self.cluster_at(url))).await;
+        responses.iter().flatten().count()
     }
 
-    /// The sorted URLs, and the number of voters. If there are fewer URLs than voters, the URL that
-    /// each voter advertises is added, provided that the witness responds there.
-    pub(crate) async fn all_endpoints(&self) -> Result<(Vec<String>, usize), WitnessError> {
+    /// Asks the witness for its voters. If this client has fewer URLs than there are voters, the result
+    /// also has the URL that each voter advertises, provided that the witness responds there.
+    pub(crate) async fn voters(&self) -> Result<WitnessVoters, WitnessError> {
         let cluster = self.client.cluster().await.map_err(witness_error)?;
         let voters: Vec<_> = cluster.value.members.iter().filter(|member| member.voter).collect();
         let mut endpoints = self.endpoints.clone();
@@ -127,61 +139,74 @@ impl WitnessClient {
             let checks = advertised.map(|url: Endpoint| url.to_string()).map(async |url| {
                 (self.cluster_at(&url).await == Some(cluster.header.cluster_id)).then_some(url)
             });
-            let found = join_all(checks).await.into_iter().flatten();
-            endpoints.extend(found.take(ENDPOINTS_MAX.saturating_sub(endpoints.len())));
+            let reachable = join_all(checks).await.into_iter().flatten();
+            endpoints.extend(reachable.take(ENDPOINTS_MAX.saturating_sub(endpoints.len())));
             endpoints.sort();
             endpoints.dedup();
         }
-        Ok((endpoints, voters.len()))
+        Ok(WitnessVoters { endpoints, count: voters.len() })
     }
 
-    /// Refuses the response of another cluster than the one whose state led to the call.
+    /// Fails if a response has come from another cluster than the one that this client read last. The
+    /// call was decided on that cluster's state, and means nothing at any other.
     fn check_responder(&self, cluster_id: u64) -> Result<(), WitnessError> {
         let is_same = cluster_id == self.cluster_id.load(Relaxed);
         is_same.then_some(()).ok_or_else(|| WitnessError("another cluster responded".to_owned()))
     }
 
-    /// Refuses a witness that would be lost together with this site.
-    async fn check(&self) -> Result<(), WitnessError> {
-        let (own_id, name) = (self.consensus.status().cluster_id, self.consensus.own_record().site);
-        let own = PairSite { cluster_id: own_id, name };
-        let first = PairSite { cluster_id: self.consensus.site().chain.home, name: String::new() };
-        let cluster_id = self.check_independent_of(&[own, first]).await?;
+    /// Accepts the cluster that now responds at this client's URLs as the witness, unless it would be
+    /// lost together with this site, or is the cluster of the pair's first primary.
+    async fn accept_responder(&self) -> Result<(), WitnessError> {
+        let own = PairSite {
+            cluster_id: self.consensus.status().cluster_id,
+            name: self.consensus.own_record().site,
+        };
+        let first_primary =
+            PairSite { cluster_id: self.consensus.site().chain.home, name: String::new() };
+        let cluster_id = self.check_independent_of(&[own, first_primary]).await?;
         self.cluster_id.store(cluster_id, Relaxed);
         self.compaction_due.store(2 * REVISIONS_KEPT, Relaxed);
         Ok(())
     }
 
-    /// The cluster id of the witness, unless it would be lost together with one of these sites.
+    /// Returns the cluster id of the witness, unless it would be lost together with one of these `sites`:
+    /// because it is that site's own cluster, or has at least half of its voters there.
     async fn check_independent_of(&self, sites: &[PairSite]) -> Result<u64, WitnessError> {
-        let witness = self.client.sites_of_voters().await.map_err(witness_error)?;
-        let (cluster_id, voters) = (witness.header.cluster_id, witness.value.len());
+        let response = self.client.sites_of_voters().await.map_err(witness_error)?;
+        let witness_id = response.header.cluster_id;
+        let voter_sites = response.value;
+        let voters = voter_sites.len();
         if voters == 0 {
             return Err(WitnessError("it has no members yet".to_owned()));
         }
-        let dependence = |PairSite { cluster_id: id, name }: &PairSite| {
+        for PairSite { cluster_id, name } in sites {
             let inside =
-                witness.value.iter().filter(|site| !name.is_empty() && *site == name).count();
-            if *id == cluster_id {
-                return Some("it is the cluster of one of the sites".to_owned());
-            }
-            (2 * inside >= voters)
-                .then(|| format!("{inside} of its {voters} voters are in the site {name}"))
-        };
-        let Some(why) = sites.iter().find_map(dependence) else { return Ok(cluster_id) };
-        Err(WitnessError(format!(
-            "{why}, and would be lost with it; give --witness a cluster of its own, with one node \
-             in each site and one in a third place"
-        )))
+                voter_sites.iter().filter(|site| !name.is_empty() && *site == name).count();
+            let why = if *cluster_id == witness_id {
+                "it is the cluster of one of the sites".to_owned()
+            } else if 2 * inside >= voters {
+                format!("{inside} of its {voters} voters are in the site {name}")
+            } else {
+                continue;
+            };
+            return Err(WitnessError(format!(
+                "{why}, and would be lost with it; give --witness a cluster of its own, with one node \
+                 in each site and one in a third place"
+            )));
+        }
+        Ok(witness_id)
     }
 
-    /// Keeps the reports from filling the witness, unless it holds keys of others or is compacted by
-    /// other means; `None` if that is not due at `revision`.
-    pub(super) async fn compact(&self, revision: u64) -> Option<Result<(), WitnessError>> {
-        if revision < self.compaction_due.load(Relaxed).max(2 * REVISIONS_KEPT) {
-            return None;
-        }
-        let count = async |prefix: &'static str, revision| {
+    /// Whether the witness, which has reached `revision`, has enough history to be compacted again.
+    pub(super) fn is_compaction_due(&self, revision: u64) -> bool {
+        revision >= self.compaction_due.load(Relaxed).max(2 * REVISIONS_KEPT)
+    }
+
+    /// Compacts the history of the witness, which has reached `revision`, so that the sites' reports do
+    /// not fill it, and schedules the next compaction. A witness that is compacted by other means, or
+    /// that holds keys of other applications, is left alone.
+    pub(super) async fn compact(&self, revision: u64) -> Result<(), WitnessError> {
+        let count_keys = async |prefix: &'static str, revision| {
             let page = PageRequest {
                 prefix: prefix.into(),
                 count_only: true,
@@ -191,31 +216,33 @@ impl WitnessClient {
             self.client.page(&page).await.map(|page| page.value.count)
         };
         let compaction = async {
-            count(PREFIX, Some(revision + 2 - 2 * REVISIONS_KEPT)).await?;
-            if count("", None).await? == count(PREFIX, None).await? {
+            // This fails as "compacted" if somebody else has compacted since this client last did.
+            count_keys(PREFIX, Some(revision + 2 - 2 * REVISIONS_KEPT)).await?;
+            if count_keys("", None).await? == count_keys(PREFIX, None).await? {
                 self.client.compact(revision - REVISIONS_KEPT).await?;
             }
             Ok::<_, CallError>(())
         };
         let failure = compaction.await.err().filter(|error| error.code() != Some("compacted"));
-        let pause = if failure.is_some() { RETRY_REVISIONS } else { REVISIONS_KEPT };
-        self.compaction_due.store(revision + pause, Relaxed);
-        Some(failure.map(witness_error).map_or(Ok(()), Err))
+        let revisions_until_next = if failure.is_some() { RETRY_REVISIONS } else { REVISIONS_KEPT };
+        self.compaction_due.store(revision + revisions_until_next, Relaxed);
+        failure.map_or(Ok(()), |error| Err(witness_error(error)))
     }
 
-    /// Reads everything of a pair, linearizably.
+    /// Reads all that the witness holds for the pair of sites `home`, linearizably. A cluster that
+    /// responds for the first time is checked for its independence of this site.
     pub(crate) async fn read(&self, home: u64) -> Result<WitnessState, WitnessError> {
         let page = PageRequest { prefix: key(home, "").into(), ..PageRequest::default() };
         let page = self.client.page(&page).await.map_err(witness_error)?;
         let cluster_id = page.header.cluster_id;
         if self.check_responder(cluster_id).is_err() {
-            self.check().await?;
+            self.accept_responder().await?;
             self.check_responder(cluster_id)?;
         }
         Ok(WitnessState { cluster_id, ..state_of(home, &page.value.pairs)? })
     }
 
-    /// Reads all pairs, with their `home`.
+    /// Reads the state of every pair of sites that uses this witness, each with the id of the pair.
     pub(super) async fn pairs(&self) -> Result<Vec<(u64, WitnessState)>, WitnessError> {
         let limit = Some(KEYS_MAX);
         let page = PageRequest { prefix: PREFIX.into(), limit, ..PageRequest::default() };
@@ -223,18 +250,19 @@ impl WitnessClient {
         if page.count > u64::from(KEYS_MAX) {
             return Err(WitnessError(format!("it has more than {KEYS_MAX} keys below {PREFIX}")));
         }
-        let pairs = page.pairs;
-        let home = |pair: &KeyValue| {
-            let key = std::str::from_utf8(&pair.key).ok()?;
+        let entries = page.pairs;
+        // A pair is found by the key of its primary's report.
+        let homes = entries.iter().filter_map(|entry| {
+            let key = std::str::from_utf8(&entry.key).ok()?;
             key.strip_prefix(PREFIX)?.strip_suffix("/primary")?.parse().ok()
-        };
-        // What somebody else has written is no pair.
-        let states = pairs.iter().filter_map(home);
-        Ok(states.filter_map(|home| Some((home, state_of(home, &pairs).ok()?))).collect())
+        });
+        // Keys that cannot be parsed were written by somebody else, and are no pair.
+        Ok(homes.filter_map(|home| Some((home, state_of(home, &entries).ok()?))).collect())
     }
 
-    /// Replaces the primary's report and changes the permit, if the report still has `version`;
-    /// returns whether it had.
+    /// Replaces the primary's report of the pair `home` and changes its permit, in one transaction at the
+    /// witness. Returns false, and changes nothing, if the report there no longer has `version`, or if a
+    /// pause of automatic failover forbids taking the permit.
     pub(super) async fn report_primary(
         &self,
         home: u64,
@@ -247,25 +275,20 @@ impl WitnessClient {
         match permit {
             PrimaryLeaseChange::Keep => {}
             PrimaryLeaseChange::Take(ttl) | PrimaryLeaseChange::TakeUnlessPaused(ttl) => {
-                let (SiteReport { cluster_id, epoch, .. }, ttl_ms) = (report, whole_ms(ttl));
+                let SiteReport { cluster_id, epoch, .. } = report;
                 let lease = self.grant(ttl).await?;
-                success.push(put(
-                    home,
-                    "permit",
-                    &PrimaryLease { cluster_id, epoch, lease, ttl_ms },
-                    lease,
-                ));
-                compares.extend(
-                    (permit != PrimaryLeaseChange::Take(ttl))
-                        .then(|| has_version(home, "pause", 0)),
-                );
+                let held = PrimaryLease { cluster_id, epoch, lease, ttl_ms: whole_ms(ttl) };
+                success.push(put(home, "permit", &held, lease));
+                if matches!(permit, PrimaryLeaseChange::TakeUnlessPaused(_)) {
+                    compares.push(has_version(home, "pause", 0));
+                }
             }
             PrimaryLeaseChange::Release => success.push(delete(home, "permit")),
         }
         self.txn(compares, success).await
     }
 
-    /// Replaces the standby's report.
+    /// Replaces the standby's report of the pair `home` at the witness, unconditionally.
     pub(super) async fn report_standby(
         &self,
         home: u64,
@@ -274,8 +297,9 @@ impl WitnessClient {
         self.txn(Vec::new(), vec![put(home, "standby", &report, 0)]).await.map(drop)
     }
 
-    /// Pauses automatic failover for `duration`, or ends the pause, if the primary's report still has
-    /// `version`; returns whether it had.
+    /// Pauses automatic failover of the pair `home` for `duration`, by a key whose lease ends then, or with
+    /// `None` ends the pause. Returns false, and changes nothing, if the primary's report at the witness
+    /// no longer has `version`.
     pub(crate) async fn pause(
         &self,
         home: u64,
@@ -283,12 +307,10 @@ impl WitnessClient {
         duration: Option<Duration>,
     ) -> Result<bool, WitnessError> {
         let change = match duration {
-            Some(duration) => put(
-                home,
-                "pause",
-                &(wall_clock_ms() + whole_ms(duration)),
-                self.grant(duration).await?,
-            ),
+            Some(duration) => {
+                let until_ms = wall_clock_ms() + whole_ms(duration);
+                put(home, "pause", &until_ms, self.grant(duration).await?)
+            }
             None => delete(home, "pause"),
         };
         self.txn(vec![has_version(home, "primary", version)], vec![change]).await
@@ -303,10 +325,12 @@ impl WitnessClient {
         }
     }
 
+    /// Creates a lease at the witness, and returns its id.
     async fn grant(&self, ttl: Duration) -> Result<u64, WitnessError> {
         Ok(self.client.lease_grant(whole_ms(ttl), 0).await.map_err(witness_error)?.value.id)
     }
 
+    /// Runs the operations `success` at the witness if all `compares` hold; returns whether they did.
     async fn txn(
         &self,
         compares: Vec<Compare>,
@@ -321,32 +345,41 @@ impl WitnessClient {
 
 const PREFIX: &str = "mainstay/sites/";
 
+/// The key `name` of the pair of sites `home` at the witness.
 fn key(home: u64, name: &str) -> String {
     format!("{PREFIX}{home}/{name}")
 }
 
-fn state_of(home: u64, pairs: &[KeyValue]) -> Result<WitnessState, WitnessError> {
+/// Parses the state of the pair of sites `home` from the witness's keys and values. The caller fills in
+/// `cluster_id` and `is_outdated`, which are not stored there.
+fn state_of(home: u64, entries: &[KeyValue]) -> Result<WitnessState, WitnessError> {
     let find = |name| {
         let key = key(home, name);
-        pairs.iter().find(|pair| pair.key == key)
+        entries.iter().find(|entry| entry.key == key)
     };
     Ok(WitnessState {
         cluster_id: 0,
         permit: find("permit").map(parse).transpose()?,
         primary: find("primary").map(parse).transpose()?,
-        version: find("primary").map_or(0, |pair| pair.mod_revision),
+        version: find("primary").map_or(0, |entry| entry.mod_revision),
         standby: find("standby").map(parse).transpose()?,
         paused_until_ms: find("pause").map(parse).transpose()?,
         is_outdated: false,
     })
 }
 
+/// The condition that the key `name` of the pair `home` was last changed at the revision `version`, or
+/// with 0, that it does not exist.
 fn has_version(home: u64, name: &str, version: u64) -> Compare {
-    let (range, operand) =
-        (KeyRange::key(key(home, name).into()), Operand::ModRevision(version.cast_signed()));
-    Compare { range, relation: Relation::Equal, operand }
+    Compare {
+        range: KeyRange::key(key(home, name).into()),
+        relation: Relation::Equal,
+        operand: Operand::ModRevision(version.cast_signed()),
+    }
 }
 
+/// The operation that stores `value` as JSON under the key `name` of the pair `home`. The key ends with
+/// `lease`, unless that is 0.
 fn put(home: u64, name: &str, value: &impl Serialize, lease: u64) -> Operation {
     let value =
         Some(serde_json::to_vec(value).expect("reports and permits have string keys").into());
@@ -358,19 +391,22 @@ fn put(home: u64, name: &str, value: &impl Serialize, lease: u64) -> Operation {
     })
 }
 
+/// The operation that deletes the key `name` of the pair `home`.
 fn delete(home: u64, name: &str) -> Operation {
     Operation::Delete(Delete { range: KeyRange::key(key(home, name).into()), want_previous: false })
 }
 
-fn parse<T: DeserializeOwned>(pair: &KeyValue) -> Result<T, WitnessError> {
-    serde_json::from_slice(&pair.value).map_err(|_error| {
+/// Parses the JSON value of a key at the witness. Fails if a site cannot have written it.
+fn parse<T: DeserializeOwned>(entry: &KeyValue) -> Result<T, WitnessError> {
+    serde_json::from_slice(&entry.value).map_err(|_error| {
         WitnessError(format!(
             "somebody else has written its key {}; delete it",
-            pair.key.escape_ascii()
+            entry.key.escape_ascii()
         ))
     })
 }
 
+/// Turns a failed call to the witness into an error whose message includes the causes.
 fn witness_error(error: CallError) -> WitnessError {
     WitnessError(with_causes(&error.failure))
 }

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_kv::Chain;
 use mainstay_roles::{PrimaryLeaseChange, SiteReport};
 use mainstay_world as world;
 use tracing::warn;
@@ -17,24 +18,31 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// The witness that the rules named in the last step.
 #[derive(Default)]
-pub(super) struct FormerWitness(Option<(Arc<WitnessClient>, Option<u64>)>);
+pub(super) struct FormerWitness {
+    client: Option<Arc<WitnessClient>>,
+    /// Its cluster id, if stored rules have it.
+    witness_id: Option<u64>,
+}
 
 impl FormerWitness {
-    /// Takes the present rules, and reports at the witness that they have replaced, if any.
-    pub(super) fn follow(&mut self, view: &SiteView) {
-        let stored = view.pair.rules.witness.as_ref().filter(|_witness| view.pair.version > 0);
-        let cluster_id = stored.and_then(|witness| witness.cluster_id);
-        let before =
-            std::mem::replace(&mut self.0, view.witness.clone().map(|it| (it, cluster_id)));
-        let Some((former, Some(former_id))) = before else { return };
-        if Some(former_id) == cluster_id || !view.site.is_primary() {
+    /// Notes which witness the rules name now. If they named another one in the last call, a primary
+    /// starts a task that marks its report there, so that no standby fails over by that witness.
+    pub(super) fn withdraw_if_replaced(&mut self, view: &SiteView) {
+        let are_rules_stored = view.pair.version > 0;
+        let stored = view.pair.rules.witness.as_ref().filter(|_| are_rules_stored);
+        let current_id = stored.and_then(|witness| witness.cluster_id);
+        let current = Self { client: view.witness.clone(), witness_id: current_id };
+        let former = std::mem::replace(self, current);
+        let Self { client: Some(client), witness_id: Some(former_id) } = former else { return };
+        if Some(former_id) == current_id || !view.site.is_primary() {
             return;
         }
-        let (home, own) = (view.chain.home, (view.identity.cluster_id, view.chain.epoch));
+        let own_id = view.identity.cluster_id;
+        let chain = view.chain;
         #[expect(clippy::disallowed_methods, reason = "a task for one report")]
         world::spawn(async move {
             for _attempt in 0..ATTEMPTS {
-                if withdraw(&former, former_id, home, own).await == Ok(true) {
+                if withdraw(&client, former_id, own_id, chain).await == Ok(true) {
                     return;
                 }
                 world::sleep(PAUSE).await;
@@ -44,16 +52,23 @@ impl FormerWitness {
     }
 }
 
-/// Returns whether the witness is known to have no eligible report of `own`, a cluster and its epoch.
+/// Removes the bound on the loss from the report that the primary `own_id` of `chain` has left at the
+/// former witness `witness_id`. A standby does not fail over by a report without one. Returns true when
+/// no such report is left, and false if it has changed meanwhile and the call must be retried.
 async fn withdraw(
     witness: &WitnessClient,
     witness_id: u64,
-    home: u64,
-    own: (u64, u64),
+    own_id: u64,
+    chain: Chain,
 ) -> Result<bool, WitnessError> {
-    let state = witness.read(home).await?;
-    let last = state.report_of(own.0, own.1).filter(|_last| state.cluster_id == witness_id);
-    let Some(last) = last.filter(|last| last.loss_ms_max.is_some()) else { return Ok(true) };
-    let report = SiteReport { loss_ms_max: None, ..last.clone() };
-    witness.report_primary(home, state.version, report, PrimaryLeaseChange::Keep).await
+    let state = witness.read(chain.home).await?;
+    match state.report_of(own_id, chain.epoch) {
+        Some(report) if state.cluster_id == witness_id && report.loss_ms_max.is_some() => {
+            let report = SiteReport { loss_ms_max: None, ..report.clone() };
+            witness
+                .report_primary(chain.home, state.version, report, PrimaryLeaseChange::Keep)
+                .await
+        }
+        _ => Ok(true),
+    }
 }

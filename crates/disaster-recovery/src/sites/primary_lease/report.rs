@@ -4,7 +4,7 @@
 //! standby's object was found. The witness learns of anything that makes the standby ineligible
 //! before the primary acknowledges a write on the strength of it.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 use mainstay_kv::{ArchiveAck, Store};
 use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use crate::{
     ArchiveError,
-    archive::object_names::ObjectNames,
+    archive::{object_names::ObjectNames, tail::ChainTail},
     sites::{SiteView, Sites, WitnessClient, WitnessError, observations::STANDBY_SILENCE_MAX},
 };
 
@@ -33,34 +33,59 @@ const YIELDING_INTERVAL: Duration = Duration::from_secs(3);
 /// How long a standby may take to read a report: its pause, and its calls to a distant witness.
 const STANDBY_READS_WITHIN: Duration = Duration::from_secs(2);
 
+/// What the primary's leader remembers between two reports.
 pub(super) struct PrimaryReporter {
     sites: Sites,
-    leadership: Option<LeaderTerm>,
+    leadership: Option<Leadership>,
     /// Until when this node has acknowledged writes regardless of the lag.
     unbounded_until: Option<Instant>,
     proof_read: Option<ProofRead>,
     reported_at: Option<Instant>,
-    /// When the witness was last seen to say that nothing can be lost, under rules that allow a loss.
+    /// When the standby may last have read that nothing can be lost, although the rules allow a loss:
+    /// the witness still said so, or had an earlier leader's report under other rules.
     weakened_at: Option<Instant>,
 }
 
 /// A read of the standby's object that is under way.
 struct ProofRead {
-    /// The epoch and term in which it began, and the token of the object.
-    id: (u64, u64, u64),
+    began_in: LeaderTerm,
+    /// The token of the object.
+    token: u64,
     is_found: JoinHandle<Result<bool, ArchiveError>>,
 }
 
-/// An epoch and a term in which this node leads the primary.
-#[derive(Clone, Copy)]
+/// An epoch and a Raft term in which this node leads the primary.
+#[derive(Clone, Copy, PartialEq, Eq)]
 struct LeaderTerm {
-    id: (u64, u64),
+    epoch: u64,
+    term: u64,
+}
+
+/// What this node remembers for as long as it leads.
+struct Leadership {
+    term: LeaderTerm,
     since: Instant,
     /// Since when the witness is known to have this node's time to live for the permit.
-    announced: Option<Instant>,
+    ttl_announced_at: Option<Instant>,
+}
+
+/// What the primary reports about the writes that a failover would lose.
+struct LossBound {
+    /// Their longest time span in milliseconds; `None` keeps the standby from taking over.
+    loss_ms_max: Option<u64>,
+    /// Whether writes are to be acknowledged however far the archive lags, once the witness knows it.
+    disregards_lag: bool,
+}
+
+impl LeaderTerm {
+    /// The epoch and the Raft term of the leader whose `view` this is.
+    const fn of(view: &SiteView) -> Self {
+        Self { epoch: view.chain.epoch, term: view.term }
+    }
 }
 
 impl PrimaryReporter {
+    /// A reporter for a node that has not led yet.
     pub(super) const fn new(sites: Sites) -> Self {
         Self {
             sites,
@@ -72,33 +97,38 @@ impl PrimaryReporter {
         }
     }
 
-    /// Takes the permit anew if its time to live is not that of the rules, as soon as no node can
-    /// be counting on the longer of the two.
+    /// Decides whether the leader's next report keeps the permit that it has `renewed`, or takes a new
+    /// one because the rules ask for another time to live. The new time must have been announced at the
+    /// witness for twice the old one, so that no node of this site still counts on the old one.
     pub(super) fn change_of_permit(
         &mut self,
         view: &SiteView,
         state: &WitnessState,
-        held: Option<PrimaryLease>,
+        renewed: Option<PrimaryLease>,
     ) -> PrimaryLeaseChange {
         let ttl = view.permit_ttl();
-        let is_announced =
-            state.report_of(view.identity.cluster_id, view.chain.epoch).is_some_and(|last| {
-                (last.term, last.permit_ttl_ms) == (view.term, Some(whole_ms(ttl)))
-            });
-        let announced = &mut self.leadership(view).announced;
-        *announced = is_announced.then(|| announced.unwrap_or_else(Instant::now));
-        match held.map(|permit| Duration::from_millis(permit.ttl_ms)).zip(*announced) {
-            Some((old, since)) if old != ttl && since.elapsed() > 2 * old => {
+        let is_announced = view.own_report(state).is_some_and(|report| {
+            report.term == view.term && report.permit_ttl_ms == Some(whole_ms(ttl))
+        });
+        let leadership = self.leadership(view);
+        if !is_announced {
+            leadership.ttl_announced_at = None;
+            return PrimaryLeaseChange::Keep;
+        }
+        let announced_for = leadership.ttl_announced_at.get_or_insert_with(Instant::now).elapsed();
+        match renewed.map(|permit| Duration::from_millis(permit.ttl_ms)) {
+            Some(old_ttl) if old_ttl != ttl && announced_for > 2 * old_ttl => {
                 PrimaryLeaseChange::Take(ttl)
             }
             _ => PrimaryLeaseChange::Keep,
         }
     }
 
-    /// Replaces the primary's report, and returns its version of the rules if that succeeded.
+    /// Replaces the primary's report at the witness, and changes the `permit` in the same transaction.
+    /// Returns the version of the rules that the report states; `None` if a later leader has reported,
+    /// or the report has changed since `state` was read.
     ///
-    /// The witness learns that the lag is unbounded before the gate relies on it, and that it is
-    /// bounded again after everything that was acknowledged meanwhile is archived.
+    /// The witness learns that the archive's lag is unbounded before the write gate relies on that.
     pub(super) async fn report(
         &mut self,
         view: &SiteView,
@@ -107,144 +137,162 @@ impl PrimaryReporter {
         permit: PrimaryLeaseChange,
     ) -> Result<Option<u64>, WitnessError> {
         assert!(view.is_leader, "only the leader reports");
-        let last = state.report_of(view.identity.cluster_id, view.chain.epoch);
+        let last = view.own_report(state);
         if last.is_some_and(|last| last.term > view.term) {
             return Ok(None);
         }
-        let shared = Arc::clone(&self.sites.options.archiver.shared);
         let proof = self.check_proof(view, state, last).await;
-        let (store_change, tail) = {
-            let archiver = shared.state.borrow();
-            let tail =
-                archiver.tail.as_ref().filter(|_tail| archiver.status.chain == view.chain.id);
-            let tail = tail.map(|tail| SegmentAtWitness {
-                number: tail.number,
-                digest: *tail.digest.as_bytes(),
-            });
-            (archiver.store_change, tail)
+        let (store_change, newest) = {
+            let archiver = self.sites.archiver().shared.state.borrow();
+            (archiver.store_change, newest_segment(archiver.tail_of(view.chain.id), last))
         };
-        // What is found in a former store proves nothing.
-        self.proof_read.take_if(|_read| store_change.is_some());
+        // While the archive moves to another store, what was found in the old one proves nothing.
+        self.proof_read.take_if(|_| store_change.is_some());
         let mut is_same_store = store_change.is_none();
         planted!(self.sites.options.buggify, StoreChangeUnreported, is_same_store = true);
-        let proof = proof.filter(|_proof| is_same_store);
-        // The last of equal ones is taken.
-        let newest =
-            last.and_then(|last| last.newest).into_iter().chain(tail).max_by_key(|it| it.number);
-        let pending_end = state.pending_end(view.chain.epoch, newest.map_or(0, |it| it.number));
-        let (lags, loss_ms_max) = self.loss_bound(view, last, pending_end.is_some());
+        let pending_end =
+            state.pending_end(view.chain.epoch, newest.map_or(0, |segment| segment.number));
+        let bound = self.loss_bound(view, last, pending_end.is_some());
         let report = SiteReport {
             pending_end,
-            loss_ms_max,
+            loss_ms_max: bound.loss_ms_max,
             newest,
             rules_version: self.rules_version(view, last),
-            proof,
+            proof: proof.filter(|_| is_same_store),
             permit_ttl_ms: Some(view.pair.rules.permit_ttl_ms),
-            yields: permit == PrimaryLeaseChange::Keep && self.yields(view, state),
-            ..self.sites.report(view)
+            yields: permit == PrimaryLeaseChange::Keep && self.should_yield(view, state),
+            ..self.sites.basic_report(view)
         };
-        let is_needless = report.yields
-            && self.reported_at.is_some_and(|at| at.elapsed() < YIELDING_INTERVAL)
-            && last.is_some_and(|last| {
-                *last == SiteReport { wall_ms: last.wall_ms, ..report.clone() }
-            });
-        if !is_needless {
-            if !witness
-                .report_primary(view.chain.home, state.version, report.clone(), permit)
-                .await?
-            {
+        if !self.can_skip(&report, last) {
+            let write =
+                witness.report_primary(view.chain.home, state.version, report.clone(), permit);
+            if !write.await? {
                 return Ok(None);
             }
             self.reported_at = Some(Instant::now());
         }
-        if lags {
+        if bound.disregards_lag {
             assert_eq!(report.loss_ms_max, None, "the witness learns of an unbounded lag first");
             let gate = self.sites.consensus().gate();
-            gate.note(view.site.chain.epoch, |facts| facts.unbounded_in = Some(view.term));
+            gate.note(view.gate_epoch(), |facts| facts.unbounded_in = Some(view.term));
         }
-        shared.inputs.send_if_modified(|inputs| {
+        // The archiver waits until the witness knows which store this site uses.
+        self.sites.archiver().shared.inputs.send_if_modified(|inputs| {
             let before = *inputs;
-            (inputs.reported_change, inputs.is_other_store) = (store_change, false);
+            inputs.reported_change = store_change;
+            inputs.is_other_store = false;
             *inputs != before
         });
         log_changes(last, &report);
         Ok(Some(report.rules_version))
     }
 
-    /// Compacts the witness when that is due, and publishes why it cannot be.
+    /// Whether the `new` report need not be sent. A primary that lets its permit expire repeats an
+    /// unchanged report only every few seconds, because each one makes a concurrent claim of the
+    /// standby fail.
+    fn can_skip(&self, new: &SiteReport, last: Option<&SiteReport>) -> bool {
+        new.yields
+            && self.reported_at.is_some_and(|at| at.elapsed() < YIELDING_INTERVAL)
+            && last.is_some_and(|last| *last == SiteReport { wall_ms: last.wall_ms, ..new.clone() })
+    }
+
+    /// Compacts the history of the witness, which has reached `revision`, if that is due. A failure is
+    /// published for the node's status, and logged once.
     pub(super) async fn compact(&self, witness: &WitnessClient, revision: u64) {
-        let Some(compacted) = witness.compact(revision).await else { return };
-        let error = compacted.err().map(|WitnessError(why)| {
+        if !witness.is_compaction_due(revision) {
+            return;
+        }
+        let error = witness.compact(revision).await.err().map(|WitnessError(why)| {
             format!(
                 "the history of the witness grows, because this site cannot compact it ({why}); give \
                  its user the role root there, or start the witness with --auto-compaction-retention 1h"
             )
         });
         self.sites.observations.send_modify(|seen| {
-            if let Some(why) = error.as_ref().filter(|_why| seen.compaction_error.is_none()) {
+            if let (None, Some(why)) = (&seen.compaction_error, &error) {
                 warn!("{why}");
             }
             seen.compaction_error = error;
         });
     }
 
-    /// The version of the rules under which the permit counts. That of a new witness is reported only
-    /// when the archive has the change, because the standby goes by the earlier one until then. That of
-    /// rules that begin to allow a loss is reported when the standby no longer states that there is none.
+    /// The version of the pair's rules that the primary's next report states. The primary relies on its
+    /// permit only once it has reported the current version, so the version of the `last` report is
+    /// repeated for as long as the standby may still act on the old rules. Versions are store sequences.
     fn rules_version(&mut self, view: &SiteView, last: Option<&SiteReport>) -> u64 {
-        let reported = last.map_or(0, |last| last.rules_version);
+        let last_version = last.map_or(0, |last| last.rules_version);
+        // If the rules have begun to allow a loss, the standby needs time to read that. An earlier
+        // leader may have been in the middle of that wait.
         let allows_loss = view.pair.rules.archive_ack != ArchiveAck::After;
-        // An earlier leader may have been waiting for the standby.
-        let is_inherited =
-            |last: &SiteReport| last.term < view.term && reported != view.pair.gate_version;
-        if allows_loss && last.is_some_and(|last| last.loss_ms_max == Some(0) || is_inherited(last))
-        {
+        let promises_no_loss = last.is_some_and(|last| last.loss_ms_max == Some(0));
+        let has_inherited_wait = last.is_some_and(|last| last.term < view.term)
+            && last_version != view.pair.gate_version;
+        if allows_loss && (promises_no_loss || has_inherited_wait) {
             self.weakened_at = Some(Instant::now());
         }
         if self.weakened_at.is_some_and(|at| at.elapsed() < STANDBY_READS_WITHIN) {
-            return reported;
+            return last_version;
         }
-        let archived = self.sites.consensus().gate().facts(view.site.chain.epoch).archived;
-        // The standby of a later epoch began with everything that the earlier one had.
-        let is_known = reported.max(archived) >= view.pair.witness_version
-            || view.site.opened_at.is_some_and(|at| at.sequence >= view.pair.witness_version);
-        if is_known { view.pair.gate_version } else { reported }
+        // The standby learns of a new witness from the archive, and uses the old one until then.
+        let witness_changed_at = view.pair.witness_version;
+        let standby_knows_witness =
+            last_version >= witness_changed_at || self.is_archived(view, witness_changed_at);
+        if standby_knows_witness { view.pair.gate_version } else { last_version }
     }
 
-    /// Whether writes are to be acknowledged regardless of the lag, and the bound of a loss. While the
-    /// chain `may_end` by itself, that would lose them.
+    /// Whether the archive has all entries up to `sequence`: in this site's own chain, or because they
+    /// are from before this site became the primary.
+    fn is_archived(&self, view: &SiteView, sequence: u64) -> bool {
+        self.sites.consensus().gate().facts(view.gate_epoch()).archived >= sequence
+            || view.site.opened_at.is_some_and(|at| at.sequence >= sequence)
+    }
+
+    /// Decides which bound on the loss in a failover the primary reports after its `last` report. If the
+    /// rules put availability first and the archive lags, it reports none, and goes on acknowledging
+    /// writes. It must not do so while the END marker of an abandoned failover may still appear, because the
+    /// standby would then open without those writes.
     fn loss_bound(
         &mut self,
         view: &SiteView,
         last: Option<&SiteReport>,
-        may_end: bool,
-    ) -> (bool, Option<u64>) {
-        let (gate, epoch) = (self.sites.consensus().gate().clone(), view.site.chain.epoch);
-        let (facts, ack) = (gate.facts(epoch), view.pair.rules.archive_ack);
-        let was_marked = last.is_some_and(|last| last.loss_ms_max.is_none());
-        let (lag, led_for) =
-            (facts.lag(view.term, Instant::now()), self.leadership(view).since.elapsed());
-        let lags = ack == ArchiveAck::Before
-            && !may_end
-            && lag.map_or(was_marked || led_for > LAG_TO_MARK, |lag| lag > LAG_TO_MARK);
-        if !lags && facts.unbounded_in.is_some() {
-            gate.note(epoch, |facts| facts.unbounded_in = None);
+        end_may_appear: bool,
+    ) -> LossBound {
+        let led_for = self.leadership(view).since.elapsed();
+        let gate = self.sites.consensus().gate();
+        let facts = gate.facts(view.gate_epoch());
+        let ack = view.pair.rules.archive_ack;
+        let was_unbounded = last.is_some_and(|last| last.loss_ms_max.is_none());
+        // A new leader does not know the lag until its archiver has caught up once.
+        let lag = facts.lag(view.term, Instant::now());
+        let lags = lag.map_or(was_unbounded || led_for > LAG_TO_MARK, |lag| lag > LAG_TO_MARK);
+        if lags && ack == ArchiveAck::Before && !end_may_appear {
+            return LossBound { loss_ms_max: None, disregards_lag: true };
+        }
+        if facts.unbounded_in.is_some() {
+            gate.note(view.gate_epoch(), |facts| facts.unbounded_in = None);
             self.unbounded_until = Some(Instant::now());
         }
-        let has_caught_up =
-            lag.is_some() && facts.archived_until.map(|(_term, at)| at) >= self.unbounded_until;
-        let is_marked = lags || was_marked && !has_caught_up;
+        // There is a bound again only when all that was acknowledged without one is archived.
+        let has_caught_up = facts.archived_until.is_some_and(|(term, archived_until)| {
+            term == view.term && self.unbounded_until.is_none_or(|until| archived_until >= until)
+        });
+        if was_unbounded && !has_caught_up {
+            return LossBound { loss_ms_max: None, disregards_lag: false };
+        }
         // What was acknowledged before the rule became `after` may not be archived yet.
-        let since = view.pair.gate_version;
-        let is_all_archived = facts.archived >= since
-            || view.site.opened_at.is_some_and(|at| at.sequence >= since)
-            || last.is_some_and(|last| (last.rules_version, last.loss_ms_max) == (since, Some(0)));
-        let loses_nothing = ack == ArchiveAck::After && is_all_archived;
-        let bound = if loses_nothing { Duration::ZERO } else { ARCHIVE_LAG_MAX };
-        (lags, (!is_marked).then_some(whole_ms(bound)))
+        let rule_changed_at = view.pair.gate_version;
+        let was_lossless = last.is_some_and(|last| {
+            last.rules_version == rule_changed_at && last.loss_ms_max == Some(0)
+        });
+        let is_lossless =
+            ack == ArchiveAck::After && (was_lossless || self.is_archived(view, rule_changed_at));
+        let loss_max = if is_lossless { Duration::ZERO } else { ARCHIVE_LAG_MAX };
+        LossBound { loss_ms_max: Some(whole_ms(loss_max)), disregards_lag: false }
     }
 
-    /// What this site has found of the standby's object; reads one that is new.
+    /// The primary's half of the proof that both sites use one object store. If the standby's report
+    /// names a new proof object, this looks for it in the primary's archive. Otherwise, or if that takes
+    /// too long, it returns the result in the `last` report.
     async fn check_proof(
         &mut self,
         view: &SiteView,
@@ -254,73 +302,97 @@ impl PrimaryReporter {
         let under_way = self.proof_read.take();
         let is_same_store = |last: &&SiteReport| {
             planted!(self.sites.options.buggify, StoreChangeUnreported, return true);
-            last.store == Some(self.sites.store())
+            last.store == Some(self.sites.store_fingerprint())
         };
-        let known = last.filter(is_same_store).and_then(|last| last.proof);
-        let written = state.standby_in(view.chain.epoch).and_then(|standby| standby.proof);
-        let Some(written) =
-            written.filter(|new| known.is_none_or(|known| known.token != new.token))
-        else {
-            return known;
-        };
-        let has_chain = {
-            let archiver = self.sites.options.archiver.shared.state.borrow();
-            archiver.status.chain == view.chain.id
-                && archiver.tail.is_some()
-                && archiver.store_change.is_none()
-                && archiver.status.error.is_none()
-        };
-        if !has_chain {
-            return known;
+        let last_result = last.filter(is_same_store).and_then(|last| last.proof);
+        let offered = state.standby_in(view.chain.epoch).and_then(|standby| standby.proof);
+        let Some(offered) = offered else { return last_result };
+        let is_checked = last_result.is_some_and(|result| result.token == offered.token);
+        if is_checked || !self.has_working_archive(view) {
+            return last_result;
         }
-        let id = (view.chain.epoch, view.term, written.token);
-        let mut read = under_way.filter(|read| read.id == id).unwrap_or_else(|| {
-            let name = ObjectNames::new(view.chain.home).proof(written.token);
+        let began_in = LeaderTerm::of(view);
+        let token = offered.token;
+        let under_way = under_way.filter(|read| read.began_in == began_in && read.token == token);
+        let mut read = under_way.unwrap_or_else(|| {
+            let name = ObjectNames::new(view.chain.home).proof(token);
             let archive = self.sites.archive(view.chain.id);
             #[expect(clippy::disallowed_methods, reason = "a task for one call")]
             let is_found = world::spawn(async move { archive.has_marker(&name).await });
-            ProofRead { id, is_found }
+            ProofRead { began_in, token, is_found }
         });
         match world::timeout(PROOF_WAIT, &mut read.is_found).await {
-            Ok(Ok(Ok(is_read))) => return Some(SharedBucketProof { is_read, ..written }),
+            Ok(Ok(Ok(is_read))) => return Some(SharedBucketProof { is_read, ..offered }),
             Ok(_failed) => {}
-            Err(_still_reading) => self.proof_read = Some(read),
+            // The next report goes on waiting for the same read.
+            Err(_elapsed) => self.proof_read = Some(read),
         }
-        known
+        last_result
     }
 
-    /// Whether this site refuses writes for want of the archive, while the standby could take them
-    /// and has every acknowledged one.
-    fn yields(&self, view: &SiteView, state: &WitnessState) -> bool {
+    /// Whether this node's archiver has found the site's chain in the object store, has no error, and
+    /// is not moving to another store.
+    fn has_working_archive(&self, view: &SiteView) -> bool {
+        let archiver = self.sites.archiver().shared.state.borrow();
+        archiver.tail_of(view.chain.id).is_some()
+            && archiver.store_change.is_none()
+            && archiver.status.error.is_none()
+    }
+
+    /// Whether the primary should let its permit expire, so that the standby takes over: it rejects writes
+    /// because it cannot reach the archive, while the standby is alive, uses the same archive, and has
+    /// every acknowledged write.
+    fn should_yield(&self, view: &SiteView, state: &WitnessState) -> bool {
         let Some(standby) = state.standby_in(view.chain.epoch) else { return false };
         let consensus = self.sites.consensus();
-        let has_all = match view.pair.rules.archive_ack {
+        let standby_has_all = match view.pair.rules.archive_ack {
+            // Under this rule, the primary takes writes without the archive.
             ArchiveAck::Before => return false,
             ArchiveAck::Bounded => standby.revision >= consensus.read(Store::revision),
             ArchiveAck::After => true,
         };
         planted!(self.sites.options.buggify, KeepPermit, return false);
-        has_all
-            && consensus.gate().facts(view.site.chain.epoch).is_stalled(Instant::now())
+        standby_has_all
+            && consensus.gate().facts(view.gate_epoch()).is_stalled(Instant::now())
             && state.shares_store() == Some(true)
             && self.sites.observations.borrow().standby_within(STANDBY_SILENCE_MAX).is_some()
     }
 
-    fn leadership(&mut self, view: &SiteView) -> &mut LeaderTerm {
-        let id = (view.chain.epoch, view.term);
-        self.leadership.take_if(|leadership| leadership.id != id);
-        self.leadership.get_or_insert(LeaderTerm { id, since: Instant::now(), announced: None })
+    /// What this node remembers of its current leadership; it starts anew in each epoch and Raft term.
+    fn leadership(&mut self, view: &SiteView) -> &mut Leadership {
+        let term = LeaderTerm::of(view);
+        self.leadership.take_if(|leadership| leadership.term != term);
+        self.leadership.get_or_insert(Leadership {
+            term,
+            since: Instant::now(),
+            ttl_announced_at: None,
+        })
     }
 }
 
+/// The newest segment of the primary's archive chain, for its next report: the `tail` that this node's
+/// archiver knows, unless the `last` report has named a later one.
+fn newest_segment(tail: Option<&ChainTail>, last: Option<&SiteReport>) -> Option<SegmentAtWitness> {
+    let reported = last.and_then(|last| last.newest);
+    match tail {
+        Some(tail) if reported.is_none_or(|reported| reported.number <= tail.number) => {
+            Some(SegmentAtWitness { number: tail.number, digest: *tail.digest.as_bytes() })
+        }
+        _ => reported,
+    }
+}
+
+/// Logs the differences between the primary's `last` and `new` report that decide whether the standby
+/// will take over.
 fn log_changes(last: Option<&SiteReport>, new: &SiteReport) {
-    let is_unread = |report: &SiteReport| report.proof.is_some_and(|proof| !proof.is_read);
-    match (last.is_some_and(|last| last.loss_ms_max.is_none()), new.loss_ms_max.is_none()) {
+    let is_unbounded = |report: &SiteReport| report.loss_ms_max.is_none();
+    match (last.is_some_and(is_unbounded), is_unbounded(new)) {
         (false, true) => warn!("the archive lags, so the standby will not take over"),
         (true, false) => info!("the archive has caught up; the standby is eligible again"),
         _ => {}
     }
-    if is_unread(new) && !last.is_some_and(is_unread) {
+    let lacks_proof = |report: &SiteReport| report.proof.is_some_and(|proof| !proof.is_read);
+    if lacks_proof(new) && !last.is_some_and(lacks_proof) {
         warn!("the archive lacks what the standby has written, so the standby will not take over");
     }
     if new.yields && !last.is_some_and(|last| last.yields) {
