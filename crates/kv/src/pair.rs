@@ -221,6 +221,12 @@ impl ArchiveAck {
     /// All modes, from the one that loses most.
     pub const ALL: [Self; 3] = [Self::Before, Self::Bounded, Self::After];
 
+    /// The mode with this name, in any case and with any space around it.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|mode| mode.as_str().eq_ignore_ascii_case(name.trim()))
+    }
+
     /// Its name in options and in the API.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -235,6 +241,12 @@ impl ArchiveAck {
 impl FailoverMode {
     /// All modes.
     pub const ALL: [Self; 3] = [Self::Off, Self::Observe, Self::On];
+
+    /// The mode with this name, in any case and with any space around it.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|mode| mode.as_str().eq_ignore_ascii_case(name.trim()))
+    }
 
     /// Its name in options and in the API.
     #[must_use]

@@ -337,15 +337,7 @@ fn change_error(error: ProposeError) -> PairChangeError {
 
 /// The `rules` with the `values` that are given, or why one of these is refused.
 fn with_values(rules: &PairRules, values: &RulesRequest) -> Result<PairRules, String> {
-    fn mode<T: Copy>(
-        rule: &str,
-        text: &str,
-        all: [T; 3],
-        name: fn(T) -> &'static str,
-    ) -> Result<T, String> {
-        let found = all.into_iter().find(|mode| name(*mode).eq_ignore_ascii_case(text.trim()));
-        found.ok_or_else(|| format!("{rule} is one of {}", all.map(name).join(", ")))
-    }
+    let unknown = |rule: &str, names: [&str; 3]| format!("{rule} is one of {}", names.join(", "));
     let number = |rule: &str, given: Option<u64>, present: u64, range: RangeInclusive<u64>| {
         let refusal = || format!("{rule} is {} to {}", range.start(), range.end());
         given.map_or(Ok(present), |value| {
@@ -354,10 +346,14 @@ fn with_values(rules: &PairRules, values: &RulesRequest) -> Result<PairRules, St
     };
     let mut new = rules.clone();
     if let Some(text) = &values.archive_ack {
-        new.archive_ack = mode("archive_ack", text, ArchiveAck::ALL, ArchiveAck::as_str)?;
+        new.archive_ack = ArchiveAck::parse(text)
+            .ok_or_else(|| unknown("archive_ack", ArchiveAck::ALL.map(ArchiveAck::as_str)))?;
     }
     if let Some(text) = &values.failover {
-        new.failover = Some(mode("failover", text, FailoverMode::ALL, FailoverMode::as_str)?);
+        new.failover = Some(
+            FailoverMode::parse(text)
+                .ok_or_else(|| unknown("failover", FailoverMode::ALL.map(FailoverMode::as_str)))?,
+        );
     }
     new.permit_ttl_ms =
         number("permit_ttl_ms", values.permit_ttl_ms, new.permit_ttl_ms, PairRules::PERMIT_TTL_MS)?;

@@ -51,30 +51,18 @@ impl SitesConfig {
                 )
             })
         };
-        let failover = match options.failover.as_deref().map(normalize).as_deref() {
-            Some("off") => FailoverMode::Off,
-            None | Some("observe") => FailoverMode::Observe,
-            Some("on") => FailoverMode::On,
-            Some(other) => {
-                return Err(ConfigError::invalid(
-                    "failover",
-                    other,
-                    "it is one of off, observe, on",
-                ));
-            }
-        };
-        let ack = match options.archive_ack.as_deref().map(normalize).as_deref() {
-            None | Some("before") => ArchiveAck::Before,
-            Some("bounded") => ArchiveAck::Bounded,
-            Some("after") => ArchiveAck::After,
-            Some(other) => {
-                return Err(ConfigError::invalid(
-                    "archive_ack",
-                    other,
-                    "it is one of before, bounded, after",
-                ));
-            }
-        };
+        let failover = options.failover.as_deref().map(normalize).map(|name| {
+            FailoverMode::parse(&name).ok_or_else(|| {
+                ConfigError::invalid("failover", &name, "it is one of off, observe, on")
+            })
+        });
+        let failover = failover.transpose()?.unwrap_or_default();
+        let ack = options.archive_ack.as_deref().map(normalize).map(|name| {
+            ArchiveAck::parse(&name).ok_or_else(|| {
+                ConfigError::invalid("archive_ack", &name, "it is one of before, bounded, after")
+            })
+        });
+        let ack = ack.transpose()?.unwrap_or_default();
         let given = [
             ("failover", options.failover.is_some()),
             ("archive_ack", options.archive_ack.is_some()),
