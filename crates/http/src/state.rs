@@ -137,10 +137,9 @@ impl AppState {
         if let Some(archive) = &self.archive {
             backup.url = Some(archive.url.clone());
             backup.keys.clone_from(&archive.key_names);
-            // The rules keep the archive encrypted, whatever a key file begins with.
             let pair = self.sites.as_ref().map(|sites| sites.consensus().gate().pair());
-            if let Some(in_use) = pair.as_ref().and_then(|pair| pair.rules.key_in_use())
-                && backup.keys.first().is_some_and(|first| first == mainstay_kv::CLEAR_ENTRY)
+            if let Some(pair) = &pair
+                && let Some(in_use) = pair.rules.key_overriding_clear(&backup.keys)
             {
                 backup.keys.sort_by_key(|key| key != in_use);
             }

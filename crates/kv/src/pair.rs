@@ -202,6 +202,14 @@ impl PairRules {
         Some(first.as_str()).filter(|id| *id != CLEAR_ENTRY)
     }
 
+    /// The id of the key that encrypts the archive although a key file, whose entries are `key_file`,
+    /// begins with [`CLEAR_ENTRY`]. The key in use goes first, so that neither a change of roles nor one
+    /// node's file ends the encryption.
+    #[must_use]
+    pub fn key_overriding_clear(&self, key_file: &[String]) -> Option<&str> {
+        self.key_in_use().filter(|_| key_file.first().is_some_and(|first| first == CLEAR_ENTRY))
+    }
+
     /// The ids of the keys of the archive, each once; the first one encrypts.
     #[must_use]
     pub fn archive_keys(&self) -> Option<Vec<String>> {

@@ -57,7 +57,7 @@ impl EncryptedStore {
     fn writing_key(&self) -> Option<&MasterKey> {
         self.keys.writing_key().or_else(|| {
             let pair = self.gate.as_ref()?.stored_pair()?;
-            let in_use = pair.rules.key_in_use()?;
+            let in_use = pair.rules.key_overriding_clear(&self.keys.names())?;
             self.keys.keys().find(|key| key.id.to_string() == in_use)
         })
     }

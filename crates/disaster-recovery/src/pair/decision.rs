@@ -84,9 +84,8 @@ fn first_of_epoch(stored: Option<&PairRules>, facts: &PairFacts) -> PairRules {
         witness: voters.most_common(|it| &it.pair.witness),
         site: voters.most_common(|it| &it.pair.site),
     };
-    if let (Some(in_use), Some(keys)) =
-        (stored.and_then(PairRules::key_in_use), &mut agreed.archive_keys)
-        && keys.first().is_some_and(|first| first == CLEAR_ENTRY)
+    if let Some(keys) = &mut agreed.archive_keys
+        && let Some(in_use) = stored.and_then(|rules| rules.key_overriding_clear(keys))
     {
         // The rest is what the voters have agreed on, which is therefore not new to them.
         keys.insert(0, in_use.to_owned());
