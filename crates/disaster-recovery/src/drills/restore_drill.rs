@@ -10,7 +10,7 @@
 
 use std::{convert::Infallible, path::PathBuf, sync::Arc};
 
-use mainstay_api::Drill;
+use mainstay_api::{Drill, DrillPoint};
 use mainstay_consensus::Status;
 use mainstay_world::{BoxFuture, random_u64, wall_clock_ms, whole_ms};
 use tracing::{info, warn};
@@ -81,26 +81,28 @@ impl RestoreDrills {
     async fn drill(&self) {
         self.monitor.set_running(true);
         self.sites.archiver().take_inventory().await;
-        for (point, revision) in [("newest", None), ("random", self.random_revision())] {
-            if point == "random" && revision.is_none() {
+        for (point, revision) in
+            [(DrillPoint::Newest, None), (DrillPoint::Random, self.random_revision())]
+        {
+            if point == DrillPoint::Random && revision.is_none() {
                 continue;
             }
             let lag_ms = self.standby_lag_ms();
             let started_ms = wall_clock_ms();
-            let drill = Drill { started_ms, point: point.to_owned(), ..Drill::default() };
+            let drill = Drill { started_ms, point: point.to_string(), ..Drill::default() };
             let drill = match self.sites.fork().or_else(|| self.resource_shortage()) {
                 Some(why) => Drill { error: Some(why), ..drill },
                 None => self.restore(drill, revision).await,
             };
             match &drill.error {
                 None => info!(
-                    point,
+                    point = point.as_str(),
                     revision = drill.revision,
                     restore_ms = drill.restore_ms,
                     lost_ms = drill.lost_ms,
                     "a restore drill succeeded"
                 ),
-                Some(error) => warn!(point, %error, "a restore drill failed"),
+                Some(error) => warn!(point = point.as_str(), %error, "a restore drill failed"),
             }
             self.monitor.record(&drill);
             if revision.is_none() {

@@ -10,7 +10,7 @@ use std::{
 
 use futures_util::future::join_all;
 use mainstay_client::{
-    CallError, Client, ClientOptions, Credentials, Endpoint, PageRequest, TxnRequest,
+    CallError, Client, ClientOptions, Credentials, Endpoint, ErrorCode, PageRequest, TxnRequest,
 };
 use mainstay_consensus::Consensus;
 use mainstay_kv::{
@@ -223,7 +223,7 @@ impl WitnessClient {
             }
             Ok::<_, CallError>(())
         };
-        let failure = compaction.await.err().filter(|error| error.code() != Some("compacted"));
+        let failure = compaction.await.err().filter(|error| !error.has_code(ErrorCode::Compacted));
         let revisions_until_next = if failure.is_some() { RETRY_REVISIONS } else { REVISIONS_KEPT };
         self.compaction_due.store(revision + revisions_until_next, Relaxed);
         failure.map_or(Ok(()), |error| Err(witness_error(error)))
@@ -320,7 +320,7 @@ impl WitnessClient {
     pub(super) async fn renew(&self, lease: u64) -> Result<bool, WitnessError> {
         match self.client.lease_keep_alive(lease).await {
             Ok(renewed) => self.check_responder(renewed.header.cluster_id).map(|()| true),
-            Err(error) if error.code() == Some("lease_not_found") => Ok(false),
+            Err(error) if error.has_code(ErrorCode::LeaseNotFound) => Ok(false),
             Err(error) => Err(witness_error(error)),
         }
     }
