@@ -1,11 +1,13 @@
 //! Locks, elections and semaphores: what callers ask for, and what they get.
 //!
-//! All three are one queue: the keys below a name, in the order of their creation. The first key
-//! holds, or the first few of a semaphore, and the revision that created a key is its token. The
-//! store knows nothing of that, so clients with etcd's recipe share the queue.
+//! All three are the same queue: the keys below the lock's name, in the order of their creation.
+//! The first key holds the lock; in a semaphore, the first few do. The revision that created a key
+//! is its fencing *token*. The store knows nothing about locks, so clients that use etcd's lock
+//! recipe share the queue.
 //!
-//! `name` says which keys are in a queue, `queue` who holds, `shared` keeps one queue for all callers
-//! at this node and wakes them, `stats` counts, and `service::lock` has the operations.
+//! `name` says which keys are in a queue, and `queue` decides who holds. `shared` keeps one queue
+//! for all callers at this node and wakes them, `stats` counts, and `service::lock` has the
+//! operations.
 
 mod name;
 pub(crate) mod queue;
@@ -19,30 +21,35 @@ use mainstay_kv::{KeyValue, Refusal};
 use serde::Serialize;
 
 pub use self::name::LockName;
-use crate::{error::ServiceError, lock::queue::KEYS_MAX};
+use crate::error::ServiceError;
 
-/// A request for a lock. One with the same name, limit and lease repeats it, and keeps its place.
+/// The most keys below the name of a lock.
+pub(crate) const KEYS_MAX: u64 = 100_000;
+
+/// A request for a lock. A request with the same name, limit and lease as an earlier one is a
+/// retry, and keeps the earlier one's position in the queue.
 #[derive(Debug, Clone)]
 pub struct LockRequest {
     /// The name.
     pub name: LockName,
     /// The most holders that the caller allows, itself included.
     pub limit: u32,
-    /// What others read while the caller holds; `None` for nothing, or the value that it has.
+    /// The value that others read while the caller holds the lock. With `None`, a new key is empty
+    /// and an existing key keeps its value.
     pub value: Option<Bytes>,
     /// The lease with which the lock ends.
     pub lease: LockLease,
-    /// How long the call waits for others. `None` is etcd's way: without a limit, also behind a key
-    /// without a lease, and a caller that goes loses its place.
+    /// How long the call waits for other holders. `None` means etcd's semantics: the call waits for
+    /// ever, even behind a key without a lease, and leaves the queue if its caller disconnects.
     pub wait: Option<Duration>,
 }
 
 /// The lease with which a lock ends.
 #[derive(Debug, Clone, Copy, Serialize)]
 pub enum LockLease {
-    /// One that the caller renews.
+    /// An existing lease, which the caller renews.
     Given(u64),
-    /// A new one, which is renewed until the call returns.
+    /// A lease that this node grants, and renews until the call returns.
     New {
         /// Its time to live.
         ttl_ms: u64,
@@ -90,9 +97,9 @@ pub struct LockGuard {
 /// What a read of a lock waits for; by default nothing.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LockWait {
-    /// A change of the queue after this revision; 0 for none.
+    /// Wait until the queue has changed after this revision; 0 for no such wait.
     pub after: u64,
-    /// That this token holds. The read fails if it never can.
+    /// Wait until this token holds the lock. The read fails if it never can.
     pub token: Option<u64>,
     /// Makes the read fail if `token` waits for holders with another limit than this.
     pub limit: Option<u32>,
@@ -113,14 +120,15 @@ pub struct LockState {
     pub holders: Vec<KeyValue>,
     /// The number of keys with a lease that do not hold.
     pub waiting: u64,
-    /// The oldest key without a lease below the name. It never ends, and no later key holds.
+    /// The oldest key without a lease below the name. It never expires, so no later key gets the
+    /// lock.
     pub plain_key: Option<Bytes>,
 }
 
 /// Why an operation on a lock failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LockError {
-    /// As for any operation.
+    /// An error that any request can have.
     #[error(transparent)]
     Service(#[from] ServiceError),
     /// The caller has joined the queue, and this node cannot go on.
@@ -128,6 +136,7 @@ pub enum LockError {
         "the caller may be in the queue of the lock: repeat the request, at any node, or let its \
          lease end. Its last step failed: {0}"
     )]
+    /// The caller has joined the queue, but this node cannot continue. A retry finds the position.
     Interrupted(ServiceError),
     /// This node cannot go on, and no repetition can find the caller's place.
     #[error(
@@ -135,6 +144,7 @@ pub enum LockError {
          Its last step failed: {cause}",
         if *has_left { "has ended" } else { "ends by itself" }
     )]
+    /// This node cannot continue, and no retry can find the caller's position in the queue.
     Abandoned {
         /// Why the wait has ended.
         cause: ServiceError,

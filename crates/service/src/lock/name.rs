@@ -17,14 +17,15 @@ pub struct LockName {
 }
 
 impl From<Bytes> for LockName {
-    /// Exactly these bytes, as in etcd.
+    /// The name that consists of exactly these bytes, as in etcd.
     fn from(bytes: Bytes) -> Self {
         Self { bytes, has_optional_slash: false }
     }
 }
 
 impl LockName {
-    /// A name that also stands for the name without its final slash, unless that one is empty.
+    /// A name from a URL path. If `bytes` is a longer name that ends with a slash, its queue also
+    /// includes the keys of the name without that slash, because releases differ in which is meant.
     #[must_use]
     pub fn with_optional_slash(bytes: Bytes) -> Self {
         Self { has_optional_slash: matches!(bytes[..], [.., _, b'/']), bytes }
@@ -39,20 +40,23 @@ impl LockName {
         Self { bytes: Bytes::copy_from_slice(&self.bytes), ..*self }
     }
 
-    /// The keys of the queue.
+    /// The range of all keys that can be in this lock's queue.
     pub(crate) fn range(&self) -> KeyRange {
         KeyRange::prefix(lock_key::prefix(self.stem()))
     }
 
-    /// Whether a key of [`Self::range`] blocks the lock if it has no lease.
+    /// Whether `key`, a key in [`Self::range`] that has no lease, blocks this lock. Only keys below
+    /// the full name do, not those that are merely below the name without its optional slash.
     pub(crate) fn is_blocked_by(&self, key: &[u8]) -> bool {
         key.strip_prefix(&self.bytes[..]).is_some_and(|rest| rest.starts_with(b"/"))
     }
 
-    /// The most holders that the owner of `key` allows. A key of a nested lock allows only itself.
+    /// The most holders that the owner of `key` allows, which a semaphore encodes in the key. The
+    /// key of a nested lock (`a/b` within `a`) allows only one holder, whatever it encodes.
     pub(crate) fn limit_of(&self, key: &[u8]) -> u32 {
         let (name, limit) = lock_key::parse(key);
-        if matches!(name.strip_prefix(self.stem()), Some(b"" | b"/")) { limit } else { 1 }
+        let is_of_this_lock = matches!(name.strip_prefix(self.stem()), Some(b"" | b"/"));
+        if is_of_this_lock { limit } else { 1 }
     }
 
     /// The name without its optional slash.

@@ -1,18 +1,18 @@
 //! The queue of one lock, and the rule that says who holds it. No I/O.
 //!
-//! A key holds if fewer keys are ahead of it than its own limit and that of each of them allow. Any
-//! key that is not named as that of a semaphore has the limit 1, so a client with etcd's recipe is
-//! always alone. Keys ahead can only go, so a key that holds does so until it is deleted.
+//! Each key has a limit: the most holders that its owner allows. A key holds the lock if the number
+//! of keys ahead of it is below its own limit and below the limit of each of those keys. Only the
+//! keys of semaphores have a limit above 1, so a client with etcd's recipe always holds alone. No
+//! key is ever inserted ahead of another, so a key that holds keeps holding until it is deleted.
+//!
+//! A *plain* key is one without a lease. It never holds, and blocks all keys behind it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use mainstay_kv::{EventKind, KeyValue, RangeQuery, Store};
 
-use crate::lock::{LockError, LockName};
-
-/// The most keys below the name of a lock.
-pub(crate) const KEYS_MAX: u64 = 100_000;
+use crate::lock::{KEYS_MAX, LockError, LockName};
 
 /// The heap that a key takes in the maps of a queue, besides its bytes.
 const ENTRY_BYTES: usize = 256;
@@ -21,31 +21,54 @@ const ENTRY_BYTES: usize = 256;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) key: Bytes,
+    /// The revision that created the key.
     pub(crate) token: u64,
     pub(crate) mod_revision: u64,
+    /// 0 for a plain key.
     pub(crate) lease: u64,
+    /// The most holders that the key's owner allows.
     pub(crate) limit: u32,
+}
+
+/// Orders the keys of a queue: by token, and by key among those that one transaction created.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    token: u64,
+    key: Bytes,
+}
+
+impl Position {
+    /// The lower bound of all positions that have `token`.
+    const fn first_with(token: u64) -> Self {
+        Self { token, key: Bytes::new() }
+    }
 }
 
 /// The keys below the name of a lock.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Queue {
     name: LockName,
-    /// By token, and by key among those that one transaction created.
-    entries: BTreeMap<(u64, Bytes), Entry>,
+    entries: BTreeMap<Position, Entry>,
+    /// The token of each key in `entries`.
     tokens: BTreeMap<Bytes, u64>,
     /// The entries without a lease.
-    plain: BTreeSet<(u64, Bytes)>,
+    plain: BTreeSet<Position>,
     bytes: usize,
 }
 
 impl Queue {
-    pub(crate) fn empty(name: LockName) -> Self {
-        let (entries, tokens, plain) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
-        Self { name, entries, tokens, plain, bytes: 0 }
+    pub(crate) const fn empty(name: LockName) -> Self {
+        Self {
+            name,
+            entries: BTreeMap::new(),
+            tokens: BTreeMap::new(),
+            plain: BTreeSet::new(),
+            bytes: 0,
+        }
     }
 
-    /// The present queue `name`.
+    /// Reads the current queue of the lock `name` from `store`. Fails if it has more than
+    /// [`KEYS_MAX`] keys.
     pub(crate) fn load(store: &Store, name: LockName) -> Result<Self, LockError> {
         let query =
             RangeQuery { limit: KEYS_MAX, keys_only: true, ..RangeQuery::new(name.range()) };
@@ -57,25 +80,31 @@ impl Queue {
         Ok(queue)
     }
 
-    /// Applies a change of a key below the name; returns the token of a key that it removes.
+    /// Applies a put or a deletion of a key below the lock's name. If the key leaves the queue by
+    /// that, returns the token that it had.
     pub(crate) fn apply(&mut self, kind: EventKind, pair: &KeyValue) -> Option<u64> {
         let KeyValue { key, create_revision: token, mod_revision, lease, .. } = pair.clone();
-        let replaced = self.tokens.remove(&key);
-        if let Some(token) = replaced {
-            self.entries.remove(&(token, key.clone()));
-            self.plain.remove(&(token, key.clone()));
+        let old_token = self.tokens.remove(&key);
+        if let Some(token) = old_token {
+            let position = Position { token, key: key.clone() };
+            self.entries.remove(&position).expect("each key with a token has an entry");
+            self.plain.remove(&position);
             self.bytes -= ENTRY_BYTES + key.len();
         }
-        if kind == EventKind::Delete || lease == 0 && !self.name.is_blocked_by(&key) {
-            return replaced;
+        let is_plain = lease == 0;
+        let is_unrelated = is_plain && !self.name.is_blocked_by(&key);
+        if kind == EventKind::Delete || is_unrelated {
+            return old_token;
         }
-        let limit = if lease == 0 { 1 } else { self.name.limit_of(&key) };
-        if lease == 0 {
-            self.plain.insert((token, key.clone()));
+        let position = Position { token, key: key.clone() };
+        if is_plain {
+            self.plain.insert(position.clone());
         }
+        let limit = if is_plain { 1 } else { self.name.limit_of(&key) };
         self.bytes += ENTRY_BYTES + key.len();
         self.tokens.insert(key.clone(), token);
-        self.entries.insert((token, key.clone()), Entry { key, token, mod_revision, lease, limit });
+        self.entries.insert(position, Entry { key, token, mod_revision, lease, limit });
+        assert_eq!(self.entries.len(), self.tokens.len(), "a key is in the queue only once");
         None
     }
 
@@ -87,7 +116,7 @@ impl Queue {
         self.entries.len()
     }
 
-    /// The heap that it takes.
+    /// The approximate heap memory of the queue, in bytes.
     pub(crate) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -96,23 +125,26 @@ impl Queue {
         self.tokens.contains_key(key)
     }
 
-    /// The key with a lease that has this token.
+    /// The entry that has `token` and a lease, whether it holds the lock or waits.
     pub(crate) fn entry(&self, token: u64) -> Option<&Entry> {
-        let from_token = self.entries.range((token, Bytes::new())..).map(|(_order, entry)| entry);
-        from_token.take_while(|entry| entry.token == token).find(|entry| entry.lease != 0)
+        let from_token = self.entries.range(Position::first_with(token)..);
+        let entries = from_token.map(|(_position, entry)| entry);
+        entries.take_while(|entry| entry.token == token).find(|entry| entry.lease != 0)
     }
 
-    /// Whether a key without a lease was created at `revision`.
-    pub(crate) fn is_plain(&self, revision: u64) -> bool {
-        self.plain.range((revision, Bytes::new())..).next().is_some_and(|first| first.0 == revision)
+    /// Whether `token` belongs to a key in the queue that has no lease.
+    pub(crate) fn is_plain(&self, token: u64) -> bool {
+        let first = self.plain.range(Position::first_with(token)..).next();
+        first.is_some_and(|position| position.token == token)
     }
 
-    /// The holders, the oldest first.
+    /// The keys that hold the lock, oldest first: the head of the queue, for as long as no key's
+    /// limit on the number of holders is exceeded and each key has a lease.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &Entry> {
-        let mut limit = u32::MAX;
-        self.entries.values().zip(0..).map_while(move |(entry, ahead)| {
-            limit = limit.min(entry.limit);
-            (ahead < limit && entry.lease != 0).then_some(entry)
+        let mut lowest_limit = u32::MAX;
+        self.entries.values().zip(0..).map_while(move |(entry, keys_ahead)| {
+            lowest_limit = lowest_limit.min(entry.limit);
+            (keys_ahead < lowest_limit && entry.lease != 0).then_some(entry)
         })
     }
 
@@ -120,13 +152,14 @@ impl Queue {
         self.holders().any(|holder| holder.token == token)
     }
 
-    /// Whether a new key with `limit` would hold at once.
+    /// Whether a new key that allows `limit` holders would get the lock immediately. Its own limit
+    /// and that of every key in the queue must allow one more holder.
     pub(crate) fn has_room(&self, limit: u32) -> bool {
-        let allows = |limit: u32| self.len() < limit as usize;
-        allows(limit) && self.entries.values().all(|entry| allows(entry.limit))
+        let allows_one_more = |limit: u32| self.len() < limit as usize;
+        allows_one_more(limit) && self.entries.values().all(|entry| allows_one_more(entry.limit))
     }
 
-    /// The limit of the first holder.
+    /// The most holders that the oldest holder allows; `None` if nobody holds the lock.
     pub(crate) fn limit(&self) -> Option<u32> {
         self.holders().next().map(|holder| holder.limit)
     }
@@ -138,13 +171,15 @@ impl Queue {
 
     /// The oldest key without a lease.
     pub(crate) fn plain_key(&self) -> Option<&Bytes> {
-        self.plain.first().map(|(_token, key)| key)
+        self.plain.first().map(|position| &position.key)
     }
 
-    /// Refuses a caller with `token` that would wait for ever, or has another `limit` than the holders.
+    /// Checks that it makes sense for `token` to wait. Fails if a key without a lease is ahead of
+    /// it, since that key never expires, or if the caller's `limit` differs from that of the
+    /// holders.
     pub(crate) fn check_waiter(&self, token: u64, limit: Option<u32>) -> Result<(), LockError> {
-        if let Some((_token, key)) = self.plain.first().filter(|(ahead, _key)| *ahead < token) {
-            return Err(LockError::Blocked { key: key.clone() });
+        if let Some(blocker) = self.plain.first().filter(|plain| plain.token < token) {
+            return Err(LockError::Blocked { key: blocker.key.clone() });
         }
         match (limit, self.limit()) {
             (Some(wanted), Some(limit)) if wanted != limit => {

@@ -1,9 +1,10 @@
 //! One queue for all calls at this node that concern the same lock.
 //!
-//! Whoever reads it first brings it up to date, under the store's lock, so a decision is made on
-//! one state of the store. That applies the changes since the last time, and wakes only the calls
-//! that they concern: a hand-over costs the same however many wait. While a call waits, a task
-//! with one watch does that after each change. The queue goes with its last call.
+//! Each reader first brings the queue up to date under the store's lock, so every decision is made
+//! on one state of the store. An update applies the changes since the last one, and wakes only the
+//! calls that they concern: passing the lock on costs the same however many calls wait. While any
+//! call waits, a task with one watch updates the queue after each change. The queue is dropped with
+//! its last call.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -40,7 +41,7 @@ const REWATCH_PAUSE: Duration = Duration::from_millis(50);
 /// The most names of blocked locks that a node remembers.
 const BLOCKED_MAX: usize = 32;
 
-/// Wakes a call; also if its sender is dropped.
+/// Wakes a waiting call, either by a new value or because its sender is dropped.
 pub(crate) type Signal = watch::Receiver<()>;
 
 /// The queues that calls at this node use.
@@ -53,22 +54,30 @@ pub(crate) struct SharedQueues {
     blocked: Mutex<VecDeque<Bytes>>,
 }
 
+/// The queue of one lock, for as long as any call at this node uses it.
 pub(crate) struct SharedQueue {
     all: Arc<SharedQueues>,
     pub(crate) range: KeyRange,
     state: Mutex<QueueState>,
-    /// Dropping it ends the task.
+    /// Set once the task that follows the store has started. Dropping the sender ends that task.
     follower: OnceLock<oneshot::Sender<()>>,
 }
 
 /// A queue, and the calls that wait in it.
 pub(crate) struct QueueState {
     pub(crate) queue: Queue,
-    /// The epoch and the revision of the store whose state it has.
-    position: Option<(u64, u64)>,
-    /// By token; dropped when that holds or is gone.
+    /// The state of the store that `queue` reflects; `None` if it has to be read from scratch.
+    version: Option<StoreVersion>,
+    /// By token. A sender is dropped, which wakes its calls, when its token holds or is gone.
     waiters: BTreeMap<u64, watch::Sender<()>>,
     changes: watch::Sender<()>,
+}
+
+/// Identifies one state of the store. Revisions of different epochs cannot be compared.
+#[derive(Clone, Copy)]
+struct StoreVersion {
+    epoch: u64,
+    revision: u64,
 }
 
 impl SharedQueues {
@@ -76,12 +85,13 @@ impl SharedQueues {
         Arc::new(Self { consensus, hub, by_name: Mutex::default(), blocked: Mutex::default() })
     }
 
-    /// The locks that were lately found to be blocked.
+    /// The names of the locks that were recently found to be blocked by a key without a lease.
     pub(crate) fn blocked(&self) -> Vec<Bytes> {
         self.blocked.lock().iter().cloned().collect()
     }
 
-    /// The queue `name`, which is not read yet if no other call uses it.
+    /// Returns the shared queue of the lock `name`, or creates it if no call uses it yet. A new
+    /// queue is empty until its first update. Fails if the memory budget for watches is used up.
     pub(crate) fn get(self: &Arc<Self>, name: &LockName) -> Result<Arc<SharedQueue>, ServiceError> {
         let mut by_name = self.by_name.lock();
         if let Some(shared) = by_name.get(name).and_then(Weak::upgrade) {
@@ -94,7 +104,7 @@ impl SharedQueues {
             range: name.range(),
             state: Mutex::new(QueueState {
                 queue: Queue::empty(name.clone()),
-                position: None,
+                version: None,
                 waiters: BTreeMap::new(),
                 changes: watch::Sender::new(()),
             }),
@@ -106,17 +116,19 @@ impl SharedQueues {
 }
 
 impl SharedQueue {
-    /// The queue as it is in `store`.
+    /// Brings the queue up to date with `store`, and returns it locked. The change in its size is
+    /// charged to the memory budget for watches.
     pub(crate) fn update(&self, store: &Store) -> Result<MutexGuard<'_, QueueState>, LockError> {
         let mut state = self.state.lock();
-        let (account, before) = (self.all.hub.in_flight(), state.queue.bytes());
+        let account = self.all.hub.in_flight();
+        let bytes_before = state.queue.bytes();
         let updated = state.update(store, &self.range);
         account.add_watch_bytes(state.queue.bytes());
-        account.release_watch_bytes(before);
+        account.release_watch_bytes(bytes_before);
         updated.map(|()| state)
     }
 
-    /// Notes that a call was refused because of a key without a lease.
+    /// Remembers this lock as recently blocked by a key without a lease, so that lists show it.
     pub(crate) fn note_blocked(&self) {
         let name = self.state.lock().queue.name().bytes().clone();
         let mut blocked = self.all.blocked.lock();
@@ -125,11 +137,12 @@ impl SharedQueue {
         blocked.truncate(BLOCKED_MAX);
     }
 
-    /// Keeps the queue up to date from now on, so that its signals are sent. `client` is the one
-    /// that lists of watchers name.
+    /// Starts the task that updates the queue after each change and so wakes waiting calls, unless
+    /// it runs already. Lists of watchers show `client` as the owner of its watch.
     pub(crate) fn follow(self: &Arc<Self>, client: SocketAddr) {
         self.follower.get_or_init(|| {
-            let ((stop, stopped), shared) = (oneshot::channel(), Arc::downgrade(self));
+            let (stop, stopped) = oneshot::channel();
+            let shared = Arc::downgrade(self);
             #[expect(clippy::disallowed_methods, reason = "a task for the waiters of one lock")]
             mainstay_world::spawn(async move {
                 tokio::select! {
@@ -142,7 +155,7 @@ impl SharedQueue {
         });
     }
 
-    /// Updates the queue from this node's store; returns its revision.
+    /// Updates the queue from this node's store, and returns the store's revision.
     fn refresh(&self) -> u64 {
         self.all.consensus.read(|store| {
             // A failure wakes all calls, which then meet it themselves.
@@ -151,6 +164,8 @@ impl SharedQueue {
         })
     }
 
+    /// Updates the queue, and opens a watch for all later changes of its keys. `None` if the node
+    /// cannot open a watch now.
     fn watch(&self, client: SocketAddr) -> Option<Watch> {
         let request = WatchRequest {
             range: self.range.clone(),
@@ -168,7 +183,8 @@ impl SharedQueue {
     }
 }
 
-/// Updates a queue after each change, until it is dropped. Without a watch, it polls.
+/// Updates the queue after each change of its keys, and returns `None` once the queue is dropped.
+/// If a watch ends or cannot be opened, it tries again after a pause, which also updates the queue.
 async fn follow(shared: Weak<SharedQueue>, client: SocketAddr) -> Option<()> {
     loop {
         let watch = shared.upgrade()?.watch(client);
@@ -182,10 +198,12 @@ async fn follow(shared: Weak<SharedQueue>, client: SocketAddr) -> Option<()> {
 }
 
 impl Drop for SharedQueue {
+    /// Returns the queue's memory to the budget, and removes the queue from the map by name.
     fn drop(&mut self) {
         let state = self.state.lock();
         self.all.hub.in_flight().release_watch_bytes(QUEUE_BYTES + state.queue.bytes());
-        let (mut by_name, name) = (self.all.by_name.lock(), state.queue.name());
+        let mut by_name = self.all.by_name.lock();
+        let name = state.queue.name();
         // Another call may have made a new one already.
         if by_name.get(name).is_some_and(|shared| shared.strong_count() == 0) {
             by_name.remove(name);
@@ -194,32 +212,40 @@ impl Drop for SharedQueue {
 }
 
 impl QueueState {
-    /// Signals when `token`, which waits now, holds or is gone.
+    /// Returns a signal that fires when the waiting `token` gets the lock or leaves the queue.
     pub(crate) fn turn_of(&mut self, token: u64) -> Signal {
+        // Otherwise no update would ever fire the signal.
+        assert!(self.queue.entry(token).is_some(), "only a key in the queue waits for its turn");
         self.waiters.entry(token).or_default().subscribe()
     }
 
-    /// Signals the next change.
+    /// Returns a signal that fires at the next change of the queue.
     pub(crate) fn next_change(&self) -> Signal {
         self.changes.subscribe()
     }
 
+    /// Brings the queue up to date with the keys in `range`, and wakes the calls whose keys now
+    /// hold or are gone. It applies the changes since the last update if that was recent, and
+    /// otherwise reads the whole queue again.
     fn update(&mut self, store: &Store, range: &KeyRange) -> Result<(), LockError> {
-        let (epoch, revision) = (store.site().chain.epoch, store.revision());
+        let current = StoreVersion { epoch: store.site().chain.epoch, revision: store.revision() };
         let gap_max = REVISIONS_PER_KEY * (self.queue.len() as u64 + 1);
-        let is_recent =
-            |(of, at): &(u64, u64)| *of == epoch && (*at..=at + gap_max).contains(&revision);
-        let recent = self.position.take().filter(is_recent);
-        let has_changed = match recent.and_then(|(_epoch, at)| changes_after(store, range, at)) {
+        let recent = self.version.take().filter(|last| {
+            last.epoch == current.epoch
+                && (last.revision..=last.revision + gap_max).contains(&current.revision)
+        });
+        let has_changed = match recent.and_then(|last| changes_after(store, range, last.revision)) {
             Some(changes) => {
                 for (kind, pair) in changes.iter().flat_map(StoredRevision::keys) {
-                    self.queue.apply(kind, &pair).and_then(|gone| self.waiters.remove(&gone));
+                    if let Some(removed_token) = self.queue.apply(kind, &pair) {
+                        self.waiters.remove(&removed_token);
+                    }
                 }
                 !changes.is_empty()
             }
             None => self.reload(store)?,
         };
-        self.position = Some((epoch, revision));
+        self.version = Some(current);
         if has_changed {
             for holder in self.queue.holders() {
                 self.waiters.remove(&holder.token);
@@ -229,14 +255,18 @@ impl QueueState {
         Ok(())
     }
 
-    /// Reads the whole queue; returns whether it has changed.
+    /// Reads the whole queue again, and wakes the calls whose keys are gone. Returns whether the
+    /// queue has changed. If it cannot be read, all calls are woken, so that they meet the error
+    /// too.
     fn reload(&mut self, store: &Store) -> Result<bool, LockError> {
         let queue = Queue::load(store, self.queue.name().clone()).inspect_err(|_too_many| {
             self.waiters.clear();
             self.changes.send_replace(());
         })?;
         self.waiters.retain(|token, _signal| queue.entry(*token).is_some());
-        Ok(std::mem::replace(&mut self.queue, queue) != self.queue)
+        let has_changed = queue != self.queue;
+        self.queue = queue;
+        Ok(has_changed)
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mainstay_kv::{KeyRange, Store, lock_key};
 use mainstay_replica::histogram::{DurationCounts, DurationHistogram};
 
-use crate::lock::{LockError, LockGrant, queue::KEYS_MAX};
+use crate::lock::{KEYS_MAX, LockError, LockGrant};
 
 /// The names of the ways in which a call ends, in the order of [`WaitDurations`].
 const OUTCOMES: [&str; 4] = ["granted", "refused", "abandoned", "failed"];
@@ -26,7 +26,8 @@ pub struct LockStats {
 pub(crate) struct WaitDurations([DurationHistogram<100>; OUTCOMES.len()]);
 
 impl WaitDurations {
-    /// `result` is `None` if the caller has gone.
+    /// Records how long a call for a lock took, in the histogram of its outcome. `result` is `None`
+    /// if the caller disconnected first.
     pub(crate) fn record(&self, result: Option<&Result<LockGrant, LockError>>, took: Duration) {
         let [granted, refused, abandoned, failed] = &self.0;
         let durations = match result {
@@ -40,16 +41,27 @@ impl WaitDurations {
         durations.record(took);
     }
 
-    /// It counts by the names of the keys alone, and at most [`KEYS_MAX`] of them.
+    /// Returns the recorded durations, and counts the holders and waiters of all locks in `store`.
+    /// The counts are estimates: they use only the names of the keys, and at most [`KEYS_MAX`]
+    /// keys.
     pub(crate) fn stats(&self, store: &Store) -> LockStats {
-        let (mut holders, mut waiters, mut ahead) = (0, 0, (None, 0));
-        for (key, _count) in store.lock_keys(&KeyRange::all()).zip(0..KEYS_MAX) {
+        let waits = std::array::from_fn(|index| (OUTCOMES[index], self.0[index].counts()));
+        let mut stats = LockStats { holders: 0, waiters: 0, waits };
+        let mut current_lock = None;
+        let mut keys_ahead = 0;
+        for (key, _number) in store.lock_keys(&KeyRange::all()).zip(0..KEYS_MAX) {
             let (name, limit) = lock_key::parse(key);
-            let count = if ahead.0 == Some(name) { ahead.1 } else { 0 };
-            *(if count < limit { &mut holders } else { &mut waiters }) += 1;
-            ahead = (Some(name), count + 1);
+            if current_lock != Some(name) {
+                current_lock = Some(name);
+                keys_ahead = 0;
+            }
+            if keys_ahead < limit {
+                stats.holders += 1;
+            } else {
+                stats.waiters += 1;
+            }
+            keys_ahead += 1;
         }
-        let waits = std::array::from_fn(|at| (OUTCOMES[at], self.0[at].counts()));
-        LockStats { holders, waiters, waits }
+        stats
     }
 }

@@ -23,8 +23,8 @@ use crate::{
     error::ServiceError,
     leader_contact::LeaderContact,
     lock::{
-        LockError, LockGuard, LockName, LockRelease, LockState, LockWait,
-        queue::{KEYS_MAX, Queue},
+        KEYS_MAX, LockError, LockGuard, LockName, LockRelease, LockState, LockWait,
+        queue::Queue,
         shared::{QueueState, SharedQueue, Signal, changes_after},
         stats::LockStats,
     },
@@ -36,7 +36,7 @@ use crate::{
     service::Service,
 };
 
-/// [`Service::step_deadline`] and [`Service::wait_grace`] on a fast network.
+/// The lower bounds of [`Service::step_deadline`] and [`Service::wait_grace`].
 const STEP_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 const WAIT_GRACE_MIN: Duration = Duration::from_secs(3);
 
@@ -44,7 +44,8 @@ const WAIT_GRACE_MIN: Duration = Duration::from_secs(3);
 const HOLDERS_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 impl Service {
-    /// Reads who holds the lock `name`, after what `wait` asks for or its timeout.
+    /// Reads who holds the lock `name`. If `wait` names a change or a token to wait for, the read
+    /// first waits for that, at most for `wait.timeout`.
     ///
     /// # Errors
     /// As [`Service::range`], also if the node loses its leader while the read waits. With a token,
@@ -55,25 +56,31 @@ impl Service {
         name: &LockName,
         mut wait: LockWait,
     ) -> Result<LockState, LockError> {
-        let (shared, until) = (self.queue(name)?, Instant::now() + wait.timeout);
-        let mut context = step(context, context.deadline);
+        let shared = self.queue(name)?;
+        let until = Instant::now() + wait.timeout;
+        let mut context = step_context(context, context.deadline);
         loop {
             let read = self.read_queue(&context, &shared, |store, state| {
-                let signal = awaited(store, state, &shared.range, wait)?;
-                let signal = signal.filter(|_signal| Instant::now() < until);
-                Ok(signal.ok_or_else(|| StoredState::of(store, &state.queue)))
+                Ok(match signal_to_await(store, state, &shared.range, wait)? {
+                    Some(signal) if Instant::now() < until => Reading::WaitsFor(signal),
+                    _ => Reading::Done(StoredState::of(store, &state.queue)),
+                })
             });
             match read.await?.value {
-                Ok(signal) => self.wait_in(&context, &shared, signal, Some(until)).await?,
-                Err(found) => return Ok(found.complete(context.deadline).await?),
+                Reading::Done(state) => return Ok(state.load_values(context.deadline).await?),
+                Reading::WaitsFor(signal) => {
+                    self.wait_for_signal(&context, &shared, signal, Some(until)).await?;
+                }
             }
-            (wait.after, wait.limit) = (0, None);
-            context = step(&context, self.step_deadline());
+            // Only the first read waits for a change, and compares the limit.
+            wait.after = 0;
+            wait.limit = None;
+            context = step_context(&context, self.step_deadline());
         }
     }
 
-    /// Lists at most `limit` locks whose names begin with `prefix`, and says whether there may be
-    /// more. Each is read at a revision of its own.
+    /// Lists at most `limit` locks whose names begin with `prefix`. The flag in the result is true
+    /// if there may be more. Each lock is read at a revision of its own.
     ///
     /// # Errors
     /// As [`Service::range`].
@@ -91,13 +98,14 @@ impl Service {
         self.0.pipeline.read(context, ("locks", Access::Read(&range)), consistency, list).await
     }
 
-    /// Holders and waiters in this node's store, and the durations of its calls.
+    /// Counts the holders and waiters in this node's store, and reports how long its calls waited.
     #[must_use]
     pub fn lock_stats(&self) -> LockStats {
         self.consensus().read(|store| self.0.lock_waits.stats(store))
     }
 
-    /// Releases the acquisition `guard`, or takes it out of the queue.
+    /// Releases the lock that `guard` holds, or takes `guard` out of the queue if it still waits. A
+    /// retry with the same idempotency key gets the result of the first release.
     ///
     /// # Errors
     /// As [`Service::put`]; [`LockError::NotHeld`] if it has ended.
@@ -106,20 +114,21 @@ impl Service {
         context: &RequestContext,
         guard: &LockGuard,
     ) -> Result<LockRelease, LockError> {
-        let (shared, token) = (self.queue(&guard.name)?, guard.token);
-        // The client may have used the same key for the acquisition.
+        let shared = self.queue(&guard.name)?;
+        let token = guard.token;
+        // The client may have used the same idempotency key to acquire, so this derives another.
         let id = context.request_id(&("release", &guard.name, token));
         let principal = id.map(|_id| self.principal(context)).unwrap_or_default();
-        let mut context = step(context, context.deadline);
+        let mut context = step_context(context, context.deadline);
         let found = self.read_queue(&context, &shared, |store, state| {
-            let released = id.and_then(|id| id.last_change(store, &principal));
+            let earlier_release = id.and_then(|id| id.last_change(store, &principal));
             let key = state.queue.entry(token).map(|entry| entry.key.clone());
-            Ok((key, released.map(|applied| applied.revision)))
+            Ok((key, earlier_release.map(|write| write.revision)))
         });
-        let key = match found.await?.value {
-            (Some(key), _) => key,
-            (None, Some(revision)) => return Ok(LockRelease { revision, is_repeated: true }),
-            (None, None) => return Err(LockError::NotHeld { token }),
+        let (key, released_at) = found.await?.value;
+        let Some(key) = key else {
+            let revision = released_at.ok_or(LockError::NotHeld { token })?;
+            return Ok(LockRelease { revision, is_repeated: true });
         };
         context.origin = id.map_or(Origin::Unnumbered, |id| id.origin(0));
         let deleted =
@@ -128,10 +137,10 @@ impl Service {
         deleted.outcome.succeeded.then_some(release).ok_or(LockError::NotHeld { token })
     }
 
-    /// As [`Service::txn`], if `guard` holds its lock when the transaction is applied.
+    /// Runs `txn` only if `guard` holds its lock at the moment when the transaction is applied.
     ///
     /// # Errors
-    /// As [`Service::txn`]; [`LockError::NotHeld`] if it does not.
+    /// As [`Service::txn`]; [`LockError::NotHeld`] if the guard does not hold the lock.
     pub async fn guarded_txn(
         &self,
         context: &RequestContext,
@@ -139,15 +148,19 @@ impl Service {
         guard: &LockGuard,
         txn: Txn,
     ) -> Result<TxnResult, LockError> {
-        let (shared, token) = (self.queue(&guard.name)?, guard.token);
+        let shared = self.queue(&guard.name)?;
+        let token = guard.token;
         let not_held = LockError::NotHeld { token };
-        // A token that holds does so while its key exists, which the transaction compares. One that
-        // is gone may have held at an earlier attempt, whose outcome the store then repeats.
-        let may_repeat = context.origin != Origin::Unnumbered;
-        let reading = step(context, context.deadline);
+        let may_be_retry = context.origin != Origin::Unnumbered;
+        // This read rules out a token that still waits. A token that holds keeps holding while its
+        // key exists, and the transaction checks that when it is applied.
+        let reading = step_context(context, context.deadline);
         let may_hold = self.read_queue(&reading, &shared, |store, state| {
-            let is_gone = token <= store.revision() && state.queue.entry(token).is_none();
-            Ok(state.queue.holds(token) || is_gone && may_repeat && !state.queue.is_plain(token))
+            let queue = &state.queue;
+            let is_gone =
+                token <= store.revision() && queue.entry(token).is_none() && !queue.is_plain(token);
+            // A token that is gone may have held at the first try, whose outcome the store replays.
+            Ok(queue.holds(token) || (is_gone && may_be_retry))
         });
         if !may_hold.await?.value || token == 0 {
             return Err(not_held);
@@ -161,37 +174,42 @@ impl Service {
                 ) if fits_alone => LockError::GuardExceeds(refusal),
                 other => other.into(),
             })?;
+        // The wrapper has an outcome only if the guard held: that of the caller's transaction.
         match result.outcome.operations.pop() {
             Some(OperationOutcome::Txn(outcome)) => Ok(TxnResult { outcome, ..result }),
             _ => Err(not_held),
         }
     }
 
-    /// The deadline for one operation of a call after it has waited.
+    /// The deadline for a single read or write that a lock call starts now. The caller's own
+    /// deadline is of no use for that, because it includes the time in the queue.
     fn step_deadline(&self) -> Instant {
         Instant::now() + STEP_TIMEOUT_MIN + self.consensus().commit_time()
     }
 
-    /// As [`step`], after a wait. It is urgent: a call that was admitted is not refused at its turn by
-    /// a rate or a queue.
+    /// The context for the next read or write of a lock call that has already been admitted. It has
+    /// a fresh deadline, and is urgent, so that no rate limit rejects the call when its turn has
+    /// come.
     fn next_step(&self, context: &RequestContext) -> RequestContext {
-        RequestContext { priority: Priority::Urgent, ..step(context, self.step_deadline()) }
+        RequestContext { priority: Priority::Urgent, ..step_context(context, self.step_deadline()) }
     }
 
-    /// For how long a wait goes on after its renewals began to fail, or its site became the standby.
-    /// As without a leader, this is time for the caller to find a node that works when it retries. It
-    /// has to outlast an election, which takes about as long as three commits.
+    /// How long a call keeps waiting after its lease renewals began to fail, or its site became the
+    /// standby. The delay lets the cluster recover, so that the caller's retry finds a working
+    /// node. It has to outlast an election, which takes about as long as three commits.
     fn wait_grace(&self) -> Duration {
         WAIT_GRACE_MIN.max(WAIT_GRACE_MIN / 3 + 3 * self.consensus().commit_time())
     }
 
+    /// Validates `name`, and returns the queue that all calls for that lock at this node share.
     fn queue(&self, name: &LockName) -> Result<Arc<SharedQueue>, ServiceError> {
         check_range(&name.range(), &self.settings())?;
         self.0.locks.get(name)
     }
 
-    /// Runs `read` on a queue that has every acknowledged write. At two sites, the result is
-    /// returned only when a failover would keep the releases that it shows.
+    /// Brings the `shared` queue up to date in a linearizable read, and runs `read` on it and the
+    /// store. With a standby site, it returns only once a failover would keep the releases that the
+    /// read has seen.
     async fn read_queue<T>(
         &self,
         context: &RequestContext,
@@ -199,7 +217,9 @@ impl Service {
         read: impl FnOnce(&Store, &mut QueueState) -> Result<T, LockError>,
     ) -> Result<ReadResult<T>, LockError> {
         let operation = ("lock", Access::Read(&shared.range));
-        let read = |store: &Store| Ok(shared.update(store).and_then(|mut it| read(store, &mut it)));
+        // The pipeline knows only its own errors, so a `LockError` travels inside the value.
+        let read =
+            |store: &Store| Ok(shared.update(store).and_then(|mut state| read(store, &mut state)));
         let ReadResult { value, revision, freshness } =
             self.0.pipeline.read_store(context, operation, Consistency::Linearizable, read).await?;
         if matches!(value, Err(LockError::Blocked { .. })) {
@@ -208,9 +228,10 @@ impl Service {
         Ok(ReadResult { value: value?, revision, freshness })
     }
 
-    /// Waits for `signal`, or `until` then. Fails if this node would not learn of a change, or could
-    /// not act on it.
-    async fn wait_in(
+    /// Waits until `signal` fires or the time `until` has come. Fails if waiting at this node has
+    /// become pointless: it has lost its leader, is shutting down, or its site has become the
+    /// standby.
+    async fn wait_for_signal(
         &self,
         context: &RequestContext,
         shared: &Arc<SharedQueue>,
@@ -224,11 +245,11 @@ impl Service {
                 None => pending().await,
             }
         };
-        // Takes note of a leader that has just returned.
+        // Refreshes the state of the contact, in case the leader has just returned.
         self.0.contact.now();
-        let has_ended = |it| matches!(it, LeaderContact::Lost | LeaderContact::Stopping);
+        let has_ended = |contact| matches!(contact, LeaderContact::Lost | LeaderContact::Stopping);
         let mut site = self.consensus().site_changes();
-        let handed_over = async {
+        let became_standby = async {
             drop(site.wait_for(|site| site.role == SiteRole::Standby).await);
             sleep(self.wait_grace()).await;
         };
@@ -240,11 +261,11 @@ impl Service {
                 LeaderContact::Stopping => RequestRejection::ShuttingDown.into(),
                 _ => RequestRejection::NoLeader.into(),
             }),
-            () = handed_over => Err(RequestRejection::SITE_CLOSED.into()),
+            () = became_standby => Err(RequestRejection::SITE_CLOSED.into()),
         }
     }
 
-    /// Deletes `key` if it has this `attribute`.
+    /// Deletes `key` in a transaction, if its create or modification revision equals `attribute`.
     async fn delete_if(
         &self,
         context: &RequestContext,
@@ -258,8 +279,17 @@ impl Service {
     }
 }
 
-/// The signal for what `wait` asks for; `None` if that is so already.
-fn awaited(
+/// The result of one read of a lock's state.
+enum Reading {
+    Done(StoredState),
+    /// The reader has to wait for this signal, and then read again.
+    WaitsFor(Signal),
+}
+
+/// The signal that a reader has to wait for until its `token` holds the lock, or else until the
+/// queue in `range` changes after the revision `after`. `None` if there is nothing left to wait
+/// for. Fails if the token can never hold.
+fn signal_to_await(
     store: &Store,
     state: &mut QueueState,
     range: &KeyRange,
@@ -270,12 +300,40 @@ fn awaited(
         state.queue.check_waiter(token, limit)?;
         return Ok(Some(state.turn_of(token)));
     }
-    let is_unchanged = || changes_after(store, range, after).is_some_and(|it| it.is_empty());
+    let is_unchanged =
+        || changes_after(store, range, after).is_some_and(|changes| changes.is_empty());
     Ok((after != 0 && is_unchanged()).then(|| state.next_change()))
 }
 
-/// The locks in `range`, whether there may be more, and the store's revision at the start. Those of
-/// the names `blocked` are among them if they still are.
+/// The names of the first locks in a range, at one revision of the store.
+struct LockNames {
+    names: BTreeSet<Bytes>,
+    has_more: bool,
+    revision: u64,
+}
+
+impl LockNames {
+    /// Finds up to `limit` locks in `range` by their keys, and looks at no more than [`KEYS_MAX`]
+    /// keys.
+    fn find(store: &Store, range: &KeyRange, limit: usize) -> Self {
+        let mut names = BTreeSet::new();
+        for (key, keys_seen) in store.lock_keys(range).zip(0..) {
+            let (name, _limit) = lock_key::parse(key);
+            let is_new = range.contains(name) && !names.contains(name);
+            if keys_seen == KEYS_MAX || (is_new && names.len() == limit) {
+                return Self { names, has_more: true, revision: store.revision() };
+            }
+            if is_new {
+                names.insert(Bytes::copy_from_slice(name));
+            }
+        }
+        Self { names, has_more: false, revision: store.revision() }
+    }
+}
+
+/// Reads the states of up to `limit` locks in `range`. Returns them with a flag that is true if
+/// there may be more, and the store's revision at the start. `blocked` names locks that may have no
+/// key with a lease, and would otherwise not be found.
 async fn list(
     consensus: &Consensus,
     range: &KeyRange,
@@ -283,26 +341,17 @@ async fn list(
     limit: usize,
     deadline: Instant,
 ) -> Result<((Vec<LockState>, bool), u64), ServiceError> {
-    let (mut names, mut has_more, revision) = consensus.read(|store| {
-        let (mut names, mut keys) = (BTreeSet::new(), store.lock_keys(range).zip(0..));
-        let has_more = keys.any(|(key, count)| {
-            let (name, _limit) = lock_key::parse(key);
-            let is_new = range.contains(name) && !names.contains(name);
-            let is_full = count == KEYS_MAX || is_new && names.len() == limit;
-            if is_new && !is_full {
-                names.insert(Bytes::copy_from_slice(name));
-            }
-            is_full
-        });
-        (names, has_more, store.revision())
-    });
+    let LockNames { mut names, mut has_more, revision } =
+        consensus.read(|store| LockNames::find(store, range, limit));
     let room = limit.saturating_sub(names.len());
     names.extend(blocked.into_iter().filter(|name| range.contains(name)).take(room));
-    let (mut locks, mut bytes) = (Vec::new(), 0);
+    let mut locks = Vec::new();
+    let mut bytes = 0;
     for name in names {
         tokio::task::yield_now().await;
-        let read =
-            |store: &Store| Queue::load(store, name.into()).map(|it| StoredState::of(store, &it));
+        let read = |store: &Store| {
+            Queue::load(store, name.into()).map(|queue| StoredState::of(store, &queue))
+        };
         let Ok(found) = consensus.read(read) else {
             has_more = true;
             continue;
@@ -313,19 +362,21 @@ async fn list(
             break;
         }
         if !found.holders.is_empty() || found.state.waiting > 0 || found.state.plain_key.is_some() {
-            locks.push(found.complete(deadline).await?);
+            locks.push(found.load_values(deadline).await?);
         }
     }
     Ok(((locks, has_more), revision))
 }
 
-/// A [`LockState`] whose holders may have cold values.
+/// A [`LockState`] as read under the store's lock. The values of its holders may still be on disk.
 struct StoredState {
     state: LockState,
     holders: Vec<StoredPair>,
 }
 
 impl StoredState {
+    /// Describes `queue`, and reads its holders' keys from `store` without loading values from
+    /// disk.
     fn of(store: &Store, queue: &Queue) -> Self {
         let read = |key: &Bytes| store.stored_page(&RangeQuery::new(KeyRange::key(key.clone())));
         let holders = queue.holders().filter_map(|holder| read(&holder.key).ok()?.pairs.pop());
@@ -340,12 +391,16 @@ impl StoredState {
         Self { state, holders: holders.collect() }
     }
 
-    /// The error for a caller that does not get the lock in this state.
-    async fn refusal(self, deadline: Instant) -> LockError {
-        self.complete(deadline).await.map_or_else(Into::into, |it| LockError::Held(Box::new(it)))
+    /// The error that tells a caller who holds the lock in its stead.
+    async fn into_held_error(self, deadline: Instant) -> LockError {
+        match self.load_values(deadline).await {
+            Ok(state) => LockError::Held(Box::new(state)),
+            Err(error) => error.into(),
+        }
     }
 
-    async fn complete(self, deadline: Instant) -> Result<LockState, ServiceError> {
+    /// Loads the holders' values that are on disk. Fails if they are too large for a response.
+    async fn load_values(self, deadline: Instant) -> Result<LockState, ServiceError> {
         if pairs_bytes(&self.holders) > HOLDERS_BYTES_MAX {
             return Err(ServiceError::ResponseTooLarge { limit: HOLDERS_BYTES_MAX });
         }
@@ -353,12 +408,13 @@ impl StoredState {
     }
 }
 
-/// The context for one of the several operations of a call. No stale read decides about a lock,
-/// and an idempotency key can name only one write.
-fn step(context: &RequestContext, deadline: Instant) -> RequestContext {
+/// The context for one of the several reads and writes that make up a lock call. It drops the
+/// caller's idempotency key, which can name only one write, and never allows a stale read.
+fn step_context(context: &RequestContext, deadline: Instant) -> RequestContext {
     RequestContext { deadline, origin: Origin::Unnumbered, stale_if_error: None, ..context.clone() }
 }
 
+/// The comparison that the keys in `range` have exactly this `operand`.
 const fn equals(range: KeyRange, operand: Operand) -> Compare {
     Compare { range, relation: Relation::Equal, operand }
 }

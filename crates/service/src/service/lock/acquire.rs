@@ -1,12 +1,12 @@
 //! Acquiring a lock: get a lease, join the queue, wait for the turn, and clean up without a grant.
 //!
-//! What becomes of the place of a call that fails, or whose caller goes, depends on who can find it:
+//! When a call fails or its caller disconnects, the fate of its key depends on who can find it:
 //!
-//! | the call has | the place |
+//! | the call has | its key in the queue |
 //! |---|---|
-//! | an idempotency key, or a lease of the caller | stays for a repetition, until the lease ends |
+//! | an idempotency key, or a lease of the caller | stays for a retry, until the lease ends |
 //! | neither | ends, with its lease |
-//! | a lease of the caller, and etcd's way to wait | is deleted, as in etcd |
+//! | a lease of the caller, and no time limit (etcd's semantics) | is deleted, as in etcd |
 //!
 //! The store joins once for each [`Attempt`], and repeats that outcome. So a retry learns the token
 //! of its attempt, and continues it only if that token is still in the queue.
@@ -20,9 +20,9 @@ use tokio::sync::oneshot;
 use super::{
     StoredState,
     attempt::Attempt,
-    new_lease::{NewLease, has_ended},
+    new_lease::{NewLease, is_lease_gone},
     place::{Place, after_joining},
-    step,
+    step_context,
 };
 use crate::{
     context::RequestContext,
@@ -31,16 +31,16 @@ use crate::{
     service::Service,
 };
 
-/// For how long the place of an abandoned call is tried to be given up, and the pause between two
-/// attempts. After that it ends with its lease.
+/// How long the node tries to delete the key of an abandoned call, and the pause between two tries.
+/// After that the key ends with its lease.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 const LEAVE_PAUSE: Duration = Duration::from_millis(500);
 
-/// How much longer than a write usually takes an error waits for the end of the caller's lease. A
-/// node that stops waits for responses, and for nothing that follows them.
+/// How long an error response waits for the revocation of the lease, beyond the usual time of a
+/// write. A node that shuts down waits for responses, but not for the clean-up after them.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How often a call finds that other copies of its request have begun a newer attempt.
+/// How often a call tries again after other copies of its request have begun a newer attempt.
 const NEWER_ATTEMPTS_MAX: u32 = 5;
 
 /// One call for a lock, and what it has got so far.
@@ -48,14 +48,15 @@ struct Acquisition {
     service: Service,
     context: RequestContext,
     request: LockRequest,
-    /// The end of the wait.
+    /// When the call stops waiting; `None` if it waits for ever, as in etcd.
     until: Option<Instant>,
     new_lease: Option<NewLease>,
     place: Option<Place>,
 }
 
 impl Service {
-    /// Waits for a lock, and leaves its queue after [`LockRequest::wait`].
+    /// Acquires a lock: joins its queue, and waits for the caller's turn. If that has not come
+    /// after [`LockRequest::wait`], the caller leaves the queue.
     ///
     /// # Errors
     /// As [`Service::put`]; [`LockError::LeaseEnded`] and [`LockError::Lost`] as soon as the
@@ -69,13 +70,14 @@ impl Service {
     ) -> Result<LockGrant, LockError> {
         let context = match request.wait {
             Some(_wait) => context.clone(),
-            // The deadline is that of the whole wait.
-            None => step(context, self.step_deadline()),
+            // The caller's deadline covers the whole wait, so it is too late for a single step.
+            None => step_context(context, self.step_deadline()),
         };
-        let (service, until) = (self.clone(), request.wait.map(|wait| Instant::now() + wait));
+        let service = self.clone();
+        let until = request.wait.map(|wait| Instant::now() + wait);
         let call = Acquisition { service, context, request, until, new_lease: None, place: None };
         let (respond, response) = oneshot::channel();
-        // A task, so that a write is awaited and undone although the caller has gone.
+        // The task outlives a caller that disconnects, so it can finish a write and undo it.
         #[expect(clippy::disallowed_methods, reason = "a task for one request")]
         mainstay_world::spawn(call.run(respond));
         let ended = ServiceError::OutcomeUnknown { why: "the task of the call has ended" };
@@ -84,18 +86,21 @@ impl Service {
 }
 
 impl Acquisition {
+    /// Joins the queue, waits for the lock, and sends the result to `respond`. Unless the caller
+    /// has received the lock, it then cleans up what the call has left in the queue.
     async fn run(mut self, mut respond: oneshot::Sender<Result<LockGrant, LockError>>) {
         let began = Instant::now();
+        // `None` if the caller has disconnected.
         let result = match self.join().await {
             Ok(()) => tokio::select! {
                 biased;
                 () = respond.closed() => None,
-                result = self.wait() => Some(result),
+                result = self.wait_or_leave() => Some(result),
             },
             Err(error) => Some(Err(error)),
         };
         let result = match result {
-            Some(Err(error)) if self.has_unknown_lease() => Some(Err(self.end_with(error).await)),
+            Some(Err(error)) if self.has_unknown_lease() => Some(Err(self.abandon(error).await)),
             other => other,
         };
         self.service.0.lock_waits.record(result.as_ref(), began.elapsed());
@@ -106,10 +111,12 @@ impl Acquisition {
         }
     }
 
-    /// Gets the lease and the place.
+    /// Gets a lease and joins the queue. A retry continues the request's current [`Attempt`]. If
+    /// that attempt turns out to be over, the call moves on to a newer one, and fails if there is
+    /// none.
     async fn join(&mut self) -> Result<(), LockError> {
         let mut attempt = Attempt::current(&self.service, &self.context, &self.request);
-        // A retry cannot be refused without a write, because it may have a place already.
+        // A retryable request is never rejected early, because it may be in the queue already.
         if self.until.is_some() && attempt.is_none() {
             self.check_queue().await?;
         }
@@ -121,21 +128,25 @@ impl Acquisition {
             // The attempt is over, and this node may not have applied the write that ended it yet.
             self.service.catch_up(&self.service.next_step(&self.context)).await?;
             let newest = Attempt::current(&self.service, &self.context, &self.request);
-            if std::mem::replace(&mut attempt, newest) == newest {
+            if newest == attempt {
                 return Err(LockError::AcquisitionEnded);
             }
+            attempt = newest;
         }
         Err(LockError::Superseded)
     }
 
+    /// Grants a lease if the caller has none, and writes the caller's key. With an `attempt`, both
+    /// writes are idempotent, so a retry finds the lease and the key of the earlier call. If these
+    /// no longer exist, the result is [`LockError::AcquisitionEnded`].
     async fn join_as(&mut self, mut attempt: Option<Attempt>) -> Result<(), LockError> {
         let Self { service, context, request, .. } = self;
         let lease = match request.lease {
             LockLease::Given(id) => id,
             LockLease::New { ttl_ms } => {
-                let mut granting = step(context, context.deadline);
+                let mut granting = step_context(context, context.deadline);
                 if let Some(attempt) = attempt {
-                    granting.origin = attempt.of_lease(&context.origin);
+                    granting.origin = attempt.lease_origin(&context.origin);
                 }
                 self.new_lease.insert(NewLease::grant(service, &granting, ttl_ms).await?).id
             }
@@ -143,7 +154,7 @@ impl Acquisition {
         planted!(service.buggify(), JoinIgnoresIdempotencyKey, attempt = None);
         let is_lease_repeated = self.new_lease.as_ref().is_some_and(NewLease::is_repeated);
         let place = match Place::join(service, context, request, lease, attempt).await {
-            Err(LockError::Service(error)) if is_lease_repeated && has_ended(&error) => {
+            Err(LockError::Service(error)) if is_lease_repeated && is_lease_gone(&error) => {
                 return Err(LockError::AcquisitionEnded);
             }
             joined => self.place.insert(joined?),
@@ -151,7 +162,7 @@ impl Acquisition {
         if !place.grant.is_repeated {
             return Ok(());
         }
-        // The client may have sent another value in between, and now wants this one again.
+        // The store only replayed the earlier outcome, and the value may have changed since.
         let rewritten = place.rewrite(&service.next_step(context), request.value.clone()).await;
         rewritten.map_err(|error| match after_joining(error) {
             LockError::Lost { .. } | LockError::LeaseEnded { .. } => LockError::AcquisitionEnded,
@@ -159,61 +170,72 @@ impl Acquisition {
         })
     }
 
-    /// Refuses without a write a call that would not get the lock.
+    /// Rejects a call that cannot get the lock, before it writes anything: its lease has ended, the
+    /// queue is blocked or has another limit, or the lock is taken and the call does not wait.
     async fn check_queue(&self) -> Result<(), LockError> {
         let LockRequest { name, limit, lease, wait, .. } = &self.request;
-        let (context, shared) =
-            (step(&self.context, self.context.deadline), self.service.queue(name)?);
-        let may_wait = *wait > Some(Duration::ZERO) && !context.dry_run;
-        let refusal = self.service.read_queue(&context, &shared, |store, state| {
+        let context = step_context(&self.context, self.context.deadline);
+        let shared = self.service.queue(name)?;
+        let may_wait = wait.is_some_and(|wait| !wait.is_zero()) && !context.dry_run;
+        let held_by_others = self.service.read_queue(&context, &shared, |store, state| {
             let queue = &state.queue;
             if let LockLease::Given(id) = *lease {
-                store.has_lease(id).then_some(()).ok_or(LockError::LeaseEnded { id })?;
+                if !store.has_lease(id) {
+                    return Err(LockError::LeaseEnded { id });
+                }
+                // A caller that is in the queue already continues there.
                 if queue.contains(&lock_key::of(name.bytes(), *limit, id)) {
                     return Ok(None);
                 }
             }
+            // A new key would be behind all others, as if it had the highest token.
             queue.check_waiter(u64::MAX, Some(*limit))?;
             Ok((!may_wait && !queue.has_room(*limit)).then(|| StoredState::of(store, queue)))
         });
-        match refusal.await?.value {
-            Some(found) => Err(found.refusal(context.deadline).await),
+        match held_by_others.await?.value {
+            Some(state) => Err(state.into_held_error(context.deadline).await),
             None => Ok(()),
         }
     }
 
-    /// Waits for the turn. A call that is refused has left the queue.
-    async fn wait(&mut self) -> Result<LockGrant, LockError> {
-        let refusal = match self.grant().await.map_err(after_joining) {
+    /// Waits for the lock. If the time runs out or waiting is pointless, the call leaves the queue
+    /// and returns why; after a timeout, the error names the current holders.
+    async fn wait_or_leave(&mut self) -> Result<LockGrant, LockError> {
+        let rejection = match self.wait_for_grant().await.map_err(after_joining) {
             Ok(Some(grant)) => return Ok(grant),
             Ok(None) => None,
-            Err(it @ (LockError::Blocked { .. } | LockError::LimitDiffers { .. })) => Some(it),
+            Err(error @ (LockError::Blocked { .. } | LockError::LimitDiffers { .. })) => {
+                Some(error)
+            }
             Err(error) => return Err(error),
         };
         let context = self.service.next_step(&self.context);
-        if !self.leave(&context).await.map_err(after_joining)? {
+        let has_left = self.leave(&context).await.map_err(after_joining)?;
+        if !has_left {
             return Err(LockError::Superseded);
         }
-        if let Some(refusal) = refusal {
-            return Err(refusal);
+        if let Some(rejection) = rejection {
+            return Err(rejection);
         }
         let shared = self.service.queue(&self.request.name)?;
         let read = self
             .service
             .read_queue(&context, &shared, |store, state| Ok(StoredState::of(store, &state.queue)));
-        Err(read.await?.value.refusal(context.deadline).await)
+        Err(read.await?.value.into_held_error(context.deadline).await)
     }
 
-    /// The grant; `None` if the key still waits at the end.
-    async fn grant(&mut self) -> Result<Option<LockGrant>, LockError> {
-        let Self { context, until, new_lease, place: Some(place), .. } = self else {
-            return Ok(None);
-        };
+    /// Waits until the caller's key holds the lock, and meanwhile renews a lease that this node has
+    /// granted. Returns `None` if the key still waits when the time is over.
+    async fn wait_for_grant(&mut self) -> Result<Option<LockGrant>, LockError> {
+        let Self { context, until, new_lease, place, .. } = self;
+        let place = place.as_mut().expect("a call waits only after it has joined the queue");
         if context.dry_run {
             return Ok(Some(LockGrant { token: 0, ..place.grant.clone() }));
         }
-        // Only a read tells how long a lease of the caller has left, which etcd's clients do not ask.
-        if !place.was_first || new_lease.is_none() && until.is_some() {
+        // The first key in a queue holds. But only a read tells how long the caller's own lease has
+        // left, which the native API reports and etcd's does not.
+        let needs_remaining_ttl = new_lease.is_none() && until.is_some();
+        if !place.was_first || needs_remaining_ttl {
             let renewing = async {
                 let Some(lease) = new_lease else { return pending().await };
                 lease.keep_alive(context).await
@@ -228,21 +250,24 @@ impl Acquisition {
             }
         }
         if let Some(lease) = new_lease {
-            place.grant.ttl_ms = lease.hand_over(context).await?;
+            place.grant.ttl_ms = lease.prepare_for_caller(context).await?;
         }
         Ok(Some(place.grant.clone()))
     }
 
-    /// Whether the call has a lease that its caller has no way to find.
+    /// Whether this node has granted a lease that the caller could not find again, because the
+    /// request has no idempotency key or session number to retry with.
     fn has_unknown_lease(&self) -> bool {
         self.new_lease.is_some() && self.context.has_unrepeatable_effect()
     }
 
-    /// Takes the caller out of the queue; returns false if another call has its place.
+    /// Takes the caller out of the queue: revokes a lease that only this call knows, and otherwise
+    /// deletes just the key. Returns false if another copy of the request has taken the key over.
     async fn leave(&mut self, context: &RequestContext) -> Result<bool, ServiceError> {
         if let Some(lease) = self.new_lease.as_ref().filter(|_lease| self.has_unknown_lease()) {
             lease.revoke(context).await?;
-            (self.new_lease, self.place) = (None, None);
+            self.new_lease = None;
+            self.place = None;
         }
         match &mut self.place {
             Some(place) => place.leave(context).await,
@@ -250,8 +275,10 @@ impl Acquisition {
         }
     }
 
-    /// Tries once to end the unknown lease of a call that has failed, and says so in its error.
-    async fn end_with(&mut self, error: LockError) -> LockError {
+    /// Gives up a failed call whose lease only this call knows, and tries once to revoke that
+    /// lease. Returns the error for the caller. An error that would advise a retry to find the key
+    /// becomes [`LockError::Abandoned`], since no retry can find it.
+    async fn abandon(&mut self, error: LockError) -> LockError {
         let deadline = Instant::now() + self.service.consensus().commit_time() + REVOKE_TIMEOUT;
         let context = RequestContext { deadline, ..self.service.next_step(&self.context) };
         let has_left = self.leave(&context).await.is_ok();
@@ -264,13 +291,17 @@ impl Acquisition {
         }
     }
 
-    /// Ends a place that no repetition is to find, also through an outage: it would block the lock.
+    /// Removes the key of a call that ended without the lock, unless a retry could still use it.
+    /// The key would block the lock, so this keeps trying through an outage, until
+    /// [`LEAVE_TIMEOUT`] or until the failure is permanent.
     async fn clean_up(&mut self) {
-        if !self.has_unknown_lease() && self.until.is_some() {
+        let has_etcd_semantics = self.until.is_none();
+        if !self.has_unknown_lease() && !has_etcd_semantics {
             return;
         }
         let until = Instant::now() + LEAVE_TIMEOUT;
         while let Err(error) = self.leave(&self.service.next_step(&self.context)).await {
+            // A node that is cut off cannot check permissions, but that may pass.
             let is_cut_off = error == Denied::CutOff.into();
             let is_denied = matches!(error, ServiceError::Denied(_)) && !is_cut_off;
             let is_standby = self.service.consensus().site().role == SiteRole::Standby;

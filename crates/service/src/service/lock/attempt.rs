@@ -10,16 +10,19 @@ use mainstay_kv::Origin;
 
 use crate::{context::RequestContext, lock::LockRequest, request_id::RequestId, service::Service};
 
-/// The idempotency keys for the writes of one attempt.
+/// One attempt of a retryable request for a lock. It derives the idempotency keys ([`Origin`]s) of
+/// the attempt's writes, so that all copies of the request share those writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Attempt {
     request: RequestId,
-    /// The sequence of the write by which the attempt before it left the queue; 0 for the first.
+    /// The store's sequence at which the previous attempt left the queue; 0 for the first attempt.
     number: u64,
 }
 
 impl Attempt {
-    /// The newest attempt that this node knows of; `None` if a retry cannot be recognised.
+    /// The request's newest attempt according to this node's store: the one that began when the
+    /// request last left the queue. `None` if the request has neither an idempotency key nor a
+    /// session number, so that its retries cannot be recognised.
     pub(super) fn current(
         service: &Service,
         context: &RequestContext,
@@ -28,28 +31,31 @@ impl Attempt {
         let request = context.request_id(&("acquire", name, limit, lease))?;
         let principal = service.principal(context);
         let number = service.consensus().read(|store| {
-            let left = request.part(&"leave").last_change(store, &principal);
-            left.map_or(0, |applied| applied.sequence)
+            let last_leave = request.part(&"leave").last_change(store, &principal);
+            last_leave.map_or(0, |write| write.sequence)
         });
         Some(Self { request, number })
     }
 
-    /// For the grant of a new lease. The first attempt uses the `client`'s own key, as all releases
-    /// do, so that a retry finds its lease on a node of any version.
-    pub(super) fn of_lease(&self, client: &Origin) -> Origin {
+    /// The idempotency key for the write that grants this attempt's lease. The first attempt uses
+    /// the key that the `client` sent, as all releases do, so that a retry finds its lease on a
+    /// node of any version.
+    pub(super) fn lease_origin(&self, client: &Origin) -> Origin {
         match self.number {
             0 => client.clone(),
             number => self.request.part(&"lease").origin(number),
         }
     }
 
-    /// For joining the queue. A request with another value is no retry: it replaces the value.
-    pub(super) fn of_join(&self, key: &[u8], value: Option<&[u8]>) -> Origin {
+    /// The idempotency key for the write that puts `key` into the queue. It depends on `value`,
+    /// because a request with another value is not a retry: it replaces the value.
+    pub(super) fn join_origin(&self, key: &[u8], value: Option<&[u8]>) -> Origin {
         self.request.part(&("join", key, value)).origin(self.number)
     }
 
-    /// For leaving the queue, by the call that last wrote the key at the revision `written`.
-    pub(super) fn of_leave(&self, written: u64) -> Origin {
+    /// The idempotency key for the write that leaves the queue. `written` is the revision at which
+    /// the leaving call last wrote its key.
+    pub(super) fn leave_origin(&self, written: u64) -> Origin {
         self.request.part(&"leave").origin(written)
     }
 }

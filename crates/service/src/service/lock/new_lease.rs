@@ -1,8 +1,8 @@
 //! The lease that a node grants for a caller, and renews until the caller learns of it.
 //!
-//! Without an idempotency key, nobody but the call knows this lease. If its node dies or its site
-//! closes, nobody can revoke it either. So it gets a short time to live, and the one that was asked
-//! for only with the lock.
+//! Without an idempotency key, only the running call knows this lease. If its node dies or its site
+//! closes, nobody can revoke the lease, and its key blocks the lock. So it starts with a short time
+//! to live, and gets the requested one only together with the lock.
 
 use std::time::Duration;
 
@@ -23,17 +23,22 @@ const FRESH_MAX: Duration = Duration::from_millis(100);
 /// The pause after a renewal that has failed.
 const FAILURE_PAUSE: Duration = Duration::from_millis(250);
 
+/// A lease that this node has granted on behalf of a caller that waits for a lock.
 pub(super) struct NewLease {
     service: Service,
     pub(super) id: u64,
     ttl_ms: u64,
-    /// The time to live that it gets with the lock, if that is another one.
+    /// The requested time to live, if the lease has started with a shorter one.
     extended_ttl_ms: Option<u64>,
-    /// A moment before its last renewal; `None` if an earlier call has granted it.
+    /// When the last successful renewal began; `None` if an earlier copy of the request granted the
+    /// lease, so that its remaining time is unknown.
     renewed_at: Option<Instant>,
 }
 
 impl NewLease {
+    /// Grants a lease for a caller that wants a time to live of `wanted_ms`. If the caller could
+    /// not find the lease again after a failure, it starts with a short time to live, so that it
+    /// does not block the lock for long; [`Self::prepare_for_caller`] extends it.
     pub(super) async fn grant(
         service: &Service,
         context: &RequestContext,
@@ -58,21 +63,23 @@ impl NewLease {
         })
     }
 
-    /// Whether an earlier call has granted it, and this one has not renewed it yet.
+    /// Whether an earlier copy of the request granted the lease, and this call has not renewed it
+    /// yet.
     pub(super) const fn is_repeated(&self) -> bool {
         self.renewed_at.is_none()
     }
 
-    /// Renews the lease for as long as that works; returns why it does not.
+    /// Renews the lease periodically. Returns only with an error: the lease has ended, or one
+    /// renewal has kept failing for the grace period.
     pub(super) async fn keep_alive(&mut self, context: &RequestContext) -> ServiceError {
         let interval = Duration::from_millis(self.ttl_ms.div_ceil(RENEWALS_PER_TTL));
         loop {
-            if let Some(at) = self.renewed_at {
-                sleep_until(at + interval).await;
+            if let Some(renewed_at) = self.renewed_at {
+                sleep_until(renewed_at + interval).await;
             }
             let began = Instant::now();
             while let Err(error) = self.renew(context).await {
-                if has_ended(&error) || began.elapsed() >= self.service.wait_grace() {
+                if is_lease_gone(&error) || began.elapsed() >= self.service.wait_grace() {
                     return error;
                 }
                 sleep(FAILURE_PAUSE).await;
@@ -80,32 +87,32 @@ impl NewLease {
         }
     }
 
-    /// Gives the lease the whole time to live that was asked for, and returns that.
-    pub(super) async fn hand_over(
+    /// Extends or renews the lease just before the caller gets the lock, so that the caller has the
+    /// whole time to live that it asked for. Returns that time in milliseconds.
+    pub(super) async fn prepare_for_caller(
         &mut self,
         context: &RequestContext,
     ) -> Result<u64, ServiceError> {
         if let Some(ttl_ms) = self.extended_ttl_ms {
-            return Ok(self
-                .service
-                .lease_extend(&self.service.next_step(context), self.id, ttl_ms)
-                .await?
-                .outcome);
+            let context = self.service.next_step(context);
+            return Ok(self.service.lease_extend(&context, self.id, ttl_ms).await?.outcome);
         }
-        if self.renewed_at.is_none_or(|at| at.elapsed() > FRESH_MAX) {
+        if self.renewed_at.is_none_or(|renewed_at| renewed_at.elapsed() > FRESH_MAX) {
             self.renew(context).await?;
         }
         Ok(self.ttl_ms)
     }
 
-    /// Ends the lease, and with it the caller's place.
+    /// Revokes the lease, which deletes the caller's key. A lease that has already ended is no
+    /// error.
     pub(super) async fn revoke(&self, context: &RequestContext) -> Result<(), ServiceError> {
         match self.service.lease_revoke(context, self.id).await {
-            Err(error) if !has_ended(&error) => Err(error),
+            Err(error) if !is_lease_gone(&error) => Err(error),
             _ => Ok(()),
         }
     }
 
+    /// Renews the lease once, and notes when.
     async fn renew(&mut self, context: &RequestContext) -> Result<(), ServiceError> {
         let began = Instant::now();
         self.service.lease_keep_alive(self.service.next_step(context), self.id).await?;
@@ -115,7 +122,7 @@ impl NewLease {
 }
 
 /// Whether the error says that the lease is gone.
-pub(super) const fn has_ended(error: &ServiceError) -> bool {
+pub(super) const fn is_lease_gone(error: &ServiceError) -> bool {
     matches!(
         error,
         ServiceError::Refused(Refusal::LeaseNotFound { .. })

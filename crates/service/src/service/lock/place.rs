@@ -1,10 +1,11 @@
 //! The key of a caller in the queue of a lock: joining, waiting for its turn, and leaving.
 //!
-//! Several calls with one lease are one acquisition, and may run at several nodes, one of which may
-//! wake up late. Two rules keep such a call from freeing a lock that another has granted:
+//! Several calls with the same lease are one acquisition, and share one key. They may run at
+//! several nodes, and one of them may wake up late. Two rules keep such a call from freeing a lock
+//! that another call has granted:
 //!
-//! - A call grants, or deletes the key, only if it was the last to write the key. A repetition
-//!   therefore writes it again.
+//! - A call grants the lock, or deletes the key, only if it was the last to write the key. A retry
+//!   therefore writes the key again.
 //! - A call deletes the key only if it has created it, or has seen it wait after its own write.
 
 use std::sync::Arc;
@@ -15,19 +16,20 @@ use mainstay_kv::{
 };
 use mainstay_world::{Instant, planted};
 
-use super::{attempt::Attempt, equals, step};
+use super::{attempt::Attempt, equals, step_context};
 use crate::{
     context::RequestContext,
     error::ServiceError,
     lock::{
         LockError, LockGrant, LockRequest,
+        queue::Entry,
         shared::{SharedQueue, Signal},
     },
     response::Consistency,
     service::Service,
 };
 
-/// The place of one call in a queue.
+/// One call's key in the queue of a lock.
 pub(super) struct Place {
     service: Service,
     shared: Arc<SharedQueue>,
@@ -37,22 +39,26 @@ pub(super) struct Place {
     pub(super) was_first: bool,
     /// The revision of the call's last write of the key.
     written: u64,
-    /// Whether no other call can have granted the lock before that write.
+    /// Whether the call may delete the key: no other call can have granted the lock before that
+    /// write.
     may_leave: bool,
     /// The caller's limit, while that of the holders is still to be compared with it.
     unchecked_limit: Option<u32>,
     attempt: Option<Attempt>,
 }
 
-/// What a call finds of its key.
+/// Whether a call's key holds the lock.
 enum Turn {
-    /// It holds, and was last written at this revision.
-    Holds(u64),
+    Holds {
+        mod_revision: u64,
+    },
+    /// The signal fires when the key holds or is gone.
     Waits(Signal),
 }
 
 impl Place {
-    /// Writes the caller's key: a new one at the end of the queue, or the one that it has.
+    /// Joins the lock's queue by writing the caller's key under `lease`. A new key goes to the end
+    /// of the queue. A key that exists already keeps its position and its token.
     pub(super) async fn join(
         service: &Service,
         context: &RequestContext,
@@ -60,29 +66,24 @@ impl Place {
         lease: u64,
         attempt: Option<Attempt>,
     ) -> Result<Self, LockError> {
-        let (shared, mut context) = (service.queue(name)?, step(context, context.deadline));
+        let shared = service.queue(name)?;
         let key = lock_key::of(name.bytes(), *limit, lease);
+        let mut context = step_context(context, context.deadline);
         if let Some(attempt) = attempt {
-            context.origin = attempt.of_join(&key, value.as_deref());
+            context.origin = attempt.join_origin(&key, value.as_deref());
         }
-        let own = KeyRange::key(key.clone());
-        let compares = vec![equals(shared.range.clone(), Operand::Version(0))];
-        let is_empty = Operation::Txn(Txn { compares, success: Vec::new(), failure: Vec::new() });
-        let read_own = RangeQuery { keys_only: true, ..RangeQuery::new(own.clone()) };
-        let txn = Txn {
-            compares: vec![equals(own, Operand::CreateRevision(0))],
-            success: vec![put(&key, Some(value.clone().unwrap_or_default()), lease), is_empty],
-            failure: vec![put(&key, value.clone(), lease), Operation::Range(read_own)],
-        };
+        let txn = join_txn(&shared.range, &key, value.clone(), lease);
         let mut result = service.txn(&context, Consistency::Linearizable, txn).await?;
         let revision = result.revision;
-        let (token, was_empty) = match result.outcome.operations.pop() {
-            Some(OperationOutcome::Txn(is_empty)) => (revision, is_empty.succeeded),
-            Some(OperationOutcome::Range(own)) => {
-                (own.pairs.first().map_or(0, |pair| pair.create_revision), false)
+        let last_outcome = result.outcome.operations.pop();
+        let token = match &last_outcome {
+            Some(OperationOutcome::Txn(_key_is_new)) => revision,
+            Some(OperationOutcome::Range(existing)) => {
+                existing.pairs.first().map_or(0, |pair| pair.create_revision)
             }
-            _ => (0, false),
+            _ => 0,
         };
+        let was_empty = matches!(last_outcome, Some(OperationOutcome::Txn(test)) if test.succeeded);
         let has_created = result.outcome.succeeded && !result.repeated;
         Ok(Self {
             service: service.clone(),
@@ -104,7 +105,8 @@ impl Place {
         })
     }
 
-    /// Returns whether the key holds; false if it still waits at `until`.
+    /// Waits until the key holds the lock, and returns true. Returns false if it still waits at the
+    /// time `until`.
     pub(super) async fn wait_for_turn(
         &mut self,
         context: &RequestContext,
@@ -112,52 +114,59 @@ impl Place {
     ) -> Result<bool, LockError> {
         loop {
             let context = self.service.next_step(context);
-            match self.look(&context).await? {
-                Turn::Holds(written) if written == self.written => return Ok(true),
-                Turn::Holds(_by_another_call) => {
-                    return self.rewrite(&context, None).await.map(|()| true);
+            match self.read_turn(&context).await? {
+                Turn::Holds { mod_revision } => {
+                    // Another copy of the request wrote the key last, and could still delete it.
+                    if mod_revision != self.written {
+                        self.rewrite(&context, None).await?;
+                    }
+                    return Ok(true);
                 }
-                Turn::Waits(_) if until.is_some_and(|it| it <= Instant::now()) => return Ok(false),
                 Turn::Waits(signal) => {
-                    self.service.wait_in(&context, &self.shared, signal, until).await?;
+                    if until.is_some_and(|until| until <= Instant::now()) {
+                        return Ok(false);
+                    }
+                    self.service.wait_for_signal(&context, &self.shared, signal, until).await?;
                 }
             }
         }
     }
 
-    /// Reads whether the key exists and whether it holds, in one state of the store.
-    async fn look(&mut self, context: &RequestContext) -> Result<Turn, LockError> {
-        let (LockGrant { token, lease, .. }, limit) = (self.grant.clone(), self.unchecked_limit);
+    /// Finds out with one linearizable read whether the key holds the lock or waits, and updates
+    /// the grant's revision and remaining lease time. Fails if the key is gone.
+    async fn read_turn(&mut self, context: &RequestContext) -> Result<Turn, LockError> {
+        let LockGrant { token, lease, .. } = self.grant;
         let read = self.service.read_queue(context, &self.shared, |store, state| {
             let ttl_ms = store.lease_remaining_ms(lease);
-            let Some(written) = state.queue.entry(token).map(|entry| entry.mod_revision) else {
+            let Some(&Entry { mod_revision, .. }) = state.queue.entry(token) else {
                 planted!(
                     self.service.buggify(),
                     GrantWithoutKey,
-                    return Ok((Turn::Holds(self.written), ttl_ms))
+                    return Ok((Turn::Holds { mod_revision: self.written }, ttl_ms))
                 );
                 ttl_ms.ok_or(LockError::LeaseEnded { id: lease })?;
                 return Err(LockError::Lost { token });
             };
-            if limit.is_some() {
-                state.queue.check_waiter(token, limit)?;
+            if self.unchecked_limit.is_some() {
+                state.queue.check_waiter(token, self.unchecked_limit)?;
             }
-            let holds = state.queue.holds(token);
-            Ok((
-                if holds { Turn::Holds(written) } else { Turn::Waits(state.turn_of(token)) },
-                ttl_ms,
-            ))
+            if state.queue.holds(token) {
+                return Ok((Turn::Holds { mod_revision }, ttl_ms));
+            }
+            Ok((Turn::Waits(state.turn_of(token)), ttl_ms))
         });
         let read = read.await?;
         let (turn, ttl_ms) = read.value;
-        (self.grant.revision, self.grant.ttl_ms) = (read.revision, ttl_ms.unwrap_or_default());
+        self.grant.revision = read.revision;
+        self.grant.ttl_ms = ttl_ms.unwrap_or_default();
         self.unchecked_limit = None;
+        // A key that still waits has never held, so no call has granted the lock.
         self.may_leave |= matches!(turn, Turn::Waits(_));
         Ok(turn)
     }
 
-    /// Writes the key again, so that no other call deletes it any more. Without a `value`, the key
-    /// keeps the one that it has.
+    /// Writes the key again to become its last writer, so that no other copy of the request deletes
+    /// it. Without a `value`, the key keeps its current one. Fails if the key is gone.
     pub(super) async fn rewrite(
         &mut self,
         context: &RequestContext,
@@ -173,33 +182,38 @@ impl Place {
         };
         self.may_leave = false;
         let result = self.service.txn(context, Consistency::Linearizable, txn).await?;
-        (self.written, self.grant.revision) = (result.revision, result.revision);
+        self.written = result.revision;
+        self.grant.revision = result.revision;
         if result.outcome.succeeded { Ok(()) } else { Err(LockError::Lost { token }) }
     }
 
-    /// Deletes the key unless another call may grant the lock, or has; returns whether it did.
+    /// Leaves the queue by deleting the key, and returns whether it did. The key stays if another
+    /// copy of the request may have granted the lock, or has written the key since this call did.
     pub(super) async fn leave(&mut self, context: &RequestContext) -> Result<bool, ServiceError> {
+        // The read sets `may_leave` if it sees the key wait.
         if !self.may_leave
-            && let Err(LockError::Service(error)) = self.look(context).await
+            && let Err(LockError::Service(error)) = self.read_turn(context).await
         {
             return Err(error);
         }
-        let mut is_own = self.may_leave.then_some(Operand::ModRevision(self.written.cast_signed()));
+        let is_last_writer = Operand::ModRevision(self.written.cast_signed());
+        let mut condition = self.may_leave.then_some(is_last_writer);
         planted!(
             self.service.buggify(),
             LeaveWithoutOwnership,
-            is_own = Some(Operand::CreateRevision(self.grant.token.cast_signed()))
+            condition = Some(Operand::CreateRevision(self.grant.token.cast_signed()))
         );
-        let Some(is_own) = is_own else { return Ok(false) };
+        let Some(condition) = condition else { return Ok(false) };
         let origin =
-            self.attempt.map_or(Origin::Unnumbered, |attempt| attempt.of_leave(self.written));
+            self.attempt.map_or(Origin::Unnumbered, |attempt| attempt.leave_origin(self.written));
         let context = RequestContext { origin, ..context.clone() };
-        let left = self.service.delete_if(&context, self.grant.key.clone(), is_own).await?;
-        Ok(left.outcome.succeeded)
+        let deleted = self.service.delete_if(&context, self.grant.key.clone(), condition).await?;
+        Ok(deleted.outcome.succeeded)
     }
 }
 
-/// The error of a call that may have a place.
+/// Translates an error that occurred after the call joined the queue. A general failure becomes
+/// [`LockError::Interrupted`], which tells the client that its key may still be queued.
 pub(super) fn after_joining(error: impl Into<LockError>) -> LockError {
     match error.into() {
         LockError::Service(ServiceError::Refused(Refusal::LeaseNotFound { id })) => {
@@ -210,6 +224,21 @@ pub(super) fn after_joining(error: impl Into<LockError>) -> LockError {
     }
 }
 
+/// The transaction that writes a caller's `key`. If the key is new, the last outcome is that of a
+/// nested transaction, which succeeds if `queue` was empty. Otherwise it is a read of the key.
+fn join_txn(queue: &KeyRange, key: &Bytes, value: Option<Bytes>, lease: u64) -> Txn {
+    let own_key = KeyRange::key(key.clone());
+    let compares = vec![equals(queue.clone(), Operand::Version(0))];
+    let is_empty = Operation::Txn(Txn { compares, success: Vec::new(), failure: Vec::new() });
+    let read_key = RangeQuery { keys_only: true, ..RangeQuery::new(own_key.clone()) };
+    Txn {
+        compares: vec![equals(own_key, Operand::CreateRevision(0))],
+        success: vec![put(key, Some(value.clone().unwrap_or_default()), lease), is_empty],
+        failure: vec![put(key, value, lease), Operation::Range(read_key)],
+    }
+}
+
+/// The operation that writes `key` under `lease`. Without a `value`, the key keeps its current one.
 fn put(key: &Bytes, value: Option<Bytes>, lease: u64) -> Operation {
     Operation::Put(Put { key: key.clone(), value, lease: Some(lease), want_previous: false })
 }
