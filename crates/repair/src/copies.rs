@@ -28,6 +28,8 @@ pub(crate) enum CopyRefusal {
     Disk(std::io::Error),
 }
 
+/// The outline of the log in a damaged `directory`: the terms of its entries, its end, and the
+/// newest membership, as far as the intact parts of the files show them.
 pub(crate) fn damaged_outline(node_id: u64, directory: &DamagedDirectory) -> LogOutline {
     let in_snapshots = directory.snapshot_metas().iter().filter_map(|meta| members_in(meta));
     let in_log = directory.notable_entries().iter().filter_map(|stored| {
@@ -54,13 +56,13 @@ pub(crate) fn is_sole_member(node_id: u64, directory: &DamagedDirectory) -> bool
     members.is_some_and(|members| members.membership.other_addresses(node_id).next().is_none())
 }
 
-/// The members in the metadata of a snapshot.
+/// The membership in the metadata `meta` of a snapshot; `None` if that cannot be decoded.
 pub(crate) fn members_in(meta: &[u8]) -> Option<KnownMembers> {
     KnownMembers::of(&SnapshotHeader::from_bytes(meta).ok()?.members)
 }
 
-/// The outline of an open log. `phase` must be older than this call, so that the log of a leader
-/// has all that it had sent by then.
+/// The outline of an open log: the terms of its entries, and its end. Determine `phase` before this
+/// call, so that a leader's outline includes everything that it had sent while it led.
 pub(crate) fn outline(
     node_id: u64,
     storage: &Storage,
@@ -72,34 +74,36 @@ pub(crate) fn outline(
     LogOutline { node_id, term, last, is_end_known: true, terms, phase, members }
 }
 
-/// The response to [`CopyRequest::Entries`] from an open log, whose damage is reported.
+/// Reads the first of the `wanted` entries that this node's open log has, for a peer. The response
+/// is empty if it has none or cannot read them. Damage that the read meets is reported to `damage`.
 pub(crate) async fn entries(
     storage: &Storage,
     damage: &DamageReports,
     wanted: TermSpan,
 ) -> CopyResponse {
     let (terms, last) = storage.known_terms();
-    let mut spans = last.into_iter().flat_map(|last| terms.trace(last));
-    let Some(held) = spans.find(|span| span.term == wanted.term) else {
+    let own_spans = last.map(|last| terms.trace(last)).unwrap_or_default();
+    let Some(held) = own_spans.into_iter().find(|span| span.term == wanted.term) else {
         return response(Vec::new());
     };
-    let unpurged = storage.purged().map_or(0, |purged| purged.index.saturating_add(1));
-    let first = wanted.first.max(held.first).max(unpurged);
+    let first_unpurged = storage.purged().map_or(0, |purged| purged.index.saturating_add(1));
+    let first = wanted.first.max(held.first).max(first_unpurged);
     let range = first..wanted.last.min(held.last).saturating_add(1);
     let mut read = storage.try_read(range.clone(), RESPONSE_BYTES_MAX).await;
     if read.is_err() {
-        // The first frame alone may be sound.
+        // With a limit of 0 bytes only the first frame is read, which may be intact.
         read = storage.try_read(range, 0).await;
     }
     if let Err(error) = &read {
         damage.report_read(error);
     }
-    // The log may have been truncated and continued meanwhile.
+    // The log may have been truncated and continued in another term meanwhile.
     let read = read.unwrap_or_default().into_iter();
     response(read.take_while(|entry| wanted.contains(entry.position())).collect())
 }
 
-/// The first of `entries` that fit into one response.
+/// Packs the first of the consecutive `entries` into a response: as many as fit into
+/// [`RESPONSE_BYTES_MAX`], but at least one.
 pub(crate) fn response(entries: Vec<LogEntry>) -> CopyResponse {
     let first = entries.first().map_or(0, |entry| entry.index);
     let mut bytes = 0;

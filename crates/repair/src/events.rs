@@ -71,7 +71,8 @@ pub struct RepairEvent {
     pub text: String,
 }
 
-/// Logs a step of a repair, and appends it to `history`.
+/// Logs a step of a repair, and appends it to the node's local `history`. A long `text` is cut
+/// there.
 pub(crate) fn record_repair_event(history: &dyn History, step: RepairStep, text: &str) {
     let word = step.as_str();
     match step {
@@ -79,8 +80,7 @@ pub(crate) fn record_repair_event(history: &dyn History, step: RepairStep, text:
         RepairStep::Fetched | RepairStep::Repaired => info!(step = word, "repair: {text}"),
         _ => warn!(step = word, "repair: {text}"),
     }
-    let end = (0..=TEXT_BYTES_MAX.min(text.len())).rfind(|end| text.is_char_boundary(*end));
-    let text = text[..end.unwrap_or(0)].to_owned();
+    let text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
     let event = RepairEvent { wall_ms: world::wall_clock_ms(), step: word.to_owned(), text };
     if let Ok(bytes) = mainstay_codec::encode(&event) {
         history.append(KIND, Bytes::from(bytes), KEPT);
@@ -112,7 +112,8 @@ mod tests {
         record_repair_event(&history, RepairStep::Found, "a");
         record_repair_event(&history, RepairStep::GaveUp, &"€".repeat(TEXT_BYTES_MAX));
         let events = repair_events(&history, 9);
-        let found: Vec<_> = events.iter().map(|it| (it.step.as_str(), it.text.len())).collect();
+        let found: Vec<_> =
+            events.iter().map(|event| (event.step.as_str(), event.text.len())).collect();
         assert_eq!(found, [("gave_up", TEXT_BYTES_MAX - 1), ("found", 1)]);
     }
 

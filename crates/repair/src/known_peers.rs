@@ -12,14 +12,15 @@ const KIND: &str = "peers";
 /// The maximum size of the record in bytes.
 const RECORD_BYTES_MAX: usize = 64 * 1024;
 
-/// The addresses of the other members, as last recorded.
+/// The peer addresses of the other members, as last recorded in `history`; empty if there are none.
 pub(crate) fn load(history: &dyn History) -> Vec<String> {
     let newest = history.newest(KIND, 1).pop();
     let decoded = newest.map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX));
     decoded.and_then(Result::ok).unwrap_or_default()
 }
 
-/// Records the addresses whenever they change, until the node stops.
+/// Records the other members' peer addresses in `history` whenever they change, until the node
+/// stops. A membership without this node is ignored.
 pub(crate) async fn keep_current(history: Arc<dyn History>, mut peers: Peers) {
     loop {
         let membership = Arc::clone(&peers.membership.borrow_and_update());

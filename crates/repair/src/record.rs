@@ -63,7 +63,7 @@ pub(crate) enum Action {
 pub(crate) enum Pending {
     /// To catch up with the cluster.
     CatchUp,
-    /// Before that, to set the snapshot aside.
+    /// To set the snapshot aside, and then to catch up.
     SetSnapshotAside,
     /// To set all files aside, and then to rejoin.
     SetDirectoryAside(FormerMember),
@@ -71,8 +71,9 @@ pub(crate) enum Pending {
     Rejoin(FormerMember),
     /// Nothing, ever: the files have writes that the cluster has lost.
     KeepLostWrites(LostWrites),
-    /// To set log and snapshot aside, and then to catch up. A node cannot follow a second leader of
-    /// the term of its vote, so it then leaves that term.
+    /// To set log and snapshot aside, and then to catch up. `leaves_term` is true if the term of
+    /// the node's vote has had two leaders. The node cannot follow the second, so it moves to the
+    /// next term.
     SetLogAside { leaves_term: bool },
 }
 
@@ -90,7 +91,7 @@ pub(crate) struct FormerMember {
 }
 
 impl Action {
-    /// What the node does, as an infinitive.
+    /// What the node does, worded to follow "this node is going to".
     pub(crate) const fn description(self) -> &'static str {
         match self {
             Self::RewriteSnapshot => "write a new snapshot from verified memory",
@@ -105,7 +106,7 @@ impl Action {
         }
     }
 
-    /// Whether the node stops for it.
+    /// Whether the action needs a restart, which takes the node out of its cluster for a while.
     pub(crate) const fn stops_the_node(self) -> bool {
         !matches!(
             self,
@@ -114,7 +115,8 @@ impl Action {
     }
 }
 
-/// The lost writes that the node of the data directory on `disk` has reported, if any.
+/// Reads from the data directory on `disk` whether its node holds committed writes that its cluster
+/// has lost, and returns their range if so.
 ///
 /// # Errors
 /// The file `repairs` cannot be read.
@@ -134,12 +136,13 @@ impl RepairRecord {
         save_repair_record(disk, &mainstay_codec::encode(self).map_err(io::Error::other)?).await
     }
 
-    /// The lost writes that this node keeps, if it does.
+    /// The range of committed writes that this node holds and its cluster has lost, if there are
+    /// any.
     pub(crate) const fn loss(&self) -> Option<LostWrites> {
         if let Some(Pending::KeepLostWrites(lost)) = self.pending { Some(lost) } else { None }
     }
 
-    /// Adds an attempt that begins now.
+    /// Adds an attempt that begins now, and forgets the oldest ones beyond [`ATTEMPTS_MAX`].
     pub(crate) fn add(&mut self, action: Action, damage: &str) {
         let damage = damage.chars().take(DAMAGE_CHARS_MAX).collect();
         self.attempts.push(Attempt { wall_ms: world::wall_clock_ms(), action, damage });

@@ -15,7 +15,7 @@ use crate::{
     events::{RepairEvent, event_count, repair_events},
     mode::RepairMode,
     record::Pending,
-    running::RunningNode,
+    running::node::RunningNode,
     scrub_state::{ScrubOptions, ScrubPart, ScrubPass, ScrubResults, ScrubState},
     start::{StartRepair, rebuild},
     state::{RepairState, RepairStatus},
@@ -30,15 +30,16 @@ pub struct Repairs {
 }
 
 impl Repairs {
-    /// Starts the tasks, which wait until the node is in a cluster. They complete what `start` has
-    /// begun.
+    /// Starts the tasks that find and repair damage while the node runs. They wait until the node
+    /// is in a cluster, and finish a repair that `start` has begun. If that repair has given up the
+    /// data directory, another task joins the cluster again.
     pub fn start(
         start: StartRepair,
         consensus: &Consensus,
         inputs: mpsc::Receiver<RepairInput>,
         scrub_options: ScrubOptions,
     ) -> Self {
-        let StartRepair { world: World { history, snapshot_disk: disk, buggify, .. }, .. } = &start;
+        let World { history, snapshot_disk: disk, buggify, .. } = &start.world;
         let state = Arc::new(RepairState::new(Arc::clone(history), start.record.clone()));
         let (scrub, scrub_requests) = ScrubState::new();
         let repairs = Self { mode: start.options.mode, state, scrub: Arc::new(scrub) };
@@ -83,7 +84,8 @@ impl Repairs {
         self.state.status()
     }
 
-    /// The members that have asked to leave for a repair within `period`, and were not refused.
+    /// The members that have asked for a repair grant within the last `period`, and were not denied
+    /// it.
     #[must_use]
     pub fn members_leaving(&self, period: Duration) -> Vec<u64> {
         self.state.applicants_within(period)
@@ -101,7 +103,7 @@ impl Repairs {
         repair_events(self.state.history.as_ref(), limit)
     }
 
-    /// The number of those steps since the node's local history began.
+    /// The number of repair events since the node's local history began.
     #[must_use]
     pub fn event_count(&self) -> u64 {
         event_count(self.state.history.as_ref())
@@ -123,7 +125,8 @@ impl Repairs {
         *self.state.is_only_copy.borrow() == Some(true)
     }
 
-    /// Returns when a node whose storage has failed is known to lose nothing by ending.
+    /// Returns once it is known that this node, whose storage has failed, can exit without
+    /// destroying the only copy of the store.
     pub fn may_end(&self) -> BoxFuture<'_, ()> {
         let mut is_only_copy = self.state.is_only_copy.subscribe();
         Box::pin(async move {
@@ -137,7 +140,7 @@ impl Repairs {
         matches!(self.state.at_start.pending, Some(Pending::Rejoin(_)))
     }
 
-    /// The last complete and sound pass of the scrub over each part since the start.
+    /// For each part of the node's state, the last complete pass of the scrub that found no damage.
     #[must_use]
     pub fn verified(&self) -> BTreeMap<ScrubPart, ScrubPass> {
         self.scrub.verified()

@@ -1,10 +1,10 @@
 //! Finds and repairs damage while Raft runs.
 //!
-//! `scrub` and `file_watch` find it on this node, `comparison` and `lost_writes` with the help of
-//! the other members. `policy` chooses the next step, `task` carries it out, and `files` and
-//! `values` are the steps that need no restart. A step that takes the node away needs a `grant`.
-//! `only_copy` keeps a node up whose memory is all that is left. `copy_requests` and `value_copies`
-//! serve the repairs of others.
+//! `scrub` and `file_watch` find damage on this node alone; `comparison` and `lost_writes` find it
+//! with the help of the other members. `policy` chooses the next step, and `task` carries it out.
+//! `files` and `values` are the steps that need no restart. A step that takes the node out of its
+//! cluster needs a `grant`. `only_copy` keeps a node up whose memory is all that is left.
+//! `copy_requests` and `value_copies` serve the repairs of other nodes.
 
 mod comparison;
 mod copy_requests;
@@ -14,6 +14,7 @@ mod grant;
 mod grant_rules;
 mod lost_writes;
 mod member_calls;
+pub(crate) mod node;
 pub(crate) mod only_copy;
 mod policy;
 mod scrub;
@@ -24,41 +25,17 @@ mod verdict;
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use mainstay_consensus::{ClusterMember, RepairInput};
-use mainstay_peer::{
-    message::{PeerRequest, PeerResponse},
-    peers::Peers,
-};
-use mainstay_replica::shared_store::SharedStore;
-use mainstay_storage::Storage;
-use mainstay_world::{self as world, Buggify, Disk};
+use mainstay_consensus::RepairInput;
+use mainstay_peer::message::{PeerRequest, PeerResponse};
+use mainstay_world as world;
 use tokio::sync::mpsc;
 
-use self::{comparison::ComparisonTask, grant::RepairGrants, task::RepairTask};
-use crate::{
-    events::RepairStep,
-    mode::RepairMode,
-    scrub_state::{ScrubOptions, ScrubRequests, ScrubState},
-    state::RepairState,
-};
-
-/// A running node, as its repair sees it; cheap to clone.
-#[derive(Clone)]
-pub(crate) struct RunningNode {
-    pub(crate) member: ClusterMember,
-    pub(crate) storage: Storage,
-    pub(crate) store: SharedStore,
-    pub(crate) peers: Peers,
-    pub(crate) mode: RepairMode,
-    /// The I/O queue that the log does not wait for.
-    pub(crate) disk: Arc<dyn Disk>,
-    pub(crate) state: Arc<RepairState>,
-    pub(crate) buggify: Buggify,
-    pub(crate) scrub_options: ScrubOptions,
-    pub(crate) scrub: Arc<ScrubState>,
-}
+use self::{comparison::ComparisonTask, node::RunningNode};
+use crate::{events::RepairStep, scrub_state::ScrubRequests};
 
 impl RunningNode {
+    /// Spawns all tasks that find and repair damage. `inputs` brings what peers and consensus ask
+    /// of the repair, and `requests` the operators' requests for a scrub.
     pub(crate) fn start_tasks(self, inputs: mpsc::Receiver<RepairInput>, requests: ScrubRequests) {
         let member = self.member.clone();
         let comparison = ComparisonTask::new(
@@ -73,15 +50,12 @@ impl RunningNode {
         let node = self.clone();
         node.scrub.is_running.store(true, Relaxed);
         world::spawn_critical_job("scrub", async move { scrub::run(&node, requests).await });
-        world::spawn_critical_job("repair", Box::pin(RepairTask::new(self.clone()).run()));
+        world::spawn_critical_job("repair", Box::pin(task::run(self.clone())));
         world::spawn_critical_job("repair-requests", Arc::new(self).serve(inputs));
     }
 
-    const fn grants(&self) -> RepairGrants<'_> {
-        RepairGrants { node: self }
-    }
-
-    /// Serves each input in a task of its own; the peer server limits their number.
+    /// Handles the repair calls of peers and the notices of consensus, each in a task of its own.
+    /// The peer server limits how many there are.
     async fn serve(self: Arc<Self>, mut inputs: mpsc::Receiver<RepairInput>) {
         while let Some(input) = inputs.recv().await {
             let node = Arc::clone(&self);
@@ -101,6 +75,8 @@ impl RunningNode {
         }
     }
 
+    /// Responds to a repair call of the member `peer`: for state hashes, a grant, or a copy of
+    /// data.
     async fn respond(&self, peer: u64, request: PeerRequest) -> PeerResponse {
         match request {
             PeerRequest::Hashes(request) => {
@@ -118,7 +94,7 @@ impl RunningNode {
 
 /// The voters 1 to `count`, as the first sees them while it has no link to any other.
 #[cfg(test)]
-fn peers_without_links(count: u64) -> Peers {
+fn peers_without_links(count: u64) -> mainstay_peer::peers::Peers {
     use mainstay_peer::{
         handshake::LocalIdentity,
         link::PeerLinks,
@@ -136,5 +112,5 @@ fn peers_without_links(count: u64) -> Peers {
         ..LocalIdentity::stranger("n")
     };
     let links = Arc::new(PeerLinks::new(Arc::new(mainstay_world::RealNet), Arc::new(own)));
-    Peers { node_id: 1, links, membership }
+    mainstay_peer::peers::Peers { node_id: 1, links, membership }
 }

@@ -48,7 +48,9 @@ pub enum SalvageError {
 }
 
 impl Salvage {
-    /// Reads and verifies everything on `disk`.
+    /// Reads and verifies everything on `disk`, and rebuilds the latest intact state from it. If
+    /// the newest snapshot leads to a state with losses, it tries again without that snapshot, and
+    /// returns the better result.
     ///
     /// # Errors
     /// [`SalvageError`].
@@ -56,25 +58,25 @@ impl Salvage {
         Box::pin(async move {
             let (reader, damage) = OfflineReader::salvage(Arc::clone(&disk), None).await?;
             let snapshot = reader.snapshot().cloned();
-            let end = reader.last();
-            let newest = Self::apply(reader, damage).await;
-            let is_whole =
-                |salvage: &Self| salvage.lost_keys.is_empty() && Some(salvage.state.last) == end;
-            let Some(snapshot) = snapshot.filter(|_snapshot| !newest.as_ref().is_ok_and(is_whole))
-            else {
-                return newest;
-            };
+            let log_end = reader.last();
+            let newest = Self::replay(reader, damage).await;
+            let is_complete = newest.as_ref().is_ok_and(|salvage| {
+                salvage.lost_keys.is_empty() && Some(salvage.state.last) == log_end
+            });
+            let Some(skipped) = snapshot.filter(|_snapshot| !is_complete) else { return newest };
             // An older snapshot or the log may have what this snapshot has lost.
-            let (reader, damage) = OfflineReader::salvage(disk, Some(snapshot.file_name)).await?;
-            match (newest, Self::apply(reader, damage).await) {
-                (Ok(newest), Ok(older)) if older.is_better_than(&newest) => Ok(older),
+            let (reader, damage) = OfflineReader::salvage(disk, Some(skipped.file_name)).await?;
+            match (newest, Self::replay(reader, damage).await) {
+                (Ok(newest), Ok(older)) if older.is_at_least_as_good_as(&newest) => Ok(older),
                 (Err(_unusable), Ok(older)) => Ok(older),
                 (newest, _) => newest,
             }
         })
     }
 
-    async fn apply(
+    /// Rebuilds the store from the snapshot and the intact entries of `reader`, and finds the keys
+    /// whose values are lost. `damage` describes what is already known to be wrong.
+    async fn replay(
         mut reader: OfflineReader,
         mut damage: Vec<String>,
     ) -> Result<Self, SalvageError> {
@@ -86,6 +88,7 @@ impl Salvage {
             reader.last().is_some_and(|end| state.last.index <= end.index),
             "only intact entries are applied"
         );
+        // The node's name may have been lost with its record, but the membership has it too.
         if let Some(own) = state.members.get(&reader.directory().node_id) {
             reader.name_unless_named(&own.name);
         }
@@ -93,14 +96,15 @@ impl Salvage {
         Ok(Self { reader, state, damage, lost_keys })
     }
 
-    fn is_better_than(&self, other: &Self) -> bool {
+    /// Whether this state reaches as far in the log as `other`, and has lost no more keys.
+    fn is_at_least_as_good_as(&self, other: &Self) -> bool {
         self.state.last.index >= other.state.last.index
             && self.lost_keys.len() <= other.lost_keys.len()
     }
 }
 
-/// Verifies all cold values. Adds the files of the unreadable ones to `damage`, and returns the keys
-/// that have one of those as their present value.
+/// Reads all values that `state` keeps in value files. Adds each file with an unreadable value to
+/// `damage`, and returns the keys whose current value is unreadable, in order.
 async fn find_lost_values(state: &OfflineState, damage: &mut Vec<String>) -> Vec<Bytes> {
     let store = &state.store;
     let mut batch = ValueBatch::default();
@@ -118,16 +122,19 @@ async fn find_lost_values(state: &OfflineState, damage: &mut Vec<String>) -> Vec
             if !damage.contains(&clause) {
                 damage.push(clause);
             }
-            let version = store.key_in(&batch, index).zip(store.position_in(&batch, index));
-            let present = version
-                .filter(|(key, (revision, _sub))| mod_revision(store, key) == Some(*revision));
-            lost_keys.extend(present.map(|(key, _position)| key));
+            if let Some(key) = store.key_in(&batch, index)
+                && let Some((revision, _sub_revision)) = store.position_in(&batch, index)
+                && mod_revision(store, &key) == Some(revision)
+            {
+                lost_keys.push(key);
+            }
         }
     }
     lost_keys.sort();
     lost_keys
 }
 
+/// The revision at which `key` was last written; `None` if it does not exist now.
 fn mod_revision(store: &Store, key: &Bytes) -> Option<u64> {
     let found = store.range_of_keys(KeyRange::key(key.clone()), 0).ok()?;
     found.pairs.first().map(|pair| pair.mod_revision)

@@ -98,12 +98,11 @@ pub(crate) struct ScrubState {
 pub(crate) type ScrubRequests = mpsc::Receiver<oneshot::Sender<ScrubResults>>;
 
 impl ScrubState {
+    /// Returns the state, and the receiver from which the scrub's task takes its requests.
     pub(crate) fn new() -> (Self, ScrubRequests) {
         let (requests, received) = mpsc::channel(1);
-        (
-            Self { verified: Mutex::default(), requests, is_running: AtomicBool::new(false) },
-            received,
-        )
+        let is_running = AtomicBool::new(false);
+        (Self { verified: Mutex::default(), requests, is_running }, received)
     }
 
     /// Keeps `pass` as the last sound one over `part`.
@@ -116,7 +115,8 @@ impl ScrubState {
         self.verified.lock().clone()
     }
 
-    /// Has all parts verified at full speed; `None` if no scrub runs.
+    /// Asks the scrub's task to verify all parts at full speed, and waits for the results; `None`
+    /// if that task does not run.
     pub(crate) async fn request(&self) -> Option<ScrubResults> {
         if !self.is_running.load(Relaxed) {
             return None;

@@ -68,7 +68,7 @@ pub struct StartRepair {
 }
 
 impl StartRepair {
-    /// For the node with the options `node`. Nothing is read yet.
+    /// Prepares the repair of the node that has the options `node`. Nothing is read yet.
     #[must_use]
     pub fn new(
         node: Options,
@@ -80,7 +80,7 @@ impl StartRepair {
         Self { node, options, world, peer_listener, record, has_cut_torn_tail: false }
     }
 
-    /// What the choice of a remedy depends on.
+    /// The facts about this node that the choice of a remedy for a failed start depends on.
     #[must_use]
     pub const fn facts(&self) -> StartFacts {
         StartFacts {
@@ -100,7 +100,8 @@ impl StartRepair {
         self.event(RepairStep::Observed, &text);
     }
 
-    /// How the member of this directory introduces itself, with its secret and the new addresses.
+    /// Loads the identity with which this node introduces itself to its peers: the ids in its node
+    /// record, the cluster's secret, and the recorded changes of peer addresses.
     async fn member_identity(&self) -> Result<Arc<LocalIdentity>, StartError> {
         let disk = &self.world.log_disk;
         let record = NodeRecord::load(disk).await?.ok_or(StartError::NoCluster)?;
@@ -110,18 +111,21 @@ impl StartRepair {
         Ok(Arc::new(own))
     }
 
+    /// The peers that this node, with the identity `own`, can ask for help. Their addresses come
+    /// from the configuration, the recorded address changes and the local history.
     fn contacts(&self, own: &Arc<LocalIdentity>) -> Contacts {
         let mut addresses = self.node.configured_peers();
         addresses.extend(own.moved.all().into_iter().map(|change| change.to));
         Contacts::new(&self.world, Arc::clone(own), &self.node.peer_address, &addresses)
     }
 
+    /// Logs a step of the repair, and appends it to the node's local history.
     fn event(&self, step: RepairStep, text: &str) {
         record_repair_event(self.world.history.as_ref(), step, text);
     }
 }
 
-/// What is wrong, without the advice for an operator.
+/// What is wrong according to `error` or its cause, without the advice that follows the first `;`.
 fn summary(error: &StartError) -> String {
     let text =
         std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);

@@ -90,6 +90,8 @@ struct Current {
 }
 
 impl RepairState {
+    /// The state at the start of a run. A node that has restarted for a repair, as the record
+    /// `at_start` shows, still holds the grant for that repair.
     pub(crate) fn new(history: Arc<dyn History>, at_start: RepairRecord) -> Self {
         let started = Instant::now();
         let is_away = at_start.pending.is_some() && at_start.loss().is_none();
@@ -116,45 +118,54 @@ impl RepairState {
         std::mem::replace(&mut self.current.lock().status, status.clone()) != status
     }
 
-    /// Sets the status, and records it as an event unless it is unchanged.
+    /// Sets the repair status to `phase` and `text`. If that changes it, also records the event
+    /// `step`, so that a repeated status is logged only once.
     pub(crate) fn enter(&self, phase: RepairPhase, step: RepairStep, text: &str) {
         if self.set_status(phase, text) {
             self.event(step, text);
         }
     }
 
-    /// Records a step for people.
+    /// Logs a step of a repair, and appends it to the node's local history.
     pub(crate) fn event(&self, step: RepairStep, text: &str) {
         record_repair_event(self.history.as_ref(), step, text);
     }
 
+    /// Notes that this node asks for a repair grant or has one, which keeps others from getting
+    /// one.
     pub(crate) fn hold_grant(&self) {
         self.current.lock().grant_since = Some(Instant::now());
     }
 
-    /// Ends the grant of this node.
+    /// Notes that this node neither has a repair grant nor asks for one.
     pub(crate) fn release_grant(&self) {
         self.current.lock().grant_since = None;
     }
 
+    /// Whether this node asks for a repair grant, or has one that has not expired.
     pub(crate) fn holds_grant(&self) -> bool {
         self.current.lock().grant_since.is_some_and(|since| since.elapsed() < GRANT_TTL)
     }
 
+    /// Remembers that a member has applied for a repair grant now, and so may be away soon.
     pub(crate) fn note(&self, application: Application) {
         self.current.lock().applications.insert(application, Instant::now());
     }
 
+    /// Forgets an application for a repair grant, because it was denied.
     pub(crate) fn withdraw(&self, application: Application) {
         self.current.lock().applications.remove(&application);
     }
 
-    /// The members that may have a valid grant; `None` if this run is too young to know them.
+    /// The members that have applied for a repair grant so recently that it may still be valid.
+    /// `None` if this node has not been running long enough to have seen all such applications.
     pub(crate) fn applicants(&self) -> Option<Vec<u64>> {
         let members = self.applicants_within(GRANT_TTL);
         (self.started.elapsed() >= GRANT_TTL).then_some(members)
     }
 
+    /// The members that have applied for a repair grant within the last `period`, and were not
+    /// denied. Also forgets the applications whose grants would have expired.
     pub(crate) fn applicants_within(&self, period: Duration) -> Vec<u64> {
         let mut current = self.current.lock();
         current.applications.retain(|_application, at| at.elapsed() < GRANT_TTL);

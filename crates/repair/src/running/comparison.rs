@@ -1,9 +1,13 @@
 //! Compares this node's state hash with those of the voters.
 //!
-//! Each member judges only itself. After it has applied entries, it notes its newest checkpoints,
-//! gives the others a moment to reach them, and asks for their hashes there. It repeats that until
-//! a majority has confirmed its newest state, and is silent from then on. The same messages tell
-//! all members of damage and disputes. A voter whose store is known to be damaged gives no hash.
+//! Each member judges only itself. After it has applied entries, it notes its newest *checkpoints*
+//! (a log index and the hash of the store there), gives the others a moment to reach them, and asks
+//! for their hashes at those indexes. It repeats such *rounds* until a majority has confirmed its
+//! newest state, and is silent from then on. A voter whose store is known to be damaged gives no
+//! hash. The same messages tell all members of this node's damage and disputes.
+//!
+//! If voters differ and no hash has a majority, the state is *contested*. If that lasts, it becomes
+//! a *dispute*, which stops writes.
 
 use std::{
     cmp::Reverse,
@@ -36,7 +40,7 @@ use crate::running::verdict::{Verdict, decisive, judge};
 /// The time that the others get to apply what this node has applied; it also bounds the rate.
 const DELAY: Duration = Duration::from_millis(200);
 
-/// The same while a snapshot or the archive waits for the result.
+/// Replaces [`DELAY`] while a snapshot or the archive waits for the result.
 const HURRIED_DELAY: Duration = Duration::from_millis(10);
 
 /// The pause while no majority has confirmed the newest state.
@@ -51,7 +55,7 @@ const DISPUTE_AFTER: Duration = Duration::from_secs(1);
 /// The checkpoints of one request.
 const CHECKPOINTS_MAX: usize = 64;
 
-/// The task and its state.
+/// The task that compares state hashes, and what it remembers between rounds.
 pub(crate) struct ComparisonTask {
     peers: Peers,
     store: SharedStore,
@@ -59,31 +63,46 @@ pub(crate) struct ComparisonTask {
     report_damage: ReportDamage,
     /// The checkpoint that the present voters last agreed on.
     agreed: Option<HashCheckpoint>,
-    /// The positions of the voters that had not reached this node's in the last round.
+    /// The applied indexes of the voters that were behind this node in the last round.
     lagging: Vec<u64>,
     contested: Option<Contest>,
-    /// What each member knows of this node's state.
+    /// What this node last told each member about its own damage and disputes.
     told: BTreeMap<u64, MemberIntegrity>,
 }
 
 /// See [`ClusterMember::report_damage`](mainstay_consensus::ClusterMember::report_damage).
 type ReportDamage = Box<dyn Fn(Damage) -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// Voters differ without a majority.
+/// A period in which the voters' hashes differ, and none has a majority.
 struct Contest {
     since: Instant,
+    /// The log index at which they first differed.
     index: u64,
     /// The voters that gave another hash than this node's. Their silence does not take that back.
     dissenters: BTreeSet<u64>,
 }
 
-/// The checkpoints of a round, newest first, and the generation of the store that they are of.
+/// What one round asks the voters.
 struct Question {
+    /// Newest first.
     checkpoints: Vec<HashCheckpoint>,
+    /// Changes when the store is replaced, which makes the checkpoints meaningless.
     generation: u64,
 }
 
-/// Responds to the request of `peer`.
+/// What the hashes of one round say.
+#[derive(Default)]
+struct Tally {
+    /// One for each checkpoint, newest first.
+    verdicts: Vec<(HashCheckpoint, Verdict)>,
+    /// The newest index at which another voter has this node's hash, unless it is in doubt there.
+    matching_index: Option<u64>,
+    /// The voters that gave another hash than this node's at any checkpoint.
+    dissenters: BTreeSet<u64>,
+}
+
+/// Gives `peer` this node's hashes at the requested log indexes, as far as it still has them. Both
+/// sides also learn of each other's damage and disputes.
 pub(crate) fn respond(
     store: &SharedStore,
     buggify: &Buggify,
@@ -121,7 +140,10 @@ impl ComparisonTask {
         }
     }
 
-    /// Compares until the node stops.
+    /// Runs rounds of comparison until the node stops. A round is due when entries were applied,
+    /// the damage or the membership has changed, or the last round asked for a retry. A snapshot or
+    /// the archive that waits for a confirmation can *hurry* a round, which shortens the delay
+    /// before it.
     pub(crate) async fn run(mut self) {
         let store = self.store.clone();
         let mut applied = store.applied_index();
@@ -163,13 +185,15 @@ impl ComparisonTask {
         }
     }
 
-    /// What there is to ask; nothing if the newest state is settled and nobody waits.
+    /// Chooses the checkpoints to ask about: this node's newest ones, and those that each lagging
+    /// voter has already reached. There are none if the voters have agreed on the newest state and
+    /// nobody waits for a confirmation.
     fn question(&self, is_hurried: bool) -> Question {
         let history = self.store.hashes();
         let mut checkpoints = Vec::new();
         if is_hurried || history.newest() != self.agreed {
-            let positions = self.lagging.iter().chain(&[u64::MAX]);
-            checkpoints.extend(positions.flat_map(|position| history.upto(*position)));
+            checkpoints.extend(self.lagging.iter().flat_map(|applied| history.upto(*applied)));
+            checkpoints.extend(history.upto(u64::MAX));
         }
         checkpoints.sort_unstable_by_key(|checkpoint| Reverse(checkpoint.index));
         checkpoints.dedup();
@@ -177,25 +201,27 @@ impl ComparisonTask {
         Question { checkpoints, generation: history.generation() }
     }
 
-    /// Asks and judges; returns the pause after which to do so again even if nothing changes.
+    /// Asks the other members `question`, acts on their hashes, and publishes whether any voter can
+    /// confirm this node's state. Returns the pause after which another round is due even if
+    /// nothing changes; `None` if none is.
     async fn round(&mut self, mut question: Question) -> Option<Duration> {
         let store = self.store.clone();
         let membership = Arc::clone(&self.peers.membership.borrow());
         let voters = membership.voter_sets();
         let versions = self.peers.links.peer_versions().all();
-        let takes_part =
+        let can_compare =
             |id| versions.get(&id).is_none_or(|peer| peer.protocol >= COMPARISONS_SINCE);
         let members = membership.records().map(|(id, _record)| *id);
         let others: BTreeSet<u64> =
-            members.filter(|id| *id != self.peers.node_id && takes_part(*id)).collect();
+            members.filter(|id| *id != self.peers.node_id && can_compare(*id)).collect();
         self.told.retain(|id, _integrity| others.contains(id));
         // Too many voters of an older version could never settle a dispute.
-        let may_judge = has_quorum(voters, takes_part) && store.damage().of_store().is_none();
+        let may_judge = has_quorum(voters, can_compare) && store.damage().of_store().is_none();
         if !may_judge {
             question.checkpoints.clear();
             self.end_dispute();
         }
-        // The voter catches up, and may just have missed a round. Nobody waits for this change.
+        // A voter may have to catch up, and may just have missed a round. This wakes no subscriber.
         store.agreement().state.send_if_modified(|state| {
             state.confirmation_time = 2 * self.peers.timeouts().catch_up() + UNCONFIRMED_PAUSE;
             false
@@ -204,39 +230,49 @@ impl ComparisonTask {
         let mut responses = self.ask(&others, voters, &question.checkpoints).await;
         responses
             .retain(|id, response| is_voter(voters, *id) && !response.integrity.is_store_damaged);
-        let is_of_this_store = store.hashes().generation() == question.generation;
-        if is_of_this_store {
+        let is_same_store = store.hashes().generation() == question.generation;
+        if is_same_store {
             self.conclude(&question.checkpoints, &responses, voters).await;
         }
-        // A voter that needs a snapshot itself cannot confirm one.
-        let purged = self.storage.purged().map_or(0, |purged| purged.index);
-        let has_confirmer = responses.values().any(|response| {
-            let can_tell = self.lagging.contains(&response.applied_index)
-                || response.hashes.iter().any(Option::is_some);
-            can_tell && response.applied_index >= purged
-        });
-        let lacks_confirmer = !has_confirmer && (!may_judge || !question.checkpoints.is_empty());
+        let is_settled = may_judge && question.checkpoints.is_empty();
+        let lacks_confirmer = !self.has_confirmer(&responses) && !is_settled;
+        let has_other_voters = others.iter().any(|id| is_voter(voters, *id));
         store.agreement().state.send_modify(|state| {
             state.no_confirmer_at = lacks_confirmer.then_some(asked_at);
-            state.awaits_confirmation =
-                lacks_confirmer && may_judge && others.iter().any(|id| is_voter(voters, *id));
+            state.awaits_confirmation = lacks_confirmer && may_judge && has_other_voters;
             state.members.retain(|id, _integrity| others.contains(id));
         });
-        let own = store.agreement().own_integrity(store.damage());
         if may_judge && store.hashes().newest() != self.agreed {
-            Some(UNCONFIRMED_PAUSE)
-        } else if self
-            .told
-            .iter()
-            .any(|(id, told)| *told != own && self.peers.links.is_healthy(*id))
-        {
-            Some(Duration::ZERO)
-        } else {
-            others.iter().any(|id| self.told.get(id) != Some(&own)).then_some(UNTOLD_PAUSE)
+            return Some(UNCONFIRMED_PAUSE);
         }
+        self.pause_before_telling(&others)
     }
 
-    /// Asks the voters for their hashes, and tells every member what it does not know of this node.
+    /// Whether one of the voters that sent `responses` can confirm this node's state, now or once
+    /// it has caught up. A voter that is behind the purged log cannot, since it needs a snapshot
+    /// itself.
+    fn has_confirmer(&self, responses: &BTreeMap<u64, HashResponse>) -> bool {
+        let purged = self.storage.purged().map_or(0, |purged| purged.index);
+        responses.values().any(|response| {
+            let is_catching_up = self.lagging.contains(&response.applied_index);
+            let gave_hash = response.hashes.iter().any(Option::is_some);
+            (is_catching_up || gave_hash) && response.applied_index >= purged
+        })
+    }
+
+    /// How long to wait before the `others` are told of this node's current damage and disputes:
+    /// not at all if a reachable member has outdated news, and `None` if all are up to date.
+    fn pause_before_telling(&self, others: &BTreeSet<u64>) -> Option<Duration> {
+        let own = self.store.agreement().own_integrity(self.store.damage());
+        if self.told.iter().any(|(id, told)| *told != own && self.peers.links.is_healthy(*id)) {
+            return Some(Duration::ZERO);
+        }
+        others.iter().any(|id| self.told.get(id) != Some(&own)).then_some(UNTOLD_PAUSE)
+    }
+
+    /// Asks the voters for their hashes at `checkpoints`, and returns the responses by member. The
+    /// request also carries this node's damage and disputes, so it goes to every other member that
+    /// does not know those yet, too.
     async fn ask(
         &mut self,
         others: &BTreeSet<u64>,
@@ -248,14 +284,14 @@ impl ComparisonTask {
         let integrity = store.agreement().own_integrity(store.damage());
         let indexes = checkpoints.iter().map(|checkpoint| checkpoint.index).collect();
         let request = &PeerRequest::Hashes(HashRequest { indexes, integrity: integrity.clone() });
-        let due = others.iter().filter(|id| {
-            !checkpoints.is_empty() && is_voter(voters, **id)
-                || self.told.get(id) != Some(&integrity)
+        let recipients = others.iter().filter(|id| {
+            let is_asked = !checkpoints.is_empty() && is_voter(voters, **id);
+            is_asked || self.told.get(id) != Some(&integrity)
         });
-        let due = due.filter_map(|id| links.find(*id)).filter(|link| {
+        let reachable = recipients.filter_map(|id| links.find(*id)).filter(|link| {
             link.is_healthy() && links.peer_versions().speaks(link.node_id, COMPARISONS_SINCE)
         });
-        let calls: Vec<_> = due
+        let calls: Vec<_> = reachable
             .map(|link| async move { (link.node_id, link.control.call(request).await) })
             .collect();
         let mut responses = BTreeMap::new();
@@ -271,7 +307,10 @@ impl ComparisonTask {
         responses
     }
 
-    /// Acts on the `responses` of the sound voters.
+    /// Acts on the hashes that the intact voters gave for `checkpoints`, and publishes the result.
+    /// If a majority has another hash, this node reports its store as damaged. If a majority has
+    /// the same, that ends any contest. If voters differ without a majority, a contest begins or
+    /// continues.
     async fn conclude(
         &mut self,
         checkpoints: &[HashCheckpoint],
@@ -279,43 +318,36 @@ impl ComparisonTask {
         voters: &[BTreeSet<u64>],
     ) {
         let Some(newest) = checkpoints.first() else { return };
-        let positions = responses.values().map(|response| response.applied_index);
-        self.lagging = positions.filter(|position| *position < newest.index).collect();
-        let mut verdicts = Vec::new();
-        let mut seconded = None;
-        let mut dissenters = BTreeSet::<u64>::new();
-        for (at, checkpoint) in checkpoints.iter().enumerate() {
-            let given = responses
-                .iter()
-                .filter_map(|(id, response)| Some((*id, (*response.hashes.get(at)?)?)));
-            let mut hashes: BTreeMap<u64, u128> = given.collect();
-            let is_seconded = hashes.values().any(|hash| *hash == checkpoint.hash);
-            dissenters.extend(hashes.keys().filter(|id| hashes[*id] != checkpoint.hash));
-            hashes.insert(self.peers.node_id, checkpoint.hash);
-            let verdict = judge(checkpoint.hash, &hashes, voters);
-            if is_seconded && matches!(verdict, Verdict::Agreed | Verdict::Open) {
-                seconded = seconded.max(Some(checkpoint.index));
-            }
-            verdicts.push((*checkpoint, verdict));
-        }
+        let applied = responses.values().map(|response| response.applied_index);
+        self.lagging = applied.filter(|applied| *applied < newest.index).collect();
+        let Tally { verdicts, matching_index, dissenters } =
+            self.tally(checkpoints, responses, voters);
         let agreement = self.store.agreement().clone();
-        let mut confirmed = None;
+        let mut confirmed_sequence = None;
         match decisive(&verdicts) {
             Some((HashCheckpoint { sequence, .. }, Verdict::Diverged)) => {
                 (self.report_damage)(Damage::Diverged { sequence }).await;
                 self.end_dispute();
             }
-            Some((at, Verdict::Disputed)) => self.contest(at, dissenters),
-            Some((at, Verdict::Agreed))
-                if self.contested.as_ref().is_none_or(|contest| contest.index <= at.index) =>
+            Some((checkpoint, Verdict::Disputed)) => self.contest(checkpoint, dissenters),
+            // Agreement on a state from before the contest does not settle it.
+            Some((checkpoint, Verdict::Agreed))
+                if self
+                    .contested
+                    .as_ref()
+                    .is_none_or(|contest| contest.index <= checkpoint.index) =>
             {
-                self.agreed = Some(at);
+                self.agreed = Some(checkpoint);
                 self.end_dispute();
                 // A sole voter agrees with itself, which confirms nothing.
-                confirmed = Some(at.sequence).filter(|_sequence| seconded >= Some(at.index));
+                if matching_index >= Some(checkpoint.index) {
+                    confirmed_sequence = Some(checkpoint.sequence);
+                }
             }
             // Once writes have stopped, only a majority ends the dispute.
             _ if agreement.is_disputed() => {}
+            // Until then, a contest also ends when each dissenter is removed or known to be
+            // damaged.
             _ => {
                 let may_be_right =
                     |id: &u64| is_voter(voters, *id) && !agreement.is_damaged_at(*id);
@@ -324,33 +356,67 @@ impl ComparisonTask {
         }
         agreement.state.send_modify(|state| {
             state.is_contested = self.contested.is_some();
-            state.matching_index = state.matching_index.max(seconded);
-            let wall_ms = world::wall_clock_ms();
-            let confirmed = confirmed.map(|sequence| Confirmation { sequence, wall_ms });
-            state.confirmed = confirmed.or(state.confirmed);
+            state.matching_index = state.matching_index.max(matching_index);
+            if let Some(sequence) = confirmed_sequence {
+                state.confirmed = Some(Confirmation { sequence, wall_ms: world::wall_clock_ms() });
+            }
         });
     }
 
-    /// Notes that voters differ `at` a checkpoint, and stops writes if that has lasted.
-    fn contest(&mut self, at: HashCheckpoint, dissenters: BTreeSet<u64>) {
+    /// Judges this node's hash at each of `checkpoints` against the hashes in the `responses`,
+    /// which are in the same order.
+    fn tally(
+        &self,
+        checkpoints: &[HashCheckpoint],
+        responses: &BTreeMap<u64, HashResponse>,
+        voters: &[BTreeSet<u64>],
+    ) -> Tally {
+        let mut tally = Tally::default();
+        for (number, own) in checkpoints.iter().enumerate() {
+            let mut hashes = BTreeMap::from([(self.peers.node_id, own.hash)]);
+            let mut is_matched = false;
+            for (&id, response) in responses {
+                let Some(&Some(hash)) = response.hashes.get(number) else { continue };
+                hashes.insert(id, hash);
+                if hash == own.hash {
+                    is_matched = true;
+                } else {
+                    tally.dissenters.insert(id);
+                }
+            }
+            let verdict = judge(own.hash, &hashes, voters);
+            if is_matched && matches!(verdict, Verdict::Agreed | Verdict::Open) {
+                tally.matching_index = tally.matching_index.max(Some(own.index));
+            }
+            tally.verdicts.push((*own, verdict));
+        }
+        tally
+    }
+
+    /// Notes that the voters differ at `checkpoint` without a majority. If that has lasted long
+    /// enough for a missing voter to catch up and decide, it becomes a dispute, which stops writes.
+    fn contest(&mut self, checkpoint: HashCheckpoint, dissenters: BTreeSet<u64>) {
+        let HashCheckpoint { index, sequence, .. } = checkpoint;
         self.agreed = None;
         let contest = self.contested.get_or_insert_with(|| Contest {
             since: Instant::now(),
-            index: at.index,
+            index,
             dissenters: BTreeSet::new(),
         });
         contest.dissenters.extend(dissenters);
         let agreement = self.store.agreement();
-        if contest.since.elapsed() >= DISPUTE_AFTER.max(self.peers.timeouts().catch_up())
-            && !agreement.is_disputed()
-        {
+        let has_lasted =
+            contest.since.elapsed() >= DISPUTE_AFTER.max(self.peers.timeouts().catch_up());
+        if has_lasted && !agreement.is_disputed() {
             let why = ReadOnlyReason::Disputed.why();
             let remedy = ReadOnlyReason::Disputed.remedy();
-            error!(sequence = at.sequence, "writes are refused: {why}; {remedy}");
-            agreement.state.send_modify(|state| state.disputed_sequence = Some(at.sequence));
+            error!(sequence, "writes are refused: {why}; {remedy}");
+            agreement.state.send_modify(|state| state.disputed_sequence = Some(sequence));
         }
     }
 
+    /// Forgets that the voters' hashes have differed, and allows writes again if that had stopped
+    /// them.
     fn end_dispute(&mut self) {
         if self.contested.take().is_none() {
             return;
@@ -364,6 +430,7 @@ impl ComparisonTask {
     }
 }
 
+/// Whether `id` is in any set of `voters`; a joint configuration has two.
 fn is_voter(voters: &[BTreeSet<u64>], id: u64) -> bool {
     voters.iter().any(|set| set.contains(&id))
 }

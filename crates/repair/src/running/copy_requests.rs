@@ -1,4 +1,4 @@
-//! Serves a peer whose log, snapshot or cold value is damaged, on a node that runs.
+//! Lets a running node serve a peer whose log, snapshot or cold value is damaged.
 
 use mainstay_peer::{
     frame::{FrameReader, FrameWriter},
@@ -12,11 +12,13 @@ use tracing::warn;
 
 use crate::{
     copies::{self, CopyRefusal},
-    running::{RunningNode, value_copies},
+    running::{node::RunningNode, value_copies},
 };
 
 impl RunningNode {
-    /// The response to `request`; an error is the reason of a refusal.
+    /// Gives a peer that repairs itself what it asks for: an outline of this node's log, log
+    /// entries, a fresh snapshot to fetch, or a single value. The error says why this node
+    /// declines.
     pub(super) async fn serve_copy(
         &self,
         request: CopyRequest,
@@ -37,6 +39,7 @@ impl RunningNode {
                 if covered() < Some(index) {
                     self.member.take_snapshot().await.map_err(CopyRefusal::Disk)?;
                 }
+                // A state that may have diverged must not spread.
                 self.store.confirm(covered().unwrap_or(0)).await?;
                 Ok(CopyResponse::SnapshotPrepared)
             }
@@ -47,14 +50,15 @@ impl RunningNode {
         }
     }
 
-    /// Sends the newest snapshot on a connection that a peer has opened for it.
+    /// Sends the newest snapshot on a connection that a peer has opened for it. If this node has no
+    /// snapshot that it trusts, it just closes the connection. Damage that the read meets is
+    /// reported.
     pub(super) async fn send_snapshot(&self, reader: FrameReader, writer: FrameWriter) {
-        let (Ok(()), Some(own)) = (self.check_state_is_sound(), self.storage.vote()) else {
-            return;
-        };
+        let Ok(()) = self.check_state_is_sound() else { return };
+        let Some(vote) = self.storage.vote() else { return };
         let sent = match self.storage.snapshot_reader().await {
             Ok(Some(file)) => {
-                snapshot_stream::send((reader, writer), own.into(), file, || ()).await
+                snapshot_stream::send((reader, writer), vote.into(), file, || ()).await
             }
             Ok(None) => return,
             Err(error) => Err(SnapshotSendError::Read(error)),
@@ -66,8 +70,9 @@ impl RunningNode {
         }
     }
 
-    /// What this node does, for a peer whose vote is in `term`. That peer has followed no later
-    /// leader if this one's term is as high, or if a quorum still follows this one.
+    /// Tells a peer whose vote is in `term` whether this node leads. A leader is *current* if that
+    /// peer cannot have followed a later one: its own term is at least `term`, or a quorum still
+    /// follows it.
     async fn phase_for(&self, term: u64) -> NodePhase {
         let leading_term = self.member.leading_term();
         let applied = *self.store.applied_index().borrow();
@@ -76,11 +81,11 @@ impl RunningNode {
         NodePhase::Leading { applied, is_current }
     }
 
-    /// Refuses to spread a state that may be wrong.
+    /// Fails if this node's store or snapshot is damaged, so that a wrong state does not spread.
     fn check_state_is_sound(&self) -> Result<(), CopyRefusal> {
-        let reports = self.store.damage().all();
-        let affects =
+        let affects_state =
             |damage: &Damage| damage.affects_store() || matches!(damage, Damage::Snapshot(_));
-        reports.into_iter().find(affects).map_or(Ok(()), |damage| Err(CopyRefusal::Damaged(damage)))
+        let damage = self.store.damage().all().into_iter().find(affects_state);
+        damage.map_or(Ok(()), |damage| Err(CopyRefusal::Damaged(damage)))
     }
 }

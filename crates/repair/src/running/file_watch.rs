@@ -7,7 +7,7 @@ use mainstay_replica::damage::{Damage, FileDamage};
 use mainstay_storage::{MissingFile, PEER_SECRET_FILE, StorageFailure};
 use mainstay_world as world;
 
-use crate::running::RunningNode;
+use crate::running::node::RunningNode;
 
 /// How often a node that writes checks that its files still exist.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -15,13 +15,13 @@ const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle node checks only once in this many intervals, since each check wakes a disk thread.
 const IDLE_INTERVALS: u32 = 3;
 
-/// The files that a start needs and would not find. The newest segment comes first, since
-/// writes go there.
+/// Lists the files that a restart would need but that are gone, each as damage. Log segments come
+/// first, and the newest before the others, since writes go there.
 pub(crate) async fn missing_files(node: &RunningNode) -> std::io::Result<Vec<Damage>> {
     let place = |file| FileDamage { file, offset: 0 };
     let mut missing = node.storage.missing_files().await?;
-    let segments = missing.partition_point(|file| matches!(file, MissingFile::Segment(_)));
-    missing[..segments].reverse();
+    let segment_count = missing.partition_point(|file| matches!(file, MissingFile::Segment(_)));
+    missing[..segment_count].reverse();
     let damage = missing.into_iter().map(|missing| match missing {
         MissingFile::Segment(file) => Damage::Log(place(file)),
         MissingFile::Snapshot(file) => Damage::Snapshot(place(file)),
@@ -31,22 +31,26 @@ pub(crate) async fn missing_files(node: &RunningNode) -> std::io::Result<Vec<Dam
     Ok(damage.collect())
 }
 
+/// Reads the file of the cluster's secret, and returns the damage if it is not intact.
 pub(crate) async fn damaged_secret(node: &RunningNode) -> Option<Damage> {
     let place = FileDamage { file: PEER_SECRET_FILE.to_owned(), offset: 0 };
     node.member.identity.secret.is_file_damaged().await.then_some(Damage::SmallFile(place))
 }
 
-/// Reports files that are removed while the node runs. It only reads the directory.
+/// Lists the data directory periodically, and reports files that have been removed as damage.
 pub(crate) async fn follow_removals(node: &RunningNode) {
-    let (mut checked, mut skipped) = (None, 0);
+    let mut synced_before = None;
+    let mut intervals_unchecked = 0;
     loop {
         world::sleep_aligned(PRESENCE_INTERVAL).await;
+        intervals_unchecked += 1;
         let synced = node.storage.progress().synced;
-        if std::mem::replace(&mut checked, synced) == synced && skipped + 1 < IDLE_INTERVALS {
-            skipped += 1;
+        let is_idle = synced == synced_before;
+        synced_before = synced;
+        if is_idle && intervals_unchecked < IDLE_INTERVALS {
             continue;
         }
-        skipped = 0;
+        intervals_unchecked = 0;
         let mut missing = missing_files(node).await.unwrap_or_default();
         if !missing.is_empty() {
             missing.extend(damaged_secret(node).await);
@@ -57,7 +61,8 @@ pub(crate) async fn follow_removals(node: &RunningNode) {
     }
 }
 
-/// Reports the damage that ordinary reads meet: replication, downloads and the archive.
+/// Reports the damage to the log and the newest snapshot that ordinary reads run into, such as
+/// those for replication, downloads and the archive. Runs until the storage closes.
 pub(crate) async fn follow_reads(node: &RunningNode) {
     let mut failure = node.storage.failure();
     let mut snapshots = node.storage.snapshot_damage();

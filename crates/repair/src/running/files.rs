@@ -1,7 +1,7 @@
-//! The repairs of files from verified memory, during which the node serves and votes as before.
+//! Repairs files from verified memory, while the node serves and votes as before.
 //!
-//! Each keeps the damaged file or a copy of it, and fails rather than do without. What it has
-//! written is read back from the device before anything is purged, and before it counts as done.
+//! Each repair keeps the damaged file or a copy of it, and fails if it cannot. What it has written
+//! is read back from the device before anything is purged, and before the repair counts as done.
 
 use std::{io, sync::atomic::Ordering::Relaxed, time::Duration};
 
@@ -16,7 +16,7 @@ use mainstay_storage::{
 };
 use mainstay_world::{self as world, Instant};
 
-use crate::{events::RepairStep, running::RunningNode};
+use crate::{events::RepairStep, running::node::RunningNode};
 
 /// How long to wait until the entries of a damaged segment are applied, and then until they are
 /// archived. A leader lets the ticks of an idle cluster wait for a minute, and a follower looks at
@@ -39,32 +39,32 @@ const PURGE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// How often these conditions are checked.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The files of a running node, and what they are written from.
+/// Repairs the files of a running node.
 pub(crate) struct FileRepair<'a> {
     pub(crate) node: &'a RunningNode,
 }
 
 impl FileRepair<'_> {
-    /// Whether the damaged file was replaced or purged in the ordinary way.
+    /// Whether the damaged file is no longer in use, because a newer snapshot, a purge of the log
+    /// or a rewrite of the values has replaced it in the ordinary way.
     pub(crate) fn is_gone(&self, damage: &Damage) -> bool {
+        let storage = &self.node.storage;
         match damage {
             Damage::Snapshot(FileDamage { file, .. }) => {
-                self.node.storage.snapshot().is_none_or(|newest| newest.file_name != *file)
+                storage.snapshot().is_none_or(|newest| newest.file_name != *file)
             }
-            Damage::Log(FileDamage { file, .. }) => self.node.storage.segment_end(file).is_none(),
-            Damage::Value(FileDamage { file, .. }) => self
-                .node
-                .storage
-                .value_files()
-                .all()
-                .iter()
-                .all(|values| value_file_name(values.id()) != *file),
+            Damage::Log(FileDamage { file, .. }) => storage.segment_end(file).is_none(),
+            Damage::Value(FileDamage { file, .. }) => {
+                let in_use = storage.value_files().all();
+                in_use.iter().all(|value_file| value_file_name(value_file.id()) != *file)
+            }
             _ => false,
         }
     }
 
-    /// Whether the segment `file` has entries that are not applied and archived within a while.
-    /// With `may_seal`, it gets no further ones.
+    /// Whether the log segment `file` is still needed, so that it cannot simply be purged. Waits a
+    /// while for all its entries to be applied and archived, and returns true if they are not. With
+    /// `may_seal`, the segment is first closed to further entries.
     pub(crate) async fn is_segment_needed(&self, file: &str, may_seal: bool) -> bool {
         if may_seal && self.node.storage.seal_segment(file).await.is_err() {
             return true;
@@ -78,7 +78,7 @@ impl FileRepair<'_> {
             && holds_within(ARCHIVE_WAIT_MAX, is_archived).await)
     }
 
-    /// Repairs the damage to a file; returns what was done, as a clause.
+    /// Repairs the damaged file. Returns a description of what was done, for the log of repairs.
     pub(crate) async fn repair(&self, damage: &Damage) -> io::Result<String> {
         match damage {
             Damage::Snapshot(FileDamage { file, .. }) => self.rewrite_snapshot(file).await,
@@ -89,27 +89,32 @@ impl FileRepair<'_> {
         }
     }
 
-    /// Moves the values that are left in `file`, whose damaged ones were fetched before. A file that
-    /// was deleted can still be read, because it is open.
+    /// Moves all values out of the damaged value `file`, and takes a snapshot that no longer refers
+    /// to it. Its damaged values must have been fetched from peers before. This also works for a
+    /// file that was deleted, because it is still open.
     async fn empty_value_file(&self, file: &str) -> io::Result<String> {
         let files = self.node.storage.value_files();
-        let id = value_file_id(file);
-        files
-            .all()
-            .iter()
-            .filter(|values| Some(values.id()) == id)
-            .for_each(|values| values.retire());
+        let damaged_id = value_file_id(file);
+        for value_file in files.all() {
+            if Some(value_file.id()) == damaged_id {
+                value_file.retire();
+            }
+        }
         let mut mover = ValueMover::new(files.clone(), self.node.storage.value_options());
-        mover.rewrite(&mut self.node.store.clone(), |values| Some(values.id()) == id, 0).await?;
+        let mut store = self.node.store.clone();
+        mover.rewrite(&mut store, |value_file| Some(value_file.id()) == damaged_id, 0).await?;
         let index = self.node.member.take_snapshot().await?;
         self.verify(ScrubbedFiles::Snapshot, None).await?;
         Ok(format!("the snapshot of entry {index} needs no value of {file}"))
     }
 
+    /// Replaces the damaged snapshot `file` by a new snapshot of the store in memory, and then sets
+    /// the damaged file aside. Returns a description of what was done.
     async fn rewrite_snapshot(&self, file: &str) -> io::Result<String> {
+        // The pin keeps the new snapshot from deleting the damaged one.
         let damaged = self.node.storage.pin_snapshot().filter(|pin| pin.file_name() == file);
         let index = self.snapshot_of_verified_memory().await?;
-        // Only now: Raft ends if it cannot open the newest snapshot.
+        // Raft stops if it cannot open the newest snapshot, so that one must stay in place.
         if self.node.storage.snapshot().is_some_and(|newest| newest.file_name == file) {
             return Err(io::Error::other(format!("{file} is ahead of the store")));
         }
@@ -122,6 +127,9 @@ impl FileRepair<'_> {
         Ok(format!("a snapshot of entry {index}, from verified memory, has replaced {file}"))
     }
 
+    /// Gets rid of the damaged log segment `file`: keeps a copy, takes a snapshot that covers its
+    /// entries, gives followers a moment to fetch them, and purges the log up to its end. Returns a
+    /// description of what was done.
     async fn purge_segment(&self, file: &str) -> io::Result<String> {
         self.keep_copy(file).await?;
         let end = self.node.storage.segment_end(file).unwrap_or(0);
@@ -139,6 +147,8 @@ impl FileRepair<'_> {
         Ok(format!("a snapshot of entry {index}, from verified memory, has replaced {file}"))
     }
 
+    /// Keeps a copy of `file`, which holds the node record, the secret or the vote. Then writes it
+    /// again from memory, and reads it back. Returns a description of what was done.
     async fn rewrite_small_file(&self, file: &str) -> io::Result<String> {
         self.keep_copy(file).await?;
         let own = &self.node.member.identity;
@@ -160,18 +170,18 @@ impl FileRepair<'_> {
         Ok(format!("{file} was written again from memory"))
     }
 
+    /// Checks the store in memory against its hash, takes a snapshot of it, and reads that back
+    /// from the device. Returns the last log index in the snapshot.
     async fn snapshot_of_verified_memory(&self) -> io::Result<u64> {
-        self.node
-            .store
-            .verify_memory()
-            .await
-            .map_err(|damage| io::Error::other(damage.to_string()))?;
+        let verified = self.node.store.verify_memory().await;
+        verified.map_err(|damage| io::Error::other(damage.to_string()))?;
         let index = self.node.member.take_snapshot().await?;
         self.verify(ScrubbedFiles::Snapshot, None).await?;
         Ok(index)
     }
 
-    /// Reads `files` from the device, or only those whose names begin with `prefix`.
+    /// Reads `files` back from the device, and fails if one is damaged. With a `prefix`, damage to
+    /// files whose names do not begin with it is ignored. An interrupted read is restarted once.
     async fn verify(&self, files: ScrubbedFiles, prefix: Option<&str>) -> io::Result<()> {
         let mut scrub = self.node.storage.scrub(files);
         let mut may_repeat = true;
@@ -183,14 +193,16 @@ impl FileRepair<'_> {
                     if prefix.is_some_and(|prefix| !file.starts_with(prefix)) => {}
                 // A newer snapshot may have replaced the one that was read.
                 Err(FileScrubError::Interrupted(_)) if may_repeat => {
-                    (scrub, may_repeat) = (self.node.storage.scrub(files), false);
+                    scrub = self.node.storage.scrub(files);
+                    may_repeat = false;
                 }
                 Err(error) => return Err(io::Error::other(format!("after the repair, {error}"))),
             }
         }
     }
 
-    /// Counts the kept files after each repair, and while an operator may remove some.
+    /// Keeps the count of set-aside damaged files up to date. It counts whenever the known damage
+    /// changes, and periodically while there are such files, since an operator may remove them.
     pub(crate) async fn count_kept_files(&self) {
         let mut reports = self.node.store.damage().subscribe();
         loop {
@@ -204,7 +216,8 @@ impl FileRepair<'_> {
         }
     }
 
-    /// Removes the oldest kept files beyond their limit. Call it only after a verified repair.
+    /// Deletes the oldest set-aside damaged files while they exceed [`KEPT_BYTES_MAX`]. Call it
+    /// only after a verified repair, since until then they may hold the only copy of some data.
     pub(crate) async fn trim_kept_files(&self) {
         let removed = trim_kept_files(&self.node.disk, KEPT_BYTES_MAX).await.unwrap_or_default();
         if !removed.is_empty() {
@@ -213,6 +226,7 @@ impl FileRepair<'_> {
         }
     }
 
+    /// Keeps a copy of the damaged `file` as evidence. A file that is missing is no error.
     async fn keep_copy(&self, file: &str) -> io::Result<()> {
         match keep_copy(&self.node.disk, file).await {
             Ok(kept) => self.note_kept(file, &kept),
@@ -225,7 +239,7 @@ impl FileRepair<'_> {
         Ok(())
     }
 
-    /// Keeps a copy of a value file, unless it has one.
+    /// Keeps a copy of the damaged value `file` as evidence, unless an earlier try has made one.
     pub(crate) async fn keep_value_file(&self, file: &str) -> io::Result<()> {
         let kept = keep_first_copy(&self.node.disk, file).await;
         let failed = |error| io::Error::other(format!("no copy of {file} can be kept: {error}"));
@@ -235,12 +249,13 @@ impl FileRepair<'_> {
         Ok(())
     }
 
+    /// Records the event that the damaged `file` is preserved under the name `kept`.
     fn note_kept(&self, file: &str, kept: &str) {
         self.node.state.event(RepairStep::Kept, &format!("{file} is kept as {kept}"));
     }
 }
 
-/// Waits for `condition`, at most for `limit`; returns whether it holds.
+/// Polls `condition` until it is true or `limit` has passed, and returns whether it became true.
 async fn holds_within(limit: Duration, condition: impl Fn() -> bool) -> bool {
     let started = Instant::now();
     while !condition() {

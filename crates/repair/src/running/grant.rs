@@ -1,8 +1,9 @@
-//! The grant that a node needs before a repair takes it away from its cluster.
+//! The *grant*: the permission that a node needs before a repair takes it out of its cluster. It
+//! ensures that only one member is away at a time, and that a quorum remains.
 //!
 //! The leader polls the voters and decides by [`grant_rules`](super::grant_rules). It stores
-//! nothing, so a change of leader changes nothing. For the same reason, a node that only wants to
-//! start again from its own disk polls the voters itself if no leader can.
+//! nothing, so a leader change does not matter. For the same reason, a node that only wants to
+//! restart from its own disk can poll the voters itself if no leader responds.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -15,8 +16,8 @@ use mainstay_replica::versions::REPAIRS_SINCE;
 use mainstay_world::{self as world, NodeEvent, planted};
 
 use crate::running::{
-    RunningNode,
     grant_rules::{Denial, decide},
+    node::RunningNode,
 };
 
 /// Why a member may not leave for a repair now, as a clause.
@@ -56,11 +57,18 @@ pub(super) enum GrantDenial {
 
 /// Asks for grants and responds to the requests of others.
 pub(super) struct RepairGrants<'a> {
-    pub(super) node: &'a RunningNode,
+    node: &'a RunningNode,
+}
+
+impl RunningNode {
+    pub(super) const fn grants(&self) -> RepairGrants<'_> {
+        RepairGrants { node: self }
+    }
 }
 
 impl RepairGrants<'_> {
-    /// Responds to a request of `peer`.
+    /// Responds to `peer` about a repair grant. Every node responds to a poll with its report, but
+    /// only the leader decides on a request for a grant.
     pub(crate) async fn respond(&self, peer: u64, request: RepairRequest) -> PeerResponse {
         let leads = self.node.member.leading_term().is_some();
         match request {
@@ -69,7 +77,7 @@ impl RepairGrants<'_> {
                 None => PeerResponse::Refused("this node is shutting down".to_owned()),
             },
             RepairRequest::Grant { kind, name } if leads => {
-                let decision = self.decide(peer, &name, kind).await;
+                let decision = self.poll_and_decide(peer, &name, kind).await;
                 PeerResponse::Repair(decision.map_or_else(
                     |why| RepairResponse::Denied(why.to_string()),
                     RepairResponse::Granted,
@@ -79,32 +87,32 @@ impl RepairGrants<'_> {
         }
     }
 
-    /// Asks for a grant for this node.
+    /// Asks for the permission to take this node out of its cluster for a repair of this `kind`.
+    /// The node decides itself if it leads, or if it only wants to restart and no leader responds.
     ///
     /// # Errors
-    /// Why there is none now, as a clause.
+    /// Why there is no grant now.
     pub(super) async fn acquire(&self, kind: RepairGrantKind) -> Result<(), GrantDenial> {
-        let name = &self.node.member.identity.name;
-        self.node.state.hold_grant();
+        let node = self.node;
+        let name = &node.member.identity.name;
+        // Announced before asking, so that of two members that ask at once, one sees the other.
+        node.state.hold_grant();
         let decision = match self.ask_leader(kind, name).await {
             Some(decision) => decision,
-            None if kind == RepairGrantKind::Restart
-                || self.node.member.leading_term().is_some() =>
-            {
-                self.decide(self.node.peers.node_id, name, kind).await.map(drop)
+            None if kind == RepairGrantKind::Restart || node.member.leading_term().is_some() => {
+                self.poll_and_decide(node.peers.node_id, name, kind).await.map(drop)
             }
             None => Err(GrantDenial::NoLeader),
         };
         match decision {
-            Ok(()) => {
-                self.node.buggify.note(|| NodeEvent::RepairGranted { is_voter: self.is_voter() })
-            }
+            Ok(()) => node.buggify.note(|| NodeEvent::RepairGranted { is_voter: self.is_voter() }),
             Err(_) => self.release(),
         }
         decision
     }
 
-    /// Lets other members have their turn.
+    /// Gives up this node's repair grant, or its request for one, so that other members can get
+    /// one.
     pub(super) fn release(&self) {
         self.node.state.release_grant();
         self.node.buggify.note(|| NodeEvent::RepairGrantReleased);
@@ -114,7 +122,8 @@ impl RepairGrants<'_> {
         self.node.peers.membership.borrow().is_voter(self.node.peers.node_id)
     }
 
-    /// The decision of another node that leads; `None` if none gives one.
+    /// Asks the leader for a repair grant, and returns its decision. `None` if there is no other
+    /// node that leads, understands the request and responds.
     async fn ask_leader(
         &self,
         kind: RepairGrantKind,
@@ -134,59 +143,64 @@ impl RepairGrants<'_> {
         }
     }
 
-    /// Polls the voters and decides; returns the peer addresses of the other members.
-    async fn decide(
+    /// Decides whether `member` may leave the cluster for a repair of this `kind`, by polling the
+    /// voters. If it may, returns the peer addresses of the other members. If not, the voters are
+    /// told to forget its application.
+    async fn poll_and_decide(
         &self,
         member: u64,
         name: &str,
         kind: RepairGrantKind,
     ) -> Result<Vec<String>, GrantDenial> {
-        let membership = Arc::clone(&self.node.peers.membership.borrow());
+        let peers = &self.node.peers;
+        let membership = Arc::clone(&peers.membership.borrow());
         let Some(record) = membership.record(member).filter(|record| record.name == name) else {
             return Err(GrantDenial::NotMember(member, name.to_owned()));
         };
         let is_voter = membership.is_voter(member);
-        if kind == RepairGrantKind::Rebuild
-            && !is_voter
-            && record.reservation.is_some_and(|reservation| reservation.is_learner)
-        {
+        let stays_learner =
+            !is_voter && record.reservation.is_some_and(|reservation| reservation.is_learner);
+        if kind == RepairGrantKind::Rebuild && stays_learner {
             return Err(GrantDenial::StaysLearner);
         }
         let polled: Vec<u64> =
             membership.voter_ids().chain((!is_voter).then_some(member)).collect();
         let application = Application { member, number: world::random_u64() };
         let mut reports = self.poll_all(&polled, RepairRequest::Poll(application)).await;
-        for (id, report) in &mut reports {
-            // A member of an older protocol cannot be asked for its state.
-            report.is_sound &= kind != RepairGrantKind::ReplaceState
-                || *id == self.node.peers.node_id
-                || self.node.peers.links.peer_versions().speaks(*id, REPAIRS_SINCE);
+        for (&id, report) in &mut reports {
+            // A member with an older protocol cannot send its state, so it does not count as a
+            // source.
+            if kind == RepairGrantKind::ReplaceState && id != peers.node_id {
+                report.is_sound &= peers.links.peer_versions().speaks(id, REPAIRS_SINCE);
+            }
             planted!(self.node.buggify, TwoRepairsAtOnce, report.is_repairing = false);
         }
         let name_of = |id| membership.record(id).map_or("", |record| record.name.as_str());
-        let is_changed = self.node.peers.membership.borrow().entry != membership.entry;
+        let have_members_changed = peers.membership.borrow().entry != membership.entry;
         let denial = match decide(member, kind, membership.voter_sets(), &reports) {
-            Ok(()) => is_changed.then_some(GrantDenial::MembersChanging),
-            Err(Denial::Busy(id)) => Some(GrantDenial::Busy(name_of(id).to_owned())),
-            Err(Denial::Silent(id)) => Some(GrantDenial::Silent(name_of(id).to_owned())),
-            Err(Denial::NeededForQuorum) => Some(GrantDenial::NeededForQuorum),
-            Err(Denial::NoSoundQuorum) => Some(GrantDenial::NoSoundQuorum),
-            Err(Denial::StillRuns) => Some(GrantDenial::StillRuns),
+            Ok(()) if have_members_changed => GrantDenial::MembersChanging,
+            Ok(()) => return Ok(membership.other_addresses(member).cloned().collect()),
+            Err(Denial::Busy(id)) => GrantDenial::Busy(name_of(id).to_owned()),
+            Err(Denial::Silent(id)) => GrantDenial::Silent(name_of(id).to_owned()),
+            Err(Denial::NeededForQuorum) => GrantDenial::NeededForQuorum,
+            Err(Denial::NoSoundQuorum) => GrantDenial::NoSoundQuorum,
+            Err(Denial::StillRuns) => GrantDenial::StillRuns,
         };
-        if let Some(why) = denial {
-            let responding: Vec<u64> = reports.into_keys().collect();
-            self.poll_all(&responding, RepairRequest::Withdraw(application)).await;
-            return Err(why);
-        }
-        Ok(membership.other_addresses(member).cloned().collect())
+        let responders: Vec<u64> = reports.into_keys().collect();
+        self.poll_all(&responders, RepairRequest::Withdraw(application)).await;
+        Err(denial)
     }
 
-    /// Sends `request` to these nodes; returns the reports of those that respond.
+    /// Sends `request` to the members `ids` concurrently, and returns the reports of those that
+    /// respond.
     async fn poll_all(&self, ids: &[u64], request: RepairRequest) -> BTreeMap<u64, VoterReport> {
         let polls: Vec<_> = ids.iter().map(|id| self.poll(*id, request.clone())).collect();
         join_all(polls).await.into_iter().flatten().collect()
     }
 
+    /// Sends `request` to the member `id`, which may be this node, and returns that id with the
+    /// member's report; `None` if it does not respond. A member that is too old to know repairs
+    /// counts as intact and not under repair.
     async fn poll(&self, id: u64, request: RepairRequest) -> Option<(u64, VoterReport)> {
         if id == self.node.peers.node_id {
             return Some((id, self.report(&request)?));
@@ -194,7 +208,7 @@ impl RepairGrants<'_> {
         let link = self.node.peers.links.find(id)?;
         let speaks = || self.node.peers.links.peer_versions().speaks(id, REPAIRS_SINCE);
         if !speaks() {
-            // Its version is known once it is connected. An older one repairs nothing.
+            // Its version is known only once it is connected.
             link.control.call(&PeerRequest::Ping).await.ok()?;
             if !speaks() {
                 let report = VoterReport { is_repairing: false, is_sound: true, applicants: None };
@@ -207,7 +221,8 @@ impl RepairGrants<'_> {
         }
     }
 
-    /// Notes `request`, and returns this node's report; a node that is stopping counts as silent.
+    /// Records or forgets the application for a grant in `request`, and reports whether this node
+    /// is intact or under repair. `None` if the node is shutting down, so that it counts as silent.
     fn report(&self, request: &RepairRequest) -> Option<VoterReport> {
         match request {
             RepairRequest::Poll(application) => self.node.state.note(*application),

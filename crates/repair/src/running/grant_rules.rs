@@ -1,8 +1,9 @@
-//! Decides on a grant from the reports of the voters. Pure.
+//! Decides on a repair grant from the reports of the voters. Pure.
 //!
-//! A member says that it is being repaired from before it asks, so of two that ask at once, at least
-//! one sees the other, whoever decides. A member that does not respond may be away with a grant.
-//! A quorum was polled for that grant, so any quorum that remembers no such poll rules it out.
+//! A member reports itself as under repair before it asks. So of two members that ask at once, at
+//! least one sees the other, whoever decides. A member that does not respond may be away with a
+//! grant. But a quorum was polled for that grant, so any quorum that remembers no such poll rules
+//! it out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,42 +27,49 @@ pub(super) enum Denial {
     StillRuns,
 }
 
-/// Decides whether `member` gets a grant. `voters` has one set, or two in a joint configuration,
-/// and `reports` the members that have responded.
+/// Decides whether `member` may leave the cluster for a repair: no other member may be away for
+/// one, and the rest must be a quorum. `voters` has one set, or two in a joint configuration.
+/// `reports` has the members that have responded to the poll.
 pub(super) fn decide(
     member: u64,
     kind: RepairGrantKind,
     voters: &[BTreeSet<u64>],
     reports: &BTreeMap<u64, VoterReport>,
 ) -> Result<(), Denial> {
-    let others = || reports.iter().filter(|(id, _report)| **id != member);
-    let quorum_of = |holds: &dyn Fn(u64, &VoterReport) -> bool| {
-        has_quorum(voters, |id| reports.get(&id).is_some_and(|report| holds(id, report)))
+    let is_quorum = |counts: &dyn Fn(u64, &VoterReport) -> bool| {
+        has_quorum(voters, |id| reports.get(&id).is_some_and(|report| counts(id, report)))
     };
-    if let Some((id, _report)) = others().find(|(_id, report)| report.is_repairing) {
+    let busy = reports.iter().find(|(id, report)| **id != member && report.is_repairing);
+    if let Some((id, _report)) = busy {
         return Err(Denial::Busy(*id));
     }
+    // A node that gives up its directory serves no polls, so a response comes from a second
+    // process.
     if kind == RepairGrantKind::Rebuild && reports.contains_key(&member) {
         return Err(Denial::StillRuns);
     }
     if kind == RepairGrantKind::Restart {
-        // One or two voters can never spare one, and without a sound store nobody is served.
+        // The member may count itself if waiting cannot help: one or two voters can never spare
+        // one, and without any intact store nobody is served anyway.
         let has_no_other_way = voters.iter().any(|set| set.len() <= 2)
             || reports.values().all(|report| !report.is_sound);
-        if !quorum_of(&|id, _report| id != member || has_no_other_way) {
+        if !is_quorum(&|id, _report| id != member || has_no_other_way) {
             return Err(Denial::NeededForQuorum);
         }
-    } else if !quorum_of(&|id, report| id != member && report.is_sound) {
+    } else if !is_quorum(&|id, report| id != member && report.is_sound) {
         return Err(Denial::NoSoundQuorum);
     }
-    let has_not_applied = |silent: u64| {
-        quorum_of(&|_id, report| {
-            report.applicants.as_ref().is_some_and(|applicants| !applicants.contains(&silent))
-        })
-    };
-    let all = voters.iter().flatten().copied();
-    let mut silent = all.filter(|id| *id != member && !reports.contains_key(id));
-    silent.find(|id| !has_not_applied(*id)).map_or(Ok(()), |id| Err(Denial::Silent(id)))
+    // A silent voter may be away with a grant, unless a quorum knows that it has asked for none.
+    for &id in voters.iter().flatten() {
+        let is_silent = id != member && !reports.contains_key(&id);
+        let rules_out_grant = |_voter, report: &VoterReport| {
+            report.applicants.as_ref().is_some_and(|applicants| !applicants.contains(&id))
+        };
+        if is_silent && !is_quorum(&rules_out_grant) {
+            return Err(Denial::Silent(id));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

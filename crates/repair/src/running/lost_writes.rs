@@ -1,9 +1,10 @@
 //! Finds out which committed entries of this node its leader lacks, once
-//! [`AppendGuard`](mainstay_consensus::AppendGuard) suspects or has proven that there are any.
+//! [`AppendGuard`](mainstay_consensus::AppendGuard) suspects or has proven that there are any. That
+//! happens only if other members have lost data, and means that the two logs have *forked*.
 //!
-//! Only clients' writes count as lost. A log that has none of those beyond the leader's is replaced
-//! by the repair. A loss is proposed to the leader, so that the cluster reports it without this
-//! node, too.
+//! Only clients' writes count as lost. If this node has none of those beyond the fork, the repair
+//! replaces its log. A loss is proposed to the leader, so that the cluster reports it even without
+//! this node.
 
 use std::time::Duration;
 
@@ -19,7 +20,7 @@ use mainstay_replica::{
 use mainstay_storage::{LogEntry, TermSpan};
 use mainstay_world as world;
 
-use crate::running::RunningNode;
+use crate::running::node::RunningNode;
 
 /// The pause before a comparison is repeated.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -27,23 +28,26 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The bytes of entries that are read at a time.
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
-/// Examines each leader that is suspected, until the node stops.
+/// Compares this node's log with that of each leader that is suspected of lacking committed
+/// entries. If clients' writes are lost, it asks that leader to record the loss. Runs until the
+/// node stops.
 pub(crate) async fn run(node: RunningNode) {
     let mut suspects = node.member.append_guard.suspects();
-    let mut recorded = None;
+    let mut recorded_loss = None;
     while suspects.changed().await.is_ok() {
         let leader = LeaderLog { node: &node, leader: *suspects.borrow_and_update() };
         Box::pin(leader.examine()).await;
-        if let Some(loss) = node.store.damage().loss().filter(|loss| recorded != Some(*loss))
+        if let Some(loss) = node.store.damage().loss()
+            && recorded_loss != Some(loss)
             && Box::pin(leader.record(loss)).await
         {
-            recorded = Some(loss);
+            recorded_loss = Some(loss);
         }
         world::sleep(PAUSE).await;
     }
 }
 
-/// The log of a leader, as this node can ask for it.
+/// Compares this node's log with that of a leader, by calls to that leader.
 pub(crate) struct LeaderLog<'a> {
     pub(crate) node: &'a RunningNode,
     pub(crate) leader: u64,
@@ -59,52 +63,54 @@ enum Comparison {
 }
 
 impl LeaderLog<'_> {
-    /// Asks the leader whether it has this node's committed entries, and if not, which it lacks.
+    /// Checks whether the leader has all entries that this node knows to be committed. If it does
+    /// not, the logs have forked: this reports that as damage, and finds out what is lost.
     pub(crate) async fn examine(&self) {
         let damage = self.node.store.damage();
         if !damage.is_forked() && self.lacks_committed().await == Some(true) {
             self.node.member.append_guard.report(self.leader);
         }
-        let is_open = match damage.all().first() {
+        let is_extent_unknown = match damage.all().first() {
             Some(Damage::Forked(fork)) => *fork == Fork::Unexamined,
             Some(Damage::LostWrites(lost)) => lost.shared_index.is_none(),
             Some(_) | None => false,
         };
-        if !is_open {
-            return;
+        if is_extent_unknown {
+            self.report_extent_of_fork().await;
         }
+    }
+
+    /// Finds the point at which this node's log and the leader's have forked, and reports either
+    /// the range of lost revisions, or that no client's write is affected. If the leader does not
+    /// respond, it reports nothing, and a later examination tries again.
+    async fn report_extent_of_fork(&self) {
+        let damage = self.node.store.damage();
         let last_revision = self.node.store.read(Store::revision);
-        let Some(shared) = self.last_shared().await else {
+        let mut loss = LostWrites { shared_index: None, first_revision: None, last_revision };
+        let Some(shared) = self.last_shared_index().await else {
             let versions = self.node.peers.links.peer_versions().all().remove(&self.leader);
-            if versions.is_some_and(|known| known.protocol < COPIES_SINCE)
-                && damage.loss().is_none()
-            {
-                // This leader will never tell, and unknown is not fine.
-                damage.report_loss(LostWrites {
-                    shared_index: None,
-                    first_revision: None,
-                    last_revision,
-                });
+            let is_too_old_to_tell = versions.is_some_and(|known| known.protocol < COPIES_SINCE);
+            // What can never be found out counts as a loss.
+            if is_too_old_to_tell && damage.loss().is_none() {
+                damage.report_loss(loss);
             }
             return;
         };
-        if damage.loss().is_none() && self.has_only_own_entries_after(shared).await {
+        if damage.loss().is_none() && self.has_no_client_write_after(shared).await {
             return damage.report_fork(Fork::WithoutClientWrites);
         }
-        let before =
+        let shared_revision =
             self.node.store.hashes().upto(shared).map(|checkpoint| checkpoint.revision).max();
-        let first_revision = before.map(|revision| revision + 1);
-        damage.report_loss(LostWrites {
-            shared_index: Some(shared),
-            first_revision,
-            last_revision,
-        });
+        loss.shared_index = Some(shared);
+        loss.first_revision = shared_revision.map(|revision| revision + 1);
+        damage.report_loss(loss);
     }
 
-    /// Whether all entries after `shared` can be read, and none is a client's write. Those that are not
-    /// known to be committed count, too: they may have been acknowledged.
-    async fn has_only_own_entries_after(&self, shared: u64) -> bool {
-        let is_own = |entry: &LogEntry| {
+    /// Whether all of this node's entries after the index `shared` can be read, and none is a
+    /// client's write. Entries that are not known to be committed count too, since they may have
+    /// been acknowledged.
+    async fn has_no_client_write_after(&self, shared: u64) -> bool {
+        let is_internal = |entry: &LogEntry| {
             !is_envelope(entry)
                 || Envelope::from_bytes(&entry.payload)
                     .is_ok_and(|envelope| !envelope.proposal.is_client_write())
@@ -114,7 +120,7 @@ impl LeaderLog<'_> {
         while next < end {
             let entries =
                 self.node.storage.try_read(next..end, READ_BYTES_MAX).await.unwrap_or_default();
-            if entries.is_empty() || !entries.iter().all(is_own) {
+            if entries.is_empty() || !entries.iter().all(is_internal) {
                 return false;
             }
             next += entries.len() as u64;
@@ -122,7 +128,8 @@ impl LeaderLog<'_> {
         true
     }
 
-    /// Asks the leader to record `loss`; returns whether it has.
+    /// Asks the leader to record `loss` in the replicated state, and returns whether it has done
+    /// so.
     async fn record(&self, loss: LostWrites) -> bool {
         let LostWrites { first_revision, last_revision, .. } = loss;
         let member = self.node.peers.node_id;
@@ -132,7 +139,8 @@ impl LeaderLog<'_> {
         matches!(response, Some(PeerResponse::Forwarded(outcomes)) if matches!(outcomes[..], [Ok(_)]))
     }
 
-    /// `None` if that cannot be found out now.
+    /// Whether the leader lacks the last entry that this node knows to be committed. `None` if that
+    /// cannot be found out now, also if the leader may be an outdated one.
     async fn lacks_committed(&self) -> Option<bool> {
         let guard = &self.node.member.append_guard;
         let committed = guard.committed()?;
@@ -144,14 +152,15 @@ impl LeaderLog<'_> {
         if outline.last.is_none_or(|last| last.index < committed.index) {
             return Some(true);
         }
-        let lacks = self.compare_terms(&outline, committed.index) == Comparison::Differs
-            || self.compare(&outline, committed.index).await? == Comparison::Differs;
+        let differs = self.compare_terms(&outline, committed.index) == Comparison::Differs
+            || self.compare_payloads(&outline, committed.index).await? == Comparison::Differs;
         guard.note_verified(term);
-        Some(lacks)
+        Some(differs)
     }
 
-    /// The last entry that the leader is shown to have as well, or else 0.
-    async fn last_shared(&self) -> Option<u64> {
+    /// Finds by bisection the last index up to which this node's log provably equals the leader's;
+    /// 0 if nothing provably does. `None` if the leader does not respond.
+    async fn last_shared_index(&self) -> Option<u64> {
         let outline = self.node.outline_of(self.leader, 0).await?;
         let mut shared = self.oldest_comparable(&outline);
         let mut unshared = self.node.storage.last()?.index + 1;
@@ -160,7 +169,7 @@ impl LeaderLog<'_> {
         }
         while shared + 1 < unshared {
             let index = u64::midpoint(shared, unshared);
-            match self.compare(&outline, index).await? {
+            match self.compare_payloads(&outline, index).await? {
                 Comparison::Equal => shared = index,
                 Comparison::Differs | Comparison::Unknown => unshared = index,
             }
@@ -168,16 +177,19 @@ impl LeaderLog<'_> {
         Some(shared)
     }
 
-    /// The first index of which both nodes may know the term: the later of their purge points.
+    /// The lowest index whose term both this node and the leader, whose log `outline` describes,
+    /// can still know: the later of their purge points.
     fn oldest_comparable(&self, outline: &LogOutline) -> u64 {
         let own = self.node.storage.purged().map_or(0, |purged| purged.index);
         let theirs = outline.last.map_or(0, |last| outline.terms.trace(last)[0].first);
         own.max(theirs)
     }
 
-    /// Compares the newest envelope up to `index` with the leader's; `None` if that does not respond.
-    /// Other entries are alike in two logs that differ.
-    async fn compare(&self, outline: &LogOutline, index: u64) -> Option<Comparison> {
+    /// Compares the two logs up to `index` by the bytes of this node's newest command entry
+    /// (*envelope*) at or before it. Blank and membership entries are skipped, since they can be
+    /// equal in logs that differ. Without such an entry to compare, the terms decide. `None` if the
+    /// leader does not respond.
+    async fn compare_payloads(&self, outline: &LogOutline, index: u64) -> Option<Comparison> {
         let oldest = self.oldest_comparable(outline);
         for index in (oldest + 1..=index).rev() {
             let read = self.node.storage.try_read(index..index + 1, 0).await;
@@ -200,18 +212,23 @@ impl LeaderLog<'_> {
         Some(self.compare_terms(outline, oldest.min(index)))
     }
 
-    /// Compares by Raft's rule that index and term identify an entry, which does not hold in a term
-    /// that has had two leaders.
+    /// Compares this node's entry at `index` with the leader's by their terms. In Raft, equal index
+    /// and term mean equal entries. But a loss of data can give one term two leaders, and in such a
+    /// term equality proves nothing.
     fn compare_terms(&self, outline: &LogOutline, index: u64) -> Comparison {
         let storage = &self.node.storage;
-        let own = storage.position_at(index).map(|own| own.term);
-        let theirs = outline.last.and_then(|last| outline.terms.term_at(last, index));
-        let has_second_leader = self.node.member.append_guard.has_second_leader();
-        let twice_led = storage.vote().filter(|_vote| has_second_leader).map(|vote| vote.term);
-        match own.zip(theirs) {
-            Some((own, theirs)) if own != theirs => Comparison::Differs,
-            Some((own, _same)) if Some(own) != twice_led => Comparison::Equal,
-            Some(_) | None => Comparison::Unknown,
+        let own_term = storage.position_at(index).map(|position| position.term);
+        let leaders_term = outline.last.and_then(|last| outline.terms.term_at(last, index));
+        let had_two_leaders = self.node.member.append_guard.has_second_leader()
+            && own_term == storage.vote().map(|vote| vote.term);
+        if own_term.is_none() || leaders_term.is_none() {
+            Comparison::Unknown
+        } else if own_term != leaders_term {
+            Comparison::Differs
+        } else if had_two_leaders {
+            Comparison::Unknown
+        } else {
+            Comparison::Equal
         }
     }
 }

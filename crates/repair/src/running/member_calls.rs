@@ -4,10 +4,12 @@
 use mainstay_peer::message::{CopyRequest, CopyResponse, LogOutline, PeerRequest, PeerResponse};
 use mainstay_replica::versions::COPIES_SINCE;
 
-use crate::running::RunningNode;
+use crate::running::node::RunningNode;
 
 impl RunningNode {
-    /// The terms and the end of the log of the member `id`, for a node whose vote is in `term`.
+    /// Asks the member `id` for the outline of its log: the terms of its entries, and its end. If
+    /// it leads, it also says whether a node whose vote is in `term` can have followed a later
+    /// leader.
     pub(super) async fn outline_of(&self, id: u64, term: u64) -> Option<Box<LogOutline>> {
         match self.ask_for_copy(id, CopyRequest::Outline { term }).await? {
             CopyResponse::Outline(outline) => Some(outline),
@@ -15,6 +17,7 @@ impl RunningNode {
         }
     }
 
+    /// Asks the member `id` for a part of its data; `None` if it is too old, declines or is silent.
     pub(super) async fn ask_for_copy(&self, id: u64, request: CopyRequest) -> Option<CopyResponse> {
         match self.call(id, COPIES_SINCE, &PeerRequest::Copies(request)).await? {
             PeerResponse::Copies(response) => Some(response),
@@ -22,6 +25,8 @@ impl RunningNode {
         }
     }
 
+    /// Sends `request` to the member `id` if that speaks at least the version `protocol` of the
+    /// peer protocol. `None` if it does not, or if the call fails.
     pub(super) async fn call(
         &self,
         id: u64,

@@ -30,7 +30,7 @@ pub(crate) struct Facts<'a> {
 /// What to do next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// This, once a grant of this kind is given, if any.
+    /// Do this action, after getting a repair grant of this kind if one is named.
     Do(Action, Option<RepairGrantKind>),
     /// Nothing until more is known, or until another voter responds.
     Wait,
@@ -38,6 +38,9 @@ pub(crate) enum Step {
     GiveUp(String),
 }
 
+/// Chooses what a running node does next about `damage`. Files are rewritten from memory where
+/// possible; a wrong store, or a node that has failed, needs a restart. An action that has been
+/// tried too often is given up, and one that takes a working node out of its cluster needs a grant.
 pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
     let action = match damage {
         Damage::LostWrites(_) => {
@@ -50,7 +53,7 @@ pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
             if facts.other_voters < 2 { Action::Restart } else { Action::ReplaceState }
         }
         Damage::Value(_) | Damage::NeededValue(_) if !facts.has_failed => Action::FetchValues,
-        _ if damage.affects_store() => of_store(damage, facts),
+        _ if damage.affects_store() => action_for_store(damage, facts),
         _ if facts.may_be_only_copy => return Step::Wait,
         _ if facts.has_failed => Action::Restart,
         Damage::Snapshot(_) => Action::RewriteSnapshot,
@@ -72,14 +75,21 @@ pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
     Step::Do(action, grant)
 }
 
-/// The own disk comes first, unless it has been tried or probably holds the same wrong state.
-fn of_store(damage: &Damage, facts: Facts<'_>) -> Action {
+/// Chooses how to repair a wrong store in memory. Reloading it from this node's own disk comes
+/// first. The state is fetched from a peer instead if a reload was tried recently, or if the
+/// snapshot on disk probably holds the same wrong state.
+fn action_for_store(damage: &Damage, facts: Facts<'_>) -> Action {
     let was_reloaded =
         recent(facts.attempts, facts.now_ms).any(|attempt| attempt.action == Action::Reload);
-    let is_on_disk = matches!(damage, Damage::Diverged { .. }) && !facts.is_snapshot_confirmed;
+    let is_snapshot_suspect =
+        matches!(damage, Damage::Diverged { .. }) && !facts.is_snapshot_confirmed;
     // A single other voter is no quorum, and a node that has failed cannot ask for a grant.
     let can_replace = facts.other_voters >= 2 && !facts.has_failed;
-    if can_replace && (was_reloaded || is_on_disk) { Action::ReplaceState } else { Action::Reload }
+    if can_replace && (was_reloaded || is_snapshot_suspect) {
+        Action::ReplaceState
+    } else {
+        Action::Reload
+    }
 }
 
 #[cfg(test)]

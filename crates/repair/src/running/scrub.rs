@@ -1,6 +1,7 @@
-//! Reads memory and files again, in the background at a bounded rate, or on request at full speed.
+//! The *scrub*: reads memory and files again to find damage, in the background at a bounded rate,
+//! or on request at full speed.
 //!
-//! Each part has its own passes and its own share of the rate, so a large one delays no other.
+//! Each part has its own passes and its own share of the rate, so a large part delays no other.
 
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ use tracing::debug;
 
 use crate::{
     running::{
-        RunningNode,
         file_watch::{damaged_secret, follow_reads, follow_removals, missing_files},
+        node::RunningNode,
     },
     scrub_state::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass, ScrubRequests, ScrubResults},
 };
@@ -33,7 +34,7 @@ const ATTEMPTS_MAX: usize = 3;
 /// The bytes of cold values that are verified in one step.
 const VALUE_SLICE_BYTES: usize = 1024 * 1024;
 
-/// A pass in progress.
+/// How far a pass of the scrub over one part has got.
 enum Cursor {
     Memory(Box<MemoryScrub>),
     /// With the kind of damage that it finds.
@@ -42,6 +43,7 @@ enum Cursor {
 }
 
 impl Cursor {
+    /// A cursor at the beginning of `part`.
     fn begin(part: ScrubPart, RunningNode { store, storage, .. }: &RunningNode) -> Self {
         match part {
             ScrubPart::Memory => {
@@ -58,51 +60,63 @@ impl Cursor {
         }
     }
 
-    /// Verifies the next slice and returns its bytes; `None` at the end. Damage to files is added
-    /// to `found`, and does not end the pass.
+    /// Verifies the next slice of the part, and returns its size in bytes; `None` at the end.
+    /// Damage to files is added to `found` and the pass continues, whereas damage to memory ends
+    /// it.
     async fn step(&mut self, found: &mut Vec<Damage>) -> Result<Option<u64>, ScrubFailure> {
         match self {
-            Self::Values(store, batch) => {
-                if batch.is_at_end() || store.read(|store| store.cold_value_bytes() == 0) {
-                    return Ok(None);
-                }
-                batch.clear();
-                while store.read(|store| store.collect_cold(batch, VALUE_SLICE_BYTES, |_| true)) {
-                    tokio::task::yield_now().await;
-                }
-                let values: MissingValues =
-                    batch.values().filter_map(StoredValue::as_cold).collect();
-                let verified = verify_on_device(&values).await;
-                let places =
-                    verified.map_err(|error| ScrubFailure::Interrupted(error.to_string()))?;
-                found.extend(places.into_iter().map(Damage::Value));
-                Ok(Some(batch.bytes() as u64))
-            }
+            Self::Values(store, batch) => verify_next_values(store, batch, found).await,
             Self::Memory(scrub) => scrub.step().await.map_err(ScrubFailure::Damaged),
-            Self::Files(scrub, damage) => scrub.step().await.or_else(|error| match error {
-                FileScrubError::Damaged { file, offset } => {
-                    found.push(damage(FileDamage { file, offset }));
+            Self::Files(scrub, to_damage) => match scrub.step().await {
+                Ok(bytes) => Ok(bytes),
+                Err(FileScrubError::Damaged { file, offset }) => {
+                    found.push(to_damage(FileDamage { file, offset }));
                     Ok(Some(0))
                 }
-                FileScrubError::Interrupted(why) => Err(ScrubFailure::Interrupted(why)),
-            }),
+                Err(FileScrubError::Interrupted(why)) => Err(ScrubFailure::Interrupted(why)),
+            },
         }
     }
 }
 
-/// Runs the passes, and watches the files between them, until the node stops.
+/// Advances `batch` to the next slice of the values that are on disk, reads them from the device,
+/// and adds the damage to `found`. Returns the slice's size in bytes; `None` if no values are left.
+async fn verify_next_values(
+    store: &SharedStore,
+    batch: &mut ValueBatch,
+    found: &mut Vec<Damage>,
+) -> Result<Option<u64>, ScrubFailure> {
+    if batch.is_at_end() || store.read(|store| store.cold_value_bytes() == 0) {
+        return Ok(None);
+    }
+    batch.clear();
+    while store.read(|store| store.collect_cold(batch, VALUE_SLICE_BYTES, |_| true)) {
+        tokio::task::yield_now().await;
+    }
+    let values: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
+    let verified = verify_on_device(&values).await;
+    let damaged = verified.map_err(|error| ScrubFailure::Interrupted(error.to_string()))?;
+    found.extend(damaged.into_iter().map(Damage::Value));
+    Ok(Some(batch.bytes() as u64))
+}
+
+/// Runs the background passes of the scrub and those that are requested, and watches the files
+/// between passes, until the node stops.
 pub(crate) async fn run(node: &RunningNode, requests: ScrubRequests) {
-    let scrubber = Scrubber(node);
+    let scrubber = Scrubber { node };
     let options = node.scrub_options;
     let parts = if options.bytes_per_second > 0 { ScrubPart::ALL } else { &[] };
     let passes = join_all(parts.iter().map(|part| scrubber.repeat(*part, options)));
     join4(passes, follow_reads(node), follow_removals(node), scrubber.serve(requests)).await;
 }
 
-struct Scrubber<'a>(&'a RunningNode);
+struct Scrubber<'a> {
+    node: &'a RunningNode,
+}
 
 impl Scrubber<'_> {
-    /// Serves one request after the other, each for as long as its caller waits.
+    /// Serves the requests for a full scrub one after the other, and abandons one whose caller has
+    /// gone.
     async fn serve(&self, mut requests: ScrubRequests) {
         while let Some(mut reply) = requests.recv().await {
             let results = tokio::select! {
@@ -114,7 +128,7 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Verifies all parts at full speed.
+    /// Verifies all parts at full speed, and retries a pass that is interrupted a few times.
     async fn run_now(&self) -> ScrubResults {
         let mut results = Vec::new();
         for &part in ScrubPart::ALL {
@@ -130,6 +144,8 @@ impl Scrubber<'_> {
         results
     }
 
+    /// Verifies `part` at the bounded rate once per interval, for ever. The first pass, and the
+    /// retry of an interrupted one, come sooner.
     async fn repeat(
         &self,
         part: ScrubPart,
@@ -148,70 +164,73 @@ impl Scrubber<'_> {
         }
     }
 
-    /// One pass, at this rate or at full speed.
+    /// Verifies all of `part` once, at `bytes_per_second` or else at full speed. It reports all
+    /// damage that it finds, and returns the first. A complete pass also withdraws earlier reports
+    /// about files in which it found no damage.
     async fn pass(
         &self,
         part: ScrubPart,
         bytes_per_second: Option<u64>,
     ) -> Result<ScrubPass, ScrubFailure> {
-        let reports = self.0.store.damage();
+        let reports = self.node.store.damage();
         let is_of_part = |damage: &Damage| damage.kind() == part.as_str();
-        let known = reports.all().into_iter().filter(is_of_part);
-        let mut unconfirmed: Vec<_> = known.filter(|damage| !damage.affects_store()).collect();
-        let mut found = self.found_by_name(part).await?;
+        let mut not_found_again = reports.all();
+        not_found_again.retain(|damage| is_of_part(damage) && !damage.affects_store());
+        let mut found = self.check_directory(part).await?;
         found.retain(is_of_part);
-        let mut cursor = Cursor::begin(part, self.0);
-        let begun = Instant::now();
+        let mut cursor = Cursor::begin(part, self.node);
+        let began = Instant::now();
         let mut bytes = 0;
-        let mut due = begun;
-        let mut first = None;
+        let mut next_slice_at = began;
+        let mut first_damage = None;
         loop {
             let step = cursor.step(&mut found).await;
             for damage in found.drain(..) {
-                unconfirmed.retain(|known| !known.is_same_item(&damage));
+                not_found_again.retain(|known| !known.is_same_item(&damage));
                 reports.report(damage.clone());
-                first.get_or_insert(damage);
+                first_damage.get_or_insert(damage);
             }
-            match step {
-                Ok(Some(slice)) => {
-                    bytes += slice;
-                    if let Some(rate) = bytes_per_second {
-                        // The work counts towards the pause, but lost time is not made up for.
-                        due = Instant::now()
-                            .max(due + Duration::from_micros(slice * 1_000_000 / rate));
-                        world::sleep_until(due).await;
-                    }
-                }
+            let slice_bytes = match step {
+                Ok(Some(slice_bytes)) => slice_bytes,
                 Ok(None) => break,
                 Err(failure) => {
                     if let ScrubFailure::Damaged(damage) = &failure {
-                        self.0.member.report_damage(damage.clone()).await;
+                        self.node.member.report_damage(damage.clone()).await;
                     }
-                    return Err(first.map_or(failure, ScrubFailure::Damaged));
+                    return Err(first_damage.map_or(failure, ScrubFailure::Damaged));
                 }
+            };
+            bytes += slice_bytes;
+            if let Some(rate) = bytes_per_second {
+                // The work counts towards the pause, but lost time is not made up for.
+                let slice_time = Duration::from_micros(slice_bytes * 1_000_000 / rate);
+                next_slice_at = Instant::now().max(next_slice_at + slice_time);
+                world::sleep_until(next_slice_at).await;
             }
         }
         // These files were replaced or purged in the ordinary way, or can be read again.
-        unconfirmed.iter().for_each(|gone| reports.resolve(gone));
-        if let Some(damage) = first {
+        not_found_again.iter().for_each(|damage| reports.resolve(damage));
+        if let Some(damage) = first_damage {
             return Err(ScrubFailure::Damaged(damage));
         }
-        let pass = ScrubPass { wall_ms: world::wall_clock_ms(), bytes, took: begun.elapsed() };
-        self.0.scrub.note_verified(part, pass);
+        let pass = ScrubPass { wall_ms: world::wall_clock_ms(), bytes, took: began.elapsed() };
+        self.node.scrub.note_verified(part, pass);
         Ok(pass)
     }
 
-    /// The damage of `part`, and of others, that reading its content would not show.
-    async fn found_by_name(&self, part: ScrubPart) -> Result<Vec<Damage>, ScrubFailure> {
+    /// Finds the damage that reading the open files of `part` would not show: files that are
+    /// missing from the directory, and a damaged secret. The result may include files of other
+    /// parts.
+    async fn check_directory(&self, part: ScrubPart) -> Result<Vec<Damage>, ScrubFailure> {
         if part == ScrubPart::Memory {
             return Ok(Vec::new());
         }
-        let missing = missing_files(self.0).await;
+        let missing = missing_files(self.node).await;
         let mut found = missing.map_err(|error| {
             ScrubFailure::Interrupted(format!("the directory cannot be listed: {error}"))
         })?;
         if part == ScrubPart::SmallFiles {
-            found.extend(damaged_secret(self.0).await);
+            found.extend(damaged_secret(self.node).await);
         }
         Ok(found)
     }

@@ -14,19 +14,19 @@ use crate::{
     mode::RepairMode,
     record::{Action, Pending, RepairRecord},
     running::{
-        RunningNode,
         files::FileRepair,
         lost_writes::LeaderLog,
+        node::RunningNode,
         only_copy::another_voter_has_the_state,
         policy::{Facts, Step, next_step},
         values::fetch_damaged,
     },
     start::rebuild::ensure_room,
-    state::{RepairPhase, RepairState},
+    state::RepairPhase,
 };
 
-/// The longest pause before a grant is asked for again. It is random, so that two members that
-/// have stood in each other's way do not again.
+/// The bounds of the pause before a grant is asked for again. The pause is random, so that two
+/// members that have blocked each other do not do so again.
 const GRANT_PAUSE_MS_MAX: u64 = 2_000;
 const GRANT_PAUSE_MS_MIN: u64 = 200;
 
@@ -45,20 +45,22 @@ const WAIT_PAUSE: Duration = Duration::from_millis(250);
 /// The pause between two attempts to catch up after a restart.
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(250);
 
-/// The node that is repaired.
-pub(crate) struct RepairTask {
-    node: RunningNode,
-}
-
-/// The task and what it has done.
-struct RepairLoop {
-    task: RepairTask,
-    state: Arc<RepairState>,
+/// Repairs the damage of one node, one step at a time.
+struct RepairLoop<'a> {
+    node: &'a RunningNode,
+    files: FileRepair<'a>,
+    /// The content of the file `repairs`.
     record: RepairRecord,
-    /// The unrepaired damage that has its event.
-    known: Vec<(Damage, Progress)>,
+    /// The damage that has been reported and is not repaired yet.
+    items: Vec<Item>,
     /// See [`Facts::is_value_compacted`].
     is_value_compacted: bool,
+}
+
+/// One report of damage, and how far its repair is.
+struct Item {
+    damage: Damage,
+    progress: Progress,
 }
 
 /// How far the repair of one item of damage is.
@@ -72,10 +74,12 @@ enum Progress {
 }
 
 impl Progress {
+    /// The next step is due after `pause`.
     fn due_in(pause: Duration) -> Self {
         Self::Open { due: Instant::now() + pause }
     }
 
+    /// When the next step is due; `None` if there will be none.
     const fn due(&self) -> Option<Instant> {
         match *self {
             Self::Open { due } | Self::GaveUp { retry_at: due, .. } => Some(due),
@@ -84,76 +88,36 @@ impl Progress {
     }
 }
 
-impl RepairTask {
-    pub(crate) const fn new(node: RunningNode) -> Self {
-        Self { node }
-    }
-
-    const fn files(&self) -> FileRepair<'_> {
-        FileRepair { node: &self.node }
-    }
-
-    /// Runs until the node stops.
-    pub(crate) async fn run(self) {
-        let state = Arc::clone(&self.node.state);
-        let peers = known_peers::keep_current(Arc::clone(&state.history), self.node.peers.clone());
-        let record = state.at_start.clone();
-        let mut leaving = self.node.member.leaving.clone();
-        let node = self.node.clone();
-        let mut reports = self.node.store.damage().subscribe();
-        let files = FileRepair { node: &node };
-        let repairs =
-            RepairLoop { task: self, state, record, known: Vec::new(), is_value_compacted: false };
-        let repairs = async {
-            // A loss ends the repair that is in progress, too.
-            tokio::select! {
-                biased;
-                () = async { drop(reports.wait_for(|reports| matches!(reports.first(), Some(Damage::LostWrites(_)))).await) } => {}
-                () = repairs.run() => {}
-            }
-            keep_lost_writes(&node).await;
-        };
+/// Repairs the damage that is reported on `node`, until the node stops. Beside that, it keeps the
+/// known peer addresses and the count of set-aside files up to date. Once the node is found to hold
+/// writes that its cluster has lost, all repairs end for good.
+pub(crate) async fn run(node: RunningNode) {
+    let peers = known_peers::keep_current(Arc::clone(&node.state.history), node.peers.clone());
+    let mut leaving = node.member.leaving.clone();
+    let mut reports = node.store.damage().subscribe();
+    let files = FileRepair { node: &node };
+    let repairs = async {
+        let is_loss =
+            |reports: &Vec<Damage>| matches!(reports.first(), Some(Damage::LostWrites(_)));
+        // A loss also cancels the repair that is in progress.
         tokio::select! {
             biased;
-            _stops = leaving.wait_for(|leaving| *leaving) => {}
-            () = peers => {}
-            () = files.count_kept_files() => {}
-            () = Box::pin(repairs) => {}
+            () = async { drop(reports.wait_for(is_loss).await) } => {}
+            () = RepairLoop::new(&node).run() => {}
         }
-    }
-
-    /// Returns when the store is found wrong, or the node has failed: no file can be repaired from
-    /// memory then.
-    async fn interrupted(&self) {
-        let mut failure = self.node.member.failure.clone();
-        tokio::select! {
-            biased;
-            _damage = self.node.store.damage().store_damaged() => {}
-            _failed = failure.wait_for(Option::is_some) => {}
-        }
-    }
-
-    /// Returns when this node has all that its cluster has committed, and no voter contradicts it.
-    /// A `former` member must have been replaced.
-    async fn caught_up(&self, former: Option<u64>) {
-        let mut members = self.node.peers.membership.clone();
-        let store = &self.node.store;
-        loop {
-            let has_caught_up = self.node.member.catch_up().await.is_ok();
-            let is_replaced =
-                former.is_none_or(|id| members.borrow_and_update().record(id).is_none());
-            let applied = *store.applied_index().borrow();
-            if has_caught_up && is_replaced && store.confirm(applied).await.is_ok() {
-                return;
-            }
-            if !has_caught_up || is_replaced || members.changed().await.is_err() {
-                world::sleep(CATCH_UP_PAUSE).await;
-            }
-        }
+        keep_lost_writes(&node).await;
+    };
+    tokio::select! {
+        biased;
+        _stops = leaving.wait_for(|leaving| *leaving) => {}
+        () = peers => {}
+        () = files.count_kept_files() => {}
+        () = Box::pin(repairs) => {}
     }
 }
 
-/// Records the loss that this node has proven, so that no later start gives up its files.
+/// Stores in the file `repairs` that this node holds writes which its cluster has lost, so that no
+/// later start gives up its files. Updates that record whenever more is known about the loss.
 async fn keep_lost_writes(RunningNode { store, state, disk, .. }: &RunningNode) {
     state.release_grant();
     let mut record = state.at_start.clone();
@@ -177,27 +141,69 @@ async fn keep_lost_writes(RunningNode { store, state, disk, .. }: &RunningNode) 
     }
 }
 
-impl RepairLoop {
+/// Waits until the store in memory is found to be wrong, or the node fails. From then on, no file
+/// may be repaired from memory.
+async fn memory_unusable(node: &RunningNode) {
+    let mut failure = node.member.failure.clone();
+    tokio::select! {
+        biased;
+        _damage = node.store.damage().store_damaged() => {}
+        _failed = failure.wait_for(Option::is_some) => {}
+    }
+}
+
+/// Waits until this node has applied all that its cluster has committed, and no voter contradicts
+/// its state. If it has rejoined under a new id, its `former_id` must also have left the
+/// membership.
+async fn caught_up(node: &RunningNode, former_id: Option<u64>) {
+    let mut members = node.peers.membership.clone();
+    loop {
+        let has_caught_up = node.member.catch_up().await.is_ok();
+        let is_replaced =
+            former_id.is_none_or(|id| members.borrow_and_update().record(id).is_none());
+        let applied = *node.store.applied_index().borrow();
+        if has_caught_up && is_replaced && node.store.confirm(applied).await.is_ok() {
+            return;
+        }
+        let awaits_only_membership = has_caught_up && !is_replaced;
+        if !awaits_only_membership || members.changed().await.is_err() {
+            world::sleep(CATCH_UP_PAUSE).await;
+        }
+    }
+}
+
+impl<'a> RepairLoop<'a> {
+    fn new(node: &'a RunningNode) -> Self {
+        let record = node.state.at_start.clone();
+        let files = FileRepair { node };
+        Self { node, files, record, items: Vec::new(), is_value_compacted: false }
+    }
+
+    /// Finishes the repair that was in progress before a restart. Then takes each step against the
+    /// reported damage when it is due, and sleeps in between. With `repair = "off"` it only idles.
     async fn run(mut self) {
-        self.complete().await;
-        self.task.node.grants().release();
-        let mut reports = self.task.node.store.damage().subscribe();
-        let mut failure = self.task.node.member.failure.clone();
-        while self.task.node.mode != RepairMode::Off {
-            self.follow(&reports.borrow_and_update().clone());
+        self.finish_after_restart().await;
+        self.node.grants().release();
+        let mut reports = self.node.store.damage().subscribe();
+        let mut failure = self.node.member.failure.clone();
+        while self.node.mode != RepairMode::Off {
+            self.update_items(&reports.borrow_and_update().clone());
             let has_failed = failure.borrow_and_update().is_some();
-            let next = self.next();
-            if let Some((at, _due)) = next.filter(|(_at, due)| *due <= Instant::now()) {
-                let damage = self.known[at].0.clone();
-                self.known[at].1 = self.step(&damage, has_failed).await;
-                self.note_failure(has_failed);
+            let next = self.next_item();
+            let due = next.and_then(|index| self.items[index].progress.due());
+            if let Some(index) = next
+                && due.is_some_and(|due| due <= Instant::now())
+            {
+                let damage = self.items[index].damage.clone();
+                self.items[index].progress = self.step(&damage, has_failed).await;
+                self.reconsider_after_failure(has_failed);
                 tokio::task::yield_now().await;
                 continue;
             }
-            self.show_rest();
-            let retry = async {
-                match next {
-                    Some((_at, due)) => world::sleep_until(due).await,
+            self.show_status_between_steps();
+            let step_is_due = async {
+                match due {
+                    Some(due) => world::sleep_until(due).await,
                     None => pending().await,
                 }
             };
@@ -206,264 +212,292 @@ impl RepairLoop {
                 changed = reports.changed() => if changed.is_err() { return },
                 changed = failure.changed() => {
                     if changed.is_err() { return }
-                    self.note_failure(has_failed);
+                    self.reconsider_after_failure(has_failed);
                 }
-                () = retry => {}
+                () = step_is_due => {}
             }
         }
-        self.state.set_status(RepairPhase::Idle, "");
+        self.node.state.set_status(RepairPhase::Idle, "");
         pending().await
     }
 
-    /// Completes the repair for which the node has started again, unless it finds new damage.
-    async fn complete(&mut self) {
-        let former = match &self.record.pending {
+    /// If the node has restarted for a repair, waits until it has caught up, and records the repair
+    /// as done. New damage ends the wait early. Either way, no step is pending afterwards.
+    async fn finish_after_restart(&mut self) {
+        let former_id = match &self.record.pending {
             None => return,
             Some(Pending::Rejoin(former)) => Some(former.node_id),
             Some(_) => None,
         };
-        let (doing, done) = if former.is_some() {
-            ("this node has joined again, and waits for its vote", "has replaced its former self")
-        } else {
-            ("this node has started again, and catches up", "has started again and caught up")
+        let status = match former_id {
+            Some(_) => "this node has joined again, and waits for its vote",
+            None => "this node has started again, and catches up",
         };
-        self.state.set_status(RepairPhase::Running, doing);
-        let mut reports = self.task.node.store.damage().subscribe();
+        self.node.state.set_status(RepairPhase::Running, status);
+        let mut reports = self.node.store.damage().subscribe();
         let is_repaired = tokio::select! {
             biased;
-            _again = reports.wait_for(|reports| !reports.is_empty()) => false,
-            () = self.task.caught_up(former) => true,
+            _new_damage = reports.wait_for(|reports| !reports.is_empty()) => false,
+            () = caught_up(self.node, former_id) => true,
         };
         self.record.pending = None;
-        // If it fails, the next start completes the repair once more.
-        drop(self.record.save(&self.task.node.disk).await);
+        // If this fails, the next start finishes the repair once more.
+        drop(self.record.save(&self.node.disk).await);
         if is_repaired {
-            self.task.files().trim_kept_files().await;
+            self.files.trim_kept_files().await;
+            let done = match former_id {
+                Some(_) => "has replaced its former self",
+                None => "has started again and caught up",
+            };
             let damage = self.record.attempts.last().map_or("", |attempt| &attempt.damage);
-            self.state.event(RepairStep::Repaired, &format!("this node {done} ({damage})"));
-            self.task.node.buggify.note(|| NodeEvent::RepairDone);
+            self.node.state.event(RepairStep::Repaired, &format!("this node {done} ({damage})"));
+            self.node.buggify.note(|| NodeEvent::RepairDone);
         }
     }
 
-    /// Brings the list up to date with the `reports`.
-    fn follow(&mut self, reports: &[Damage]) {
-        self.known.retain(|(known, _progress)| reports.contains(known));
+    /// Makes the items match the current `reports` of damage. New damage gets an event, and its
+    /// first step is due immediately.
+    fn update_items(&mut self, reports: &[Damage]) {
+        self.items.retain(|item| reports.contains(&item.damage));
         for damage in reports {
-            if self.known.iter().all(|(known, _progress)| known != damage) {
-                self.state.event(RepairStep::Found, &damage.to_string());
-                self.known.push((damage.clone(), Progress::due_in(Duration::ZERO)));
+            if self.items.iter().all(|item| item.damage != *damage) {
+                self.node.state.event(RepairStep::Found, &damage.to_string());
+                let progress = Progress::due_in(Duration::ZERO);
+                self.items.push(Item { damage: damage.clone(), progress });
             }
         }
     }
 
-    /// Once the node has failed, a restart may be left where other steps were not.
-    fn note_failure(&mut self, had_failed: bool) {
-        if !had_failed && self.task.node.member.failure.borrow().is_some() {
-            self.known.iter_mut().for_each(|item| item.1 = Progress::due_in(Duration::ZERO));
+    /// Makes all items due immediately if the node has failed just now, and `had_failed` not
+    /// before. A failed node may be allowed to restart where other steps were given up.
+    fn reconsider_after_failure(&mut self, had_failed: bool) {
+        if !had_failed && self.node.member.failure.borrow().is_some() {
+            self.items.iter_mut().for_each(|item| item.progress = Progress::due_in(Duration::ZERO));
         }
     }
 
-    /// The item whose step is next, and when it is due. A wrong store excludes all others, since
-    /// files are repaired from it.
-    fn next(&self) -> Option<(usize, Instant)> {
-        let of_store = self.known.iter().position(|(damage, _progress)| damage.affects_store());
-        let items = self.known.iter().enumerate();
-        let items = items.filter(|(at, _item)| of_store.is_none_or(|only| only == *at));
-        items.filter_map(|(at, item)| Some((at, item.1.due()?))).min_by_key(|(_at, due)| *due)
+    /// The index of the item to work on next: the one that is due first. But damage to the store in
+    /// memory holds up all others, since files are repaired from that store.
+    fn next_item(&self) -> Option<usize> {
+        let of_store = self.items.iter().position(|item| item.damage.affects_store());
+        let due = |index: &usize| self.items[*index].progress.due();
+        of_store
+            .or_else(|| (0..self.items.len()).filter(|index| due(index).is_some()).min_by_key(due))
     }
 
-    /// Sets the status while no step runs. An item that waits has set it already.
-    fn show_rest(&self) {
-        let of_store = self.known.iter().find(|(damage, _progress)| damage.affects_store());
-        let open = self.known.iter().find(|item| matches!(item.1, Progress::Open { .. }));
-        match of_store.or(open).or(self.known.first()).map(|(_damage, progress)| progress) {
-            Some(Progress::Open { .. }) => false,
-            Some(Progress::Observed { what }) => {
-                self.state.set_status(RepairPhase::Observing, what)
-            }
-            Some(Progress::GaveUp { why, .. }) => self.state.set_status(RepairPhase::GaveUp, why),
-            None => self.state.set_status(RepairPhase::Idle, ""),
+    /// Sets the node's repair status from the most important item, while no step runs.
+    fn show_status_between_steps(&self) {
+        let of_store = self.items.iter().find(|item| item.damage.affects_store());
+        let open = self.items.iter().find(|item| matches!(item.progress, Progress::Open { .. }));
+        let state = &self.node.state;
+        match of_store.or(open).or(self.items.first()).map(|item| &item.progress) {
+            // Its last step has set the status already.
+            Some(Progress::Open { .. }) => return,
+            Some(Progress::Observed { what }) => state.set_status(RepairPhase::Observing, what),
+            Some(Progress::GaveUp { why, .. }) => state.set_status(RepairPhase::GaveUp, why),
+            None => state.set_status(RepairPhase::Idle, ""),
         };
     }
 
-    /// Takes the next step against `damage`.
+    /// Gathers the facts about `damage`, lets the policy choose the next step, and takes it.
+    /// `has_failed` says whether the node's storage or Raft has stopped. Returns when to look at
+    /// this damage again.
     async fn step(&mut self, damage: &Damage, has_failed: bool) -> Progress {
-        let files = self.task.files();
-        if !has_failed && files.is_gone(damage) {
-            files.node.store.damage().resolve(damage);
+        let node = self.node;
+        if !has_failed && self.files.is_gone(damage) {
+            node.store.damage().resolve(damage);
             return Progress::due_in(Duration::ZERO);
         }
-        let is_on = self.task.node.mode == RepairMode::On;
+        let may_seal = node.mode == RepairMode::On;
         let is_segment_needed = match damage {
             Damage::Log(FileDamage { file, .. }) if !has_failed => tokio::select! {
                 biased;
-                () = self.task.interrupted() => return Progress::due_in(Duration::ZERO),
-                is_needed = files.is_segment_needed(file, is_on) => is_needed,
+                () = memory_unusable(node) => return Progress::due_in(Duration::ZERO),
+                is_needed = self.files.is_segment_needed(file, may_seal) => is_needed,
             },
             _ => false,
         };
-        let leader = self.task.node.member.leader();
-        if let (Damage::Diverged { .. }, Some(leader)) = (damage, leader) {
-            // The majority may be the side that has lost writes.
-            Box::pin(LeaderLog { node: &self.task.node, leader }.examine()).await;
-            if self.task.node.store.damage().is_forked() {
+        if matches!(damage, Damage::Diverged { .. })
+            && let Some(leader) = node.member.leader()
+        {
+            // The majority may be the side that has lost writes; this node's state must then stay.
+            Box::pin(LeaderLog { node, leader }.examine()).await;
+            if node.store.damage().is_forked() {
                 return Progress::due_in(WAIT_PAUSE);
             }
         }
-        let may_be_only_copy =
-            has_failed && !Box::pin(another_voter_has_the_state(&self.task.node)).await;
-        match next_step(
-            damage,
-            Facts { has_failed, may_be_only_copy, is_segment_needed, ..self.facts() },
-        ) {
-            Step::Wait => {
-                let awaited =
-                    if may_be_only_copy { "another voter with its state" } else { "the leader" };
-                self.state.set_status(
-                    RepairPhase::Waiting,
-                    &format!("{damage}; this node waits for {awaited}"),
-                );
-                Progress::due_in(WAIT_PAUSE)
-            }
-            Step::GiveUp(tried) => {
-                let serves = if damage.affects_store() { "serves nothing" } else { "runs on" };
-                let why = format!("{damage}, and {tried}; it {serves}, see {RUNBOOK}");
-                self.state.enter(RepairPhase::GaveUp, RepairStep::GaveUp, &why);
-                Progress::GaveUp { why, retry_at: Instant::now() + PAUSE_AFTER_GIVING_UP }
-            }
-            Step::Do(action, _grant) if !is_on => {
-                let what = format!("{damage}; with repair = on it would {}", action.description());
-                self.state.enter(RepairPhase::Observing, RepairStep::Observed, &what);
-                Progress::Observed { what }
-            }
-            Step::Do(action, grant) => {
-                let attempt = self.attempt(damage, action, grant).await;
-                Progress::due_in(attempt.unwrap_or_else(|error| {
-                    self.task.node.grants().release();
-                    let what = action.description();
-                    let why = with_causes(&error);
-                    let text = format!("{damage}, and this node cannot {what}: {why}");
-                    self.state.enter(RepairPhase::Waiting, RepairStep::Failed, &text);
-                    PAUSE_AFTER_FAILURE
-                }))
-            }
-        }
+        let may_be_only_copy = has_failed && !Box::pin(another_voter_has_the_state(node)).await;
+        let facts = Facts { has_failed, may_be_only_copy, is_segment_needed, ..self.facts() };
+        let step = next_step(damage, facts);
+        self.take(step, damage, may_be_only_copy).await
     }
 
-    /// The facts that are known without waiting, for a node that has not failed.
+    /// The facts for the policy that are known without waiting. Those that take a wait to find out
+    /// are false, and the caller fills them in.
     fn facts(&self) -> Facts<'_> {
-        let files = self.task.files();
-        let snapshot =
-            files.node.storage.snapshot().and_then(|info| info.last).map(|last| last.index);
-        let peers = &self.task.node.peers;
+        let RunningNode { storage, store, peers, .. } = self.node;
+        let snapshot_index = storage.snapshot().and_then(|info| info.last).map(|last| last.index);
+        let matching_index = store.agreement().state.borrow().matching_index;
+        let other_voters =
+            peers.membership.borrow().voter_ids().filter(|id| *id != peers.node_id).count();
         Facts {
             attempts: &self.record.attempts,
             now_ms: world::wall_clock_ms(),
             has_failed: false,
             may_be_only_copy: false,
-            other_voters: peers
-                .membership
-                .borrow()
-                .voter_ids()
-                .filter(|id| *id != peers.node_id)
-                .count(),
-            is_snapshot_confirmed: snapshot
-                <= files.node.store.agreement().state.borrow().matching_index,
+            other_voters,
+            is_snapshot_confirmed: snapshot_index <= matching_index,
             is_segment_needed: false,
             is_value_compacted: self.is_value_compacted,
         }
     }
 
-    /// Lets applying go on. The same value is reported as [`Damage::Value`], too, whose repair
-    /// takes the snapshot. Returns the pause before the next step.
-    async fn fetch_needed_value(&mut self, damage: &Damage, file: &str) -> Duration {
-        let store = &self.task.node.store;
-        let fetched = Box::pin(fetch_damaged(&self.task.node, file)).await;
-        self.is_value_compacted = fetched.as_ref().is_err_and(|no_copy| no_copy.is_compacted);
-        if let Err(no_copy) = fetched {
-            let text = format!("{damage}, and {no_copy}; see {RUNBOOK}");
-            self.state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
-            return NEEDED_VALUE_PAUSE;
+    /// Takes the `step` that the policy has chosen against `damage`, and shows it in the node's
+    /// status. With `repair = "observe"`, an action is only reported. Returns when to look at this
+    /// damage again.
+    async fn take(&mut self, step: Step, damage: &Damage, may_be_only_copy: bool) -> Progress {
+        let state = &self.node.state;
+        match step {
+            Step::Wait => {
+                let awaited =
+                    if may_be_only_copy { "another voter with its state" } else { "the leader" };
+                let text = format!("{damage}; this node waits for {awaited}");
+                state.set_status(RepairPhase::Waiting, &text);
+                Progress::due_in(WAIT_PAUSE)
+            }
+            Step::GiveUp(tried) => {
+                let serves = if damage.affects_store() { "serves nothing" } else { "runs on" };
+                let why = format!("{damage}, and {tried}; it {serves}, see {RUNBOOK}");
+                state.enter(RepairPhase::GaveUp, RepairStep::GaveUp, &why);
+                Progress::GaveUp { why, retry_at: Instant::now() + PAUSE_AFTER_GIVING_UP }
+            }
+            Step::Do(action, _grant) if self.node.mode != RepairMode::On => {
+                let what = format!("{damage}; with repair = on it would {}", action.description());
+                state.enter(RepairPhase::Observing, RepairStep::Observed, &what);
+                Progress::Observed { what }
+            }
+            Step::Do(action, grant) => match self.attempt(damage, action, grant).await {
+                Ok(pause) => Progress::due_in(pause),
+                Err(error) => {
+                    self.node.grants().release();
+                    let what = action.description();
+                    let why = with_causes(&error);
+                    let text = format!("{damage}, and this node cannot {what}: {why}");
+                    state.enter(RepairPhase::Waiting, RepairStep::Failed, &text);
+                    Progress::due_in(PAUSE_AFTER_FAILURE)
+                }
+            },
         }
-        store.damage().resolve(damage);
-        Duration::ZERO
     }
 
-    /// Does `action` if it is permitted; returns the pause before the next step.
+    /// Prepares `action` against `damage`, and then carries it out. It needs room on the disk, the
+    /// repair `grant` if one is named, and for a value file a copy of it and its damaged values
+    /// from peers. Returns the pause before the next step.
     async fn attempt(
         &mut self,
         damage: &Damage,
         action: Action,
         grant: Option<RepairGrantKind>,
     ) -> io::Result<Duration> {
-        let files = self.task.files();
-        let what = action.description();
+        let node = self.node;
         if action == Action::ReplaceState {
-            // The old value files stay until the new state is complete, and are not kept afterwards.
-            let cold_bytes = files.node.storage.value_files().live_bytes();
-            let snapshot_bytes = files.node.storage.snapshot().map_or(0, |info| info.content_bytes);
-            ensure_room(&files.node.disk, snapshot_bytes + cold_bytes / 2).await?;
+            // The old value files stay until the new state is complete, and are not kept
+            // afterwards.
+            let cold_bytes = node.storage.value_files().live_bytes();
+            let snapshot_bytes = node.storage.snapshot().map_or(0, |info| info.content_bytes);
+            ensure_room(&node.disk, snapshot_bytes + cold_bytes / 2).await?;
         }
         if let Some(kind) = grant
-            && let Err(why) = self.task.node.grants().acquire(kind).await
+            && let Err(why) = node.grants().acquire(kind).await
         {
+            let what = action.description();
             let text = format!("{damage}; this node waits for a grant to {what}: {why}");
-            self.state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
-            let spread = world::random_u64() % (GRANT_PAUSE_MS_MAX - GRANT_PAUSE_MS_MIN);
-            return Ok(Duration::from_millis(GRANT_PAUSE_MS_MIN + spread));
+            node.state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
+            let jitter_ms = world::random_u64() % (GRANT_PAUSE_MS_MAX - GRANT_PAUSE_MS_MIN);
+            return Ok(Duration::from_millis(GRANT_PAUSE_MS_MIN + jitter_ms));
         }
-        if let Damage::Value(FileDamage { file, .. })
-        | Damage::NeededValue(FileDamage { file, .. }) = damage
-        {
-            files.keep_value_file(file).await?;
-        }
-        // Fetching is no attempt that counts: it changes nothing unless it succeeds.
-        match (action, damage) {
-            (Action::FetchValues, Damage::NeededValue(place)) => {
-                return Ok(self.fetch_needed_value(damage, &place.file).await);
+        if let Damage::Value(place) | Damage::NeededValue(place) = damage {
+            self.files.keep_value_file(&place.file).await?;
+            // Fetching changes nothing unless it succeeds, so it does not count as an attempt.
+            if action == Action::FetchValues {
+                if matches!(damage, Damage::NeededValue(_)) {
+                    return Ok(self.fetch_needed_value(damage, &place.file).await);
+                }
+                Box::pin(fetch_damaged(node, &place.file)).await.map_err(io::Error::other)?;
             }
-            (Action::FetchValues, Damage::Value(place)) => {
-                let fetched = fetch_damaged(files.node, &place.file);
-                Box::pin(fetched).await.map_err(io::Error::other)?;
-            }
-            _ => {}
         }
+        self.record_attempt(damage, action).await?;
+        self.carry_out(damage, action).await?;
+        Ok(Duration::ZERO)
+    }
+
+    /// Fetches the damaged values of `file` from peers, because a committed entry cannot be applied
+    /// without one of them. The file itself is repaired later, since it is also reported as
+    /// [`Damage::Value`]. Returns the pause before the next step.
+    async fn fetch_needed_value(&mut self, damage: &Damage, file: &str) -> Duration {
+        let fetched = Box::pin(fetch_damaged(self.node, file)).await;
+        self.is_value_compacted = fetched.as_ref().is_err_and(|no_copy| no_copy.is_compacted);
+        if let Err(no_copy) = fetched {
+            let text = format!("{damage}, and {no_copy}; see {RUNBOOK}");
+            self.node.state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
+            return NEEDED_VALUE_PAUSE;
+        }
+        self.node.store.damage().resolve(damage);
+        Duration::ZERO
+    }
+
+    /// Stores on disk that `action` is about to begin, so that it counts towards the limit of
+    /// attempts even after a crash. If it needs a restart, this also stores what the next start has
+    /// to do.
+    async fn record_attempt(&mut self, damage: &Damage, action: Action) -> io::Result<()> {
         assert!(self.record.loss().is_none(), "files with lost writes are never repaired");
         assert!(
             self.record.pending.is_none(),
             "a repair begins only after the one before is complete"
         );
+        assert_eq!(self.node.mode, RepairMode::On, "no other mode changes the node's files");
         let mut record = self.record.clone();
         record.add(action, &damage.to_string());
         record.pending = match action {
             Action::ReplaceState => Some(Pending::SetSnapshotAside),
             Action::ReplaceLog => Some(Pending::SetLogAside {
-                leaves_term: files.node.member.append_guard.has_second_leader(),
+                leaves_term: self.node.member.append_guard.has_second_leader(),
             }),
             _ => action.stops_the_node().then_some(Pending::CatchUp),
         };
-        record.save(&files.node.disk).await?;
+        record.save(&self.node.disk).await?;
         self.record = record;
-        self.task.node.buggify.note(|| NodeEvent::RepairBegan { what });
+        Ok(())
+    }
+
+    /// Carries out the recorded `action`. If it needs a restart, this asks for one and never
+    /// returns. Otherwise it repairs the file from memory, unless the memory becomes unusable
+    /// meanwhile.
+    async fn carry_out(&mut self, damage: &Damage, action: Action) -> io::Result<()> {
+        let node = self.node;
+        let what = action.description();
+        node.buggify.note(|| NodeEvent::RepairBegan { what });
         let text = format!("{damage}; this node is going to {what}");
         if action.stops_the_node() {
-            self.state.enter(RepairPhase::Running, RepairStep::Restarting, &text);
-            self.state.restart.send_replace(true);
+            assert!(self.record.pending.is_some(), "the next start knows how to go on");
+            node.state.enter(RepairPhase::Running, RepairStep::Restarting, &text);
+            node.state.restart.send_replace(true);
             return pending().await;
         }
-        self.state.set_status(RepairPhase::Running, &text);
+        node.state.set_status(RepairPhase::Running, &text);
         let done = tokio::select! {
             biased;
-            () = self.task.interrupted() => return Ok(Duration::ZERO),
-            done = Box::pin(files.repair(damage)) => done?,
+            () = memory_unusable(node) => return Ok(()),
+            done = Box::pin(self.files.repair(damage)) => done?,
         };
+        // Only failed repairs of files count towards the limit. If the record cannot be saved, this
+        // one counts after a restart, too.
         self.record.attempts.pop();
-        // If it fails, this attempt counts as a failure after a restart.
-        drop(self.record.save(&files.node.disk).await);
-        files.trim_kept_files().await;
-        files.node.store.damage().resolve(damage);
-        self.state.event(RepairStep::Repaired, &done);
-        self.task.node.buggify.note(|| NodeEvent::RepairDone);
-        Ok(Duration::ZERO)
+        drop(self.record.save(&node.disk).await);
+        self.files.trim_kept_files().await;
+        node.store.damage().resolve(damage);
+        node.state.event(RepairStep::Repaired, &done);
+        node.buggify.note(|| NodeEvent::RepairDone);
+        Ok(())
     }
 }

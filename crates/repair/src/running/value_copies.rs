@@ -15,7 +15,7 @@ use mainstay_replica::{
 
 use crate::copies::CopyRefusal;
 
-/// No member has sent a sound copy of a value.
+/// No member has sent an intact copy of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct NotFetched {
     /// Whether one of them has compacted it.
@@ -24,6 +24,8 @@ pub(super) struct NotFetched {
     pub(super) is_uncertain: bool,
 }
 
+/// Asks the other members in turn for the value that was written at `revision` and `sub_revision`,
+/// and returns the first copy that has the digest in `reference`.
 pub(super) async fn fetch(
     peers: &Peers,
     (revision, sub_revision): (u64, u32),
@@ -33,10 +35,10 @@ pub(super) async fn fetch(
     let membership = Arc::clone(&peers.membership.borrow());
     let members: Vec<u64> = membership.records().map(|(id, _record)| *id).collect();
     let mut is_compacted = false;
-    let mut unasked = membership.voter_ids().collect::<Vec<_>>();
-    unasked.retain(|voter| *voter != peers.node_id);
+    let mut may_have_copy: Vec<u64> =
+        membership.voter_ids().filter(|id| *id != peers.node_id).collect();
     // The protocol carries a refusal as its text.
-    let temporary =
+    let temporary_refusals =
         [CopyRefusal::Starting, CopyRefusal::NotApplied].map(|refusal| refusal.to_string());
     for id in members {
         let can_send = id != peers.node_id
@@ -44,38 +46,41 @@ pub(super) async fn fetch(
             && peers.links.peer_versions().speaks(id, COPIES_SINCE);
         let Some(link) = peers.links.find(id).filter(|_| can_send) else { continue };
         match link.forward.call(&request).await {
-            Ok(PeerResponse::Copies(CopyResponse::Value(value))) => {
-                is_compacted |= value.is_none();
-                if let Some(bytes) =
-                    value.filter(|copy| LoadedValues::new().insert(&reference, copy.clone()))
-                {
-                    return Ok(bytes);
+            Ok(PeerResponse::Copies(CopyResponse::Value(Some(copy)))) => {
+                let has_right_digest = LoadedValues::new().insert(&reference, copy.clone());
+                if has_right_digest {
+                    return Ok(copy);
                 }
             }
-            Err(RpcFailure::Refused(why)) if !temporary.contains(&why) => {}
+            Ok(PeerResponse::Copies(CopyResponse::Value(None))) => is_compacted = true,
+            Err(RpcFailure::Refused(why)) if !temporary_refusals.contains(&why) => {}
+            // No final answer, so this member may still have a copy.
             Ok(_) | Err(_) => continue,
         }
-        unasked.retain(|voter| *voter != id);
+        may_have_copy.retain(|voter| *voter != id);
     }
-    Err(NotFetched { is_compacted, is_uncertain: !unasked.is_empty() })
+    Err(NotFetched { is_compacted, is_uncertain: !may_have_copy.is_empty() })
 }
 
-/// This node's value at `position`, for another member; `None` if it was compacted.
+/// Reads the value that was written at `revision` and `sub_revision`, for a member whose copy is
+/// damaged. `None` if this node has compacted it.
 ///
 /// # Errors
-/// Why it cannot be sent now.
+/// This node has not applied that revision yet, or cannot read the value.
 pub(crate) async fn serve(
     store: &SharedStore,
-    position: (u64, u32),
+    (revision, sub_revision): (u64, u32),
 ) -> Result<Option<Bytes>, CopyRefusal> {
-    match store.read(|store| (store.value_at(position), store.revision())) {
-        (Some(StoredValue::InMemory(bytes)), _) => Ok(Some(bytes)),
-        (Some(StoredValue::Cold(cold)), _) => {
+    let (value, is_applied) = store
+        .read(|store| (store.value_at((revision, sub_revision)), store.revision() >= revision));
+    match value {
+        Some(StoredValue::InMemory(bytes)) => Ok(Some(bytes)),
+        Some(StoredValue::Cold(cold)) => {
             let loaded = load_values(&MissingValues::from_iter([&cold])).await;
             Ok(loaded?.get(cold.reference()).cloned())
         }
-        (None, revision) if revision >= position.0 => Ok(None),
-        (None, _) => Err(CopyRefusal::NotApplied),
+        None if is_applied => Ok(None),
+        None => Err(CopyRefusal::NotApplied),
     }
 }
 

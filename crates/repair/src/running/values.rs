@@ -9,7 +9,7 @@ use mainstay_replica::values::{file_of, load::load_values};
 use mainstay_storage::value_file_id;
 
 use crate::running::{
-    RunningNode,
+    node::RunningNode,
     value_copies::{self, NotFetched},
 };
 
@@ -29,46 +29,60 @@ pub(crate) struct NoCopy {
     pub(crate) is_compacted: bool,
 }
 
-/// Verifies the store's values in `file`, and fetches the damaged ones.
+/// Reads all values that the store keeps in the value `file`, and replaces each damaged one by a
+/// copy from another member.
 ///
 /// # Errors
-/// [`NoCopy`] for the first that stays damaged; the others are replaced nevertheless.
+/// [`NoCopy`] for the first value that stays damaged; the others are replaced nevertheless.
 pub(crate) async fn fetch_damaged(node: &RunningNode, file: &str) -> Result<(), NoCopy> {
     let store = &node.store;
-    let id = value_file_id(file);
-    let is_in_file = |cold: &ColdValue| Some(cold.reference().file) == id;
+    let file_id = value_file_id(file);
+    let is_in_file = |cold: &ColdValue| Some(cold.reference().file) == file_id;
     let mut batch = ValueBatch::default();
-    let mut result = Ok(());
+    let mut first_failure = None;
     while !batch.is_at_end() {
         batch.clear();
         while store.read(|store| store.collect_cold(&mut batch, SLICE_BYTES, is_in_file)) {
             tokio::task::yield_now().await;
         }
-        let all: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
-        if load_values(&all).await.is_ok() {
+        let whole_batch: MissingValues = batch.values().filter_map(StoredValue::as_cold).collect();
+        if load_values(&whole_batch).await.is_ok() {
             continue;
         }
         let mut values: Vec<StoredValue> = batch.values().cloned().collect();
         for (index, value) in values.iter_mut().enumerate() {
-            let position = store.read(|store| store.position_in(&batch, index));
-            let Some((cold, position)) = value.as_cold().zip(position) else { continue };
-            if load_values(&MissingValues::from_iter([cold])).await.is_err() {
-                match value_copies::fetch(&node.peers, position, *cold.reference()).await {
-                    Ok(bytes) => *value = StoredValue::InMemory(bytes),
-                    Err(NotFetched { is_compacted, is_uncertain }) => {
-                        let key =
-                            store.read(|store| store.key_in(&batch, index)).unwrap_or_default();
-                        // Clients are told to give the key up only if no voter has a copy.
-                        if !is_uncertain {
-                            file_of(cold).note_lost(cold.reference().offset.into(), key.clone());
-                        }
-                        result =
-                            result.and(Err(NoCopy { key, revision: position.0, is_compacted }));
-                    }
-                }
-            }
+            let fetched = fetch_if_damaged(node, &batch, index, value).await;
+            first_failure = first_failure.or(fetched.err());
         }
         store.replace_values(&batch, &values);
     }
-    result
+    first_failure.map_or(Ok(()), Err)
+}
+
+/// Reads `value`, which is number `index` in `batch`, from its file. If it is damaged, replaces it
+/// by another member's copy in memory.
+async fn fetch_if_damaged(
+    node: &RunningNode,
+    batch: &ValueBatch,
+    index: usize,
+    value: &mut StoredValue,
+) -> Result<(), NoCopy> {
+    let position = node.store.read(|store| store.position_in(batch, index));
+    let Some((cold, position)) = value.as_cold().zip(position) else { return Ok(()) };
+    if load_values(&MissingValues::from_iter([cold])).await.is_ok() {
+        return Ok(());
+    }
+    match value_copies::fetch(&node.peers, position, *cold.reference()).await {
+        Ok(bytes) => *value = StoredValue::InMemory(bytes),
+        Err(NotFetched { is_compacted, is_uncertain }) => {
+            let key = node.store.read(|store| store.key_in(batch, index)).unwrap_or_default();
+            // Clients are told to give the key up only if no voter has a copy.
+            if !is_uncertain {
+                file_of(cold).note_lost(cold.reference().offset.into(), key.clone());
+            }
+            let (revision, _sub_revision) = position;
+            return Err(NoCopy { key, revision, is_compacted });
+        }
+    }
+    Ok(())
 }

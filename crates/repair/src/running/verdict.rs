@@ -17,8 +17,9 @@ pub(super) enum Verdict {
     Open,
 }
 
-/// Judges `own`. `hashes` has the members that gave one, and `voters` one set, or two in a joint
-/// configuration. The hashes of learners count for nothing.
+/// Judges a member's `own` state hash against the `hashes` that members gave for the same log
+/// index. `voters` has one set, or two in a joint configuration. The hashes of learners do not
+/// count.
 pub(super) fn judge(own: u128, hashes: &BTreeMap<u64, u128>, voters: &[BTreeSet<u64>]) -> Verdict {
     let of_voters: BTreeSet<u128> =
         voters.iter().flatten().filter_map(|id| hashes.get(id).copied()).collect();
@@ -31,12 +32,18 @@ pub(super) fn judge(own: u128, hashes: &BTreeMap<u64, u128>, voters: &[BTreeSet<
     }
 }
 
-/// The verdict that counts among those of several checkpoints, newest first: the newest that says
-/// anything, unless it is a dispute and an older one shows that this member is the wrong one.
-pub(super) fn decisive<T: Copy>(verdicts: &[(T, Verdict)]) -> Option<(T, Verdict)> {
-    let newest = verdicts.iter().find(|(_at, verdict)| *verdict != Verdict::Open)?;
-    let diverged = verdicts.iter().find(|(_at, verdict)| *verdict == Verdict::Diverged);
-    Some(*diverged.filter(|_diverged| newest.1 == Verdict::Disputed).unwrap_or(newest))
+/// Picks the verdict to act on from those of several checkpoints, newest first. That is the newest
+/// one that is not [`Verdict::Open`]. But if it is a dispute, and an older checkpoint shows that
+/// this member has diverged, that older verdict explains the dispute and wins.
+pub(super) fn decisive<Checkpoint: Copy>(
+    verdicts: &[(Checkpoint, Verdict)],
+) -> Option<(Checkpoint, Verdict)> {
+    let newest = verdicts.iter().find(|(_checkpoint, verdict)| *verdict != Verdict::Open);
+    let diverged = verdicts.iter().find(|(_checkpoint, verdict)| *verdict == Verdict::Diverged);
+    match newest {
+        Some((_checkpoint, Verdict::Disputed)) => diverged.or(newest).copied(),
+        _ => newest.copied(),
+    }
 }
 
 #[cfg(test)]

@@ -33,11 +33,18 @@ pub(crate) struct Contacts {
     pub(super) identity: Arc<LocalIdentity>,
     own_address: String,
     removal: watch::Sender<bool>,
-    by_address: BTreeMap<String, (Dialer, RpcChannel)>,
+    by_address: BTreeMap<String, Contact>,
     slowest_outline: Duration,
 }
 
-/// What came back from an address.
+/// The ways to reach one peer.
+struct Contact {
+    /// Opens a separate connection, for a snapshot.
+    dialer: Dialer,
+    channel: RpcChannel,
+}
+
+/// A peer's reply to a request for the outline of its log.
 pub(super) enum Reply {
     Outline(Box<LogOutline>),
     /// A node that will not be able to help: it has lost its directory, or runs an older version.
@@ -55,7 +62,7 @@ impl Reply {
 }
 
 impl Contacts {
-    /// The `configured` addresses, and those in the history.
+    /// Starts connections to the `configured` peer addresses, and to those in the local history.
     pub(crate) fn new(
         world: &World,
         identity: Arc<LocalIdentity>,
@@ -75,13 +82,15 @@ impl Contacts {
         contacts
     }
 
+    /// Adds the other members of a membership as contacts.
     pub(super) fn add_members(&mut self, members: &KnownMembers) {
-        members
-            .membership
-            .other_addresses(self.identity.node_id)
-            .for_each(|address| self.add(address));
+        for address in members.membership.other_addresses(self.identity.node_id) {
+            self.add(address);
+        }
     }
 
+    /// Starts a connection to `address`, unless it is this node's, is known already, or is one too
+    /// many.
     fn add(&mut self, address: &str) {
         if address == self.own_address
             || self.by_address.contains_key(address)
@@ -95,7 +104,7 @@ impl Contacts {
             ..Dialer::for_bootstrap(&self.net, address, &self.identity)
         };
         let channel = RpcChannel::start(dialer.clone());
-        self.by_address.insert(address.to_owned(), (dialer, channel));
+        self.by_address.insert(address.to_owned(), Contact { dialer, channel });
     }
 
     pub(super) fn addresses(&self) -> impl Iterator<Item = &String> {
@@ -107,39 +116,47 @@ impl Contacts {
         *self.removal.borrow()
     }
 
-    /// Asks all at once, for a node whose vote is in `term`. Without `within`, a peer is waited for
-    /// as long as its connection shows that it is alive.
+    /// Asks all contacts concurrently for the outlines of their logs, and returns the replies by
+    /// address. `term` is the term of this node's vote. A peer counts as silent after the time
+    /// `within`; without that limit, it is awaited for as long as its connection is alive.
     pub(super) async fn outlines(
         &mut self,
         term: u64,
         within: Option<Duration>,
     ) -> BTreeMap<String, Reply> {
-        let (contacts, began) = (&*self, Instant::now());
-        let ask = |address: &String| {
-            let address = address.clone();
-            async move {
-                let outline = contacts.outline(&address, term);
-                let reply = match within {
-                    Some(within) => world::timeout(within, outline).await.ok(),
-                    None => Some(outline.await),
-                };
-                (address, reply.and_then(Result::ok).unwrap_or(Reply::Silent), began.elapsed())
-            }
+        let began = Instant::now();
+        let contacts = &*self;
+        let addresses: Vec<String> = self.addresses().cloned().collect();
+        let ask = |address: String| async move {
+            let asking = contacts.outline(&address, term);
+            let reply = match within {
+                Some(within) => world::timeout(within, asking).await.ok(),
+                None => Some(asking.await),
+            };
+            (address, reply.and_then(Result::ok).unwrap_or(Reply::Silent), began.elapsed())
         };
-        let asked: Vec<_> = self.addresses().map(ask).collect();
-        let replies = join_all(asked).await;
-        let outlines = replies.iter().filter(|(_address, reply, _took)| reply.outline().is_some());
-        self.slowest_outline = outlines.map(|(.., took)| *took).max().unwrap_or_default();
-        replies.into_iter().map(|(address, reply, _took)| (address, reply)).collect()
+        let calls: Vec<_> = addresses.into_iter().map(ask).collect();
+        let mut slowest = Duration::ZERO;
+        let mut replies = BTreeMap::new();
+        for (address, reply, took) in join_all(calls).await {
+            if reply.outline().is_some() {
+                slowest = slowest.max(took);
+            }
+            replies.insert(address, reply);
+        }
+        self.slowest_outline = slowest;
+        replies
     }
 
-    /// How long the slowest outline of the last round took.
+    /// How long the slowest peer took to send its outline in the last call of [`Self::outlines`].
     pub(super) const fn slowest_outline(&self) -> Duration {
         self.slowest_outline
     }
 
+    /// Asks the node at `address` who it is, and then for the outline of its log, provided that it
+    /// is in this cluster and new enough to understand the request.
     async fn outline(&self, address: &str, term: u64) -> Result<Reply, RpcFailure> {
-        let (dialer, channel) = &self.by_address[address];
+        let Contact { dialer, channel } = &self.by_address[address];
         let query = channel.call(&PeerRequest::BootstrapQuery).await?;
         let PeerResponse::Bootstrap(peer) = query else { return Ok(Reply::Silent) };
         if peer.cluster_id != self.identity.cluster_id
@@ -155,20 +172,21 @@ impl Contacts {
         })
     }
 
-    /// The first of the `wanted` entries that a peer has, and some that follow it; `None` without
-    /// a response. The peer must have sent an outline.
+    /// Fetches from the peer at `address` the first of the `wanted` entries that it has, and some
+    /// that follow; `None` if it does not respond. The peer must have sent an outline before.
     pub(super) async fn entries(&self, address: &str, wanted: TermSpan) -> Option<Vec<LogEntry>> {
         let response = self.call(address, CopyRequest::Entries(wanted), RESPONSE_MAX).await;
         let CopyResponse::Entries { first, payloads } = response.ok()? else { return None };
-        let indexed = (first..=wanted.last).zip(payloads).filter(|_| first >= wanted.first);
-        Some(
-            indexed
-                .map(|(index, payload)| LogEntry { index, term: wanted.term, payload })
-                .collect(),
-        )
+        if first < wanted.first {
+            return Some(Vec::new());
+        }
+        let to_entry = |(index, payload)| LogEntry { index, term: wanted.term, payload };
+        Some((first..=wanted.last).zip(payloads).map(to_entry).collect())
     }
 
-    /// Stores a peer's snapshot that covers `index`. The peer must have sent an outline.
+    /// Has the peer at `address` prepare a snapshot that covers the log up to `index`, and
+    /// downloads it into `directory` over a separate connection. The peer must have sent an outline
+    /// before.
     pub(super) async fn fetch_snapshot(
         &self,
         address: &str,
@@ -178,7 +196,7 @@ impl Contacts {
         let prepare = CopyRequest::PrepareSnapshot { index };
         self.call(address, prepare, SNAPSHOT_DEADLINE).await.map_err(io::Error::other)?;
         let kind = ConnectionKind::SnapshotFetch;
-        let dialer = Dialer { kind, ..self.by_address[address].0.clone() };
+        let dialer = Dialer { kind, ..self.by_address[address].dialer.clone() };
         let dialled = Connector::patient(dialer, RESPONSE_MAX).connect().await;
         let (mut reader, mut writer) =
             dialled.map_err(|why| io::Error::other(why.to_string()))?.connection;
@@ -192,13 +210,14 @@ impl Contacts {
         Ok(())
     }
 
+    /// Sends a request for a copy to the contact at `address`, and waits at most `deadline` for it.
     async fn call(
         &self,
         address: &str,
         request: CopyRequest,
         deadline: Duration,
     ) -> Result<CopyResponse, RpcFailure> {
-        let (_dialer, channel) = &self.by_address[address];
+        let channel = &self.by_address[address].channel;
         match channel.call_within(&PeerRequest::Copies(request), deadline).await? {
             PeerResponse::Copies(response) => Ok(response),
             _ => Err(RpcFailure::Refused("it gave a response of another kind".to_owned())),

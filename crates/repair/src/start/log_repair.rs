@@ -1,11 +1,12 @@
 //! Gets what a damaged log or snapshot lacks from peers or the archive, before Raft runs (Alagappan
 //! et al., "Protocol-Aware Recovery for Consensus-Based Storage", 2018).
 //!
-//! In rounds it asks all peers for the *outlines* of their logs: their terms and their last entries.
-//! From those, `proof` derives how far the repaired log must reach at least. It tries each log's end
-//! that reaches so far, its own first. The entries that lead to that end are known by index and term,
-//! so each may come from another peer, or from the archive. A peer's snapshot takes the place of those
-//! that nobody has. It waits while somebody who may have a copy does not respond.
+//! In *rounds*, the node asks all peers for the *outlines* of their logs: the terms of their
+//! entries, and their ends. From those, `proof` derives how far the repaired log must reach at
+//! least. The node then tries each log's end that reaches so far, its own first. The entries that
+//! lead to that end are known by index and term, so each may come from another peer, or from the
+//! archive. A peer's snapshot takes the place of entries that nobody has. The node waits while
+//! anybody who may have a copy does not respond.
 
 mod sources;
 
@@ -48,8 +49,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 const LINGER_MIN: Duration = Duration::from_secs(3);
 
 impl StartRepair {
-    /// Completes the files that have caused `error`, however long that takes. It is impossible if the
-    /// node has lost its vote.
+    /// Repairs the log and snapshot that have caused `error` with copies from peers or the archive,
+    /// however long that takes. Meanwhile it serves its intact entries to other starting nodes.
+    /// Impossible if the node has lost its vote. `unusable_snapshot` names a snapshot to treat as
+    /// damaged.
     ///
     /// # Errors
     /// [`StartError`]: an entry has no sound copy, this node was removed, or the disk fails.
@@ -77,8 +80,9 @@ impl StartRepair {
         repaired.map(|()| Outcome::Applied)
     }
 
-    /// Reads what is left. A member that has lost its vote cannot know what it has promised, unless it
-    /// is the only one: it has then voted for nobody else, and needs only the whole log.
+    /// Reads what is intact in the damaged directory. A member that has lost its vote cannot know
+    /// what it has promised, so the survey fails. The exception is a sole member with a complete
+    /// log, which can have voted for nobody else.
     pub(super) async fn survey(
         &self,
         own: &LocalIdentity,
@@ -112,8 +116,8 @@ impl StartRepair {
         }
     }
 
-    /// Keeps a copy of the value file that has caused `error`, if one has: it is removed once a
-    /// snapshot from a peer has taken the place of the one that refers to it.
+    /// If a value file has caused `error`, keeps a copy of it. The original is removed once a
+    /// peer's snapshot has replaced the snapshot that refers to it.
     async fn keep_value_file(&self, error: &StartError) -> Result<(), OpenError> {
         let (StartError::Storage(OpenError::Damaged { file, .. } | OpenError::File { file, .. })
         | StartError::Snapshot { value_file: Some(file), .. }) = error
@@ -141,22 +145,38 @@ struct LogRepair<'a> {
     members: Option<KnownMembers>,
     /// How far the repaired log must reach, so that it has all that this node may have acknowledged.
     least_end: LogOrder,
-    /// The newest round by address, and those who were silent in the one before.
+    /// The replies of the newest round, by address.
     replies: BTreeMap<String, Reply>,
+    /// The addresses that were silent in the round before, or could not be asked for entries.
     silent_before: Vec<String>,
     rounds: u64,
-    /// Payloads by term and index, and their size.
+    /// The payloads of the fetched entries, by term and index.
     fetched: BTreeMap<(u64, u64), Bytes>,
     fetched_bytes: usize,
     /// A node that lacks more waits for a snapshot.
     fetched_bytes_max: usize,
-    /// By index: when the archive was asked for it, and whether it responded.
-    archive_calls: BTreeMap<u64, (Instant, bool)>,
+    /// By the index that the archive was asked for.
+    archive_calls: BTreeMap<u64, ArchiveCall>,
     /// By address: when a snapshot from there last failed.
     failed_snapshots: BTreeMap<String, Instant>,
+    hopeless: Option<HopelessGap>,
+}
+
+/// The last request to the archive for one entry.
+struct ArchiveCall {
+    ended_at: Instant,
+    has_responded: bool,
+}
+
+/// A gap that no peer and no archive can fill.
+struct HopelessGap {
+    first: u64,
+    since: Instant,
 }
 
 impl<'a> LogRepair<'a> {
+    /// Begins the search with only what the damaged `directory` itself says. Until peers respond,
+    /// the repaired log must reach as far as this node's own log may have.
     fn new(
         start: &'a StartRepair,
         directory: &'a DamagedDirectory,
@@ -181,10 +201,12 @@ impl<'a> LogRepair<'a> {
             fetched_bytes_max: start.node.memory.fetched_entry_bytes(),
             archive_calls: BTreeMap::new(),
             failed_snapshots: BTreeMap::new(),
+            hopeless: None,
         }
     }
 
-    /// Repairs the directory, however long that takes.
+    /// Finds copies of all that the directory lacks, however long that takes, and then writes the
+    /// repaired log. Each stage is recorded as an event.
     ///
     /// # Errors
     /// [`StartError`]: an entry has no sound copy, this node was removed, or the disk fails.
@@ -202,19 +224,20 @@ impl<'a> LogRepair<'a> {
         Ok(())
     }
 
-    /// The log to write; `None` if the one on disk can stay.
+    /// Asks the peers in rounds until a complete log can be assembled, and returns that log. `None`
+    /// if the log on disk can stay, because a fetched snapshot covers what it lacks. Fails once it
+    /// is certain that an entry has no copy. `damage` describes the damage, for messages.
     async fn find_log(&mut self, damage: &str) -> Result<Option<RepairedLog>, StartError> {
         let mut pause = PAUSE_MIN;
-        let mut hopeless = None::<(u64, Instant)>;
         loop {
-            // Purged entries are only in a snapshot, so one is fetched if the own is lost.
+            // Purged entries exist only in a snapshot, so one is fetched if this node's is lost.
             if let Some(purged) = self.directory.purged() {
                 self.fetch_snapshot(purged, purged).await;
             }
             if self.directory.is_log_usable() {
                 return Ok(None);
             }
-            let gap = match self.try_ends().await {
+            let gap = match self.assemble_log().await {
                 Ok(log) => return Ok(Some(log)),
                 Err(gap) => gap,
             };
@@ -225,20 +248,7 @@ impl<'a> LogRepair<'a> {
             }
             // `proof` compares two rounds of outlines, so the first one shows no gap to be final.
             if self.rounds >= 2 {
-                let awaited = self.awaited(&gap);
-                hopeless = hopeless.filter(|(first, _since)| *first == gap.first);
-                if awaited.is_empty() {
-                    hopeless.get_or_insert((gap.first, Instant::now()));
-                }
-                let is_alone = self.other_members().is_empty();
-                let linger = LINGER_MIN.max(2 * self.contacts.slowest_outline());
-                match hopeless {
-                    Some((_first, since)) if is_alone || since.elapsed() >= linger => {
-                        return Err(self.give_up(damage, &gap));
-                    }
-                    Some(_) => {}
-                    None => self.report_waiting(damage, &gap, &awaited),
-                }
+                self.check_worth_waiting(damage, &gap)?;
                 world::sleep(pause).await;
                 pause = PAUSE_MAX.min(2 * pause);
             }
@@ -249,32 +259,83 @@ impl<'a> LogRepair<'a> {
         }
     }
 
+    /// Fails if nobody can supply the entries of `gap`, and otherwise reports whom the node waits
+    /// for. The failure is delayed a little, so that other starting members can still ask this
+    /// node.
+    fn check_worth_waiting(&mut self, damage: &str, gap: &Gap) -> Result<(), StartError> {
+        let awaited = self.awaited_sources(gap);
+        self.hopeless.take_if(|earlier| earlier.first != gap.first);
+        if awaited.is_empty() {
+            self.hopeless.get_or_insert(HopelessGap { first: gap.first, since: Instant::now() });
+        }
+        let Some(hopeless) = &self.hopeless else {
+            self.report_waiting(damage, gap, &awaited);
+            return Ok(());
+        };
+        let linger = LINGER_MIN.max(2 * self.contacts.slowest_outline());
+        if self.other_members().is_empty() || hopeless.since.elapsed() >= linger {
+            return Err(self.give_up(damage, gap));
+        }
+        Ok(())
+    }
+
+    /// Runs one round: asks all peers for the outlines of their logs, and learns from those the
+    /// terms of entries, the newest membership, and perhaps a lower bound at which the repaired log
+    /// may end.
     async fn ask_for_outlines(&mut self) {
         let earlier: Vec<_> = self.outlines().cloned().collect();
         let replies = self.contacts.outlines(self.own.term, None).await;
+        // `is_silent` still refers to the earlier round here.
         let silent = replies.keys().filter(|address| self.is_silent(address));
         self.silent_before = silent.cloned().collect();
-        (self.replies, self.rounds) = (replies, self.rounds + 1);
+        self.replies = replies;
+        self.rounds += 1;
         let round: Vec<_> = self.outlines().cloned().collect();
         round.iter().for_each(|outline| self.terms.merge(&outline.terms));
-        let known = round.iter().chain([&self.own]).filter_map(|outline| outline.members.clone());
-        self.members = KnownMembers::newest(known);
-        self.members.iter().for_each(|members| self.contacts.add_members(members));
+        let memberships =
+            round.iter().chain([&self.own]).filter_map(|outline| outline.members.clone());
+        self.members = KnownMembers::newest(memberships);
+        if let Some(members) = &self.members {
+            self.contacts.add_members(members);
+        }
         let voters = self.members.as_ref().map_or(&[][..], |known| known.membership.voter_sets());
-        self.least_end =
-            self.least_end.min(least_end(&self.terms, &self.own, voters, &earlier, &round));
+        let proven = least_end(&self.terms, &self.own, voters, &earlier, &round);
+        self.least_end = self.least_end.min(proven);
     }
 
+    /// The outlines that peers have sent in the newest round.
     fn outlines(&self) -> impl Iterator<Item = &LogOutline> {
         self.replies.values().filter_map(Reply::outline)
     }
 
+    /// Whether the peer at `address` has not responded in the newest round, or was not asked.
     fn is_silent(&self, address: &str) -> bool {
         matches!(self.replies.get(address), Some(Reply::Silent) | None)
     }
 
-    /// The first log with an allowed end that can be completed, or the gap of the preferred one.
-    async fn try_ends(&mut self) -> Result<RepairedLog, Gap> {
+    /// Tries the allowed ends of the log in turn, and returns the first log for which all entries
+    /// can be fetched. If there is none, the error is the gap in the most preferred one.
+    async fn assemble_log(&mut self) -> Result<RepairedLog, Gap> {
+        let mut first_gap = None;
+        for end in self.allowed_ends() {
+            match self.fetch_log_to(end).await {
+                Ok(spans) => return Ok(self.repaired_log(spans)),
+                Err(gap) => first_gap = first_gap.or(Some(gap)),
+            }
+        }
+        if let Some(gap) = first_gap {
+            return Err(gap);
+        }
+        // No known log reaches far enough, so what is missing is whatever follows this node's log.
+        let own_spans = self.fetch_log_to(self.own.last).await?;
+        let first = own_spans.last().map_or(0, |span| span.last + 1);
+        Err(Gap { first, last: None })
+    }
+
+    /// The positions at which the repaired log may end, best first: the end of this node's own log,
+    /// then those of the peers' logs and of its snapshot in ascending order. Ends below the proven
+    /// bound `least_end` are left out, since they could drop a committed entry.
+    fn allowed_ends(&self) -> Vec<Option<LogPosition>> {
         let mut ends: Vec<_> = self.outlines().map(|outline| outline.last).collect();
         ends.push(self.directory.covered());
         ends.sort_by_key(|end| log_order_key(*end));
@@ -283,88 +344,75 @@ impl<'a> LogRepair<'a> {
         ends.dedup();
         ends.retain(|end| log_order_key(*end) >= self.least_end);
         // The bound itself comes last, if it is a position in one of these logs.
-        let least = LogPosition { term: self.least_end.0, index: self.least_end.1 };
-        let is_in = |end: &LogPosition| self.terms.term_at(*end, least.index) == Some(least.term);
-        if !ends.contains(&Some(least)) && ends.iter().flatten().any(is_in) {
-            ends.push(Some(least));
+        let (term, index) = self.least_end;
+        let bound = Some(LogPosition { term, index });
+        let includes_bound = |end: &LogPosition| self.terms.term_at(*end, index) == Some(term);
+        if !ends.contains(&bound) && ends.iter().flatten().any(includes_bound) {
+            ends.push(bound);
         }
         planted!(self.world.buggify, VoteAfterTruncation, {
             let before_damage = self.directory.damage().into_iter().find_map(|range| range.after);
             ends.splice(..0, before_damage.map(Some));
         });
-        let mut first_gap = None;
-        for end in ends {
-            match self.complete(end).await {
-                Ok(spans) => return Ok(self.repaired_log(spans)),
-                Err(gap) => first_gap = first_gap.or(Some(gap)),
-            }
-        }
-        if let Some(gap) = first_gap {
-            return Err(gap);
-        }
-        let before = self.complete(self.own.last).await?;
-        let first = before.last().map_or(0, |span| span.last + 1);
-        Err(Gap { first, last: None })
+        ends
     }
 
-    /// Gets the entries from the snapshot to `end`; returns them, with all known ones before.
-    async fn complete(&mut self, end: Option<LogPosition>) -> Result<Vec<TermSpan>, Gap> {
-        let covered = self.directory.covered();
-        let next = covered.map_or(0, |covered| covered.index + 1);
-        let spans = loop {
-            let Some(end) = self.unless_replaced(end) else { return Ok(Vec::new()) };
+    /// Makes sure that this node has a copy of every entry between its snapshot and `end`. Returns
+    /// the terms of the log that ends there, as far back as they are known, or else the first gap.
+    async fn fetch_log_to(&mut self, end: Option<LogPosition>) -> Result<Vec<TermSpan>, Gap> {
+        let snapshot_index = self.directory.covered().map(|covered| covered.index);
+        let after_snapshot = snapshot_index.map_or(0, |index| index + 1);
+        // An entry can be asked for only by its term, so all terms back to the snapshot are needed.
+        loop {
+            let Some(end) = self.end_after_snapshot(end) else { return Ok(Vec::new()) };
             let spans = self.terms.trace(end);
             let known_from = spans[0].first;
-            if known_from <= covered.map_or(0, |covered| covered.index) {
-                break spans;
+            if known_from <= snapshot_index.unwrap_or(0) {
+                self.fetch_entries(&spans, after_snapshot).await?;
+                return Ok(spans);
             }
             if !self.ask_archive(known_from).await {
-                // The entry before is not even known by its term. Report it after all earlier gaps.
-                let sound = self.directory.damage().into_iter().filter_map(|range| range.after);
-                let sound = sound.filter(|after| (next..known_from).contains(&after.index));
-                let sound = sound.min_by_key(|after| self.terms.trace(*after)[0].first.max(next));
-                let before = sound.map(|after| self.terms.trace(after)).unwrap_or_default();
-                self.fetch_entries(&before, next).await?;
-                let last = next.max(known_from - 1);
-                let first = sound.map_or(next, |after| after.index + 1).min(last);
-                return Err(Gap { first, last: Some(last) });
+                return Err(self.first_gap_before(known_from, after_snapshot).await);
             }
-        };
-        self.fetch_entries(&spans, next).await?;
-        Ok(spans)
+        }
     }
 
-    /// `end`, or the end of the snapshot if the log does not go on from there: what conflicts with
-    /// a committed entry will never be committed.
-    fn unless_replaced(&self, end: Option<LogPosition>) -> Option<LogPosition> {
+    /// Finds the gap to report when the terms of the entries before `known_from` are unknown. This
+    /// node's own log may be intact for a stretch from `after_snapshot` on. That stretch is
+    /// completed first, so that the earliest gap is the one reported.
+    async fn first_gap_before(&mut self, known_from: u64, after_snapshot: u64) -> Gap {
+        let before_damage = self.directory.damage().into_iter().filter_map(|range| range.after);
+        let last_intact = before_damage
+            .filter(|position| (after_snapshot..known_from).contains(&position.index))
+            .min_by_key(|position| self.terms.trace(*position)[0].first.max(after_snapshot));
+        let stretch = last_intact.map(|position| self.terms.trace(position)).unwrap_or_default();
+        if let Err(earlier_gap) = self.fetch_entries(&stretch, after_snapshot).await {
+            return earlier_gap;
+        }
+        let last = after_snapshot.max(known_from - 1);
+        let first = last_intact.map_or(after_snapshot, |position| position.index + 1).min(last);
+        Gap { first, last: Some(last) }
+    }
+
+    /// Returns `end` if the log that ends there continues this node's snapshot, and otherwise the
+    /// end of the snapshot. A snapshot is committed, so entries that conflict with it can be
+    /// dropped.
+    fn end_after_snapshot(&self, end: Option<LogPosition>) -> Option<LogPosition> {
         let Some(covered) = self.directory.covered() else { return end };
-        let goes_on = |end: &LogPosition| {
+        let continues_snapshot = |end: &LogPosition| {
             end.index > covered.index
                 && end.term >= covered.term
                 && self.terms.term_at(*end, covered.index).is_none_or(|term| term == covered.term)
         };
-        end.filter(goes_on).or(Some(covered))
+        end.filter(continues_snapshot).or(Some(covered))
     }
 
-    /// The log of complete `spans`. Of what the snapshot covers it keeps the sound entries after the
-    /// last gap, for followers and the archive.
+    /// Builds the log to write from `spans`, for which all entries after the snapshot are
+    /// available. It cuts off the beginning that cannot be kept, and takes the fetched entries that
+    /// the log needs.
     fn repaired_log(&mut self, mut spans: Vec<TermSpan>) -> RepairedLog {
-        let next = self.directory.covered().map_or(0, |covered| covered.index + 1);
-        // The term of the purge point has to be known.
-        let known_from = spans.first().map_or(0, |span| span.first + u64::from(span.first > 0));
-        let mut first = self.directory.purged().map_or(0, |purged| purged + 1).max(known_from);
-        for span in spans.iter().filter(|span| span.first < next) {
-            let mut rest = TermSpan { last: span.last.min(next - 1), ..*span };
-            while rest.first <= rest.last {
-                let sound = self.directory.first_sound(rest);
-                let sound_from = sound.map_or(rest.last + 1, |sound| sound.first);
-                if sound_from > rest.first {
-                    first = first.max(sound_from);
-                }
-                rest.first = sound.map_or(rest.last, |sound| sound.last) + 1;
-            }
-        }
-        let first = first.min(next);
+        let after_snapshot = self.directory.covered().map_or(0, |covered| covered.index + 1);
+        let first = self.first_index_to_keep(&spans, after_snapshot);
         let purged = first.checked_sub(1).and_then(|index| {
             let span = spans.iter().find(|span| (span.first..=span.last).contains(&index))?;
             Some(LogPosition { index, term: span.term })
@@ -372,20 +420,43 @@ impl<'a> LogRepair<'a> {
         spans.retain(|span| span.last >= first);
         spans.iter_mut().for_each(|span| span.first = span.first.max(first));
         let mut fetched = std::mem::take(&mut self.fetched);
-        let is_used = |at| spans.iter().any(|span| span.contains(at));
-        fetched.retain(|&(term, index), _payload| is_used(LogPosition { index, term }));
+        let is_in_log = |position| spans.iter().any(|span| span.contains(position));
+        fetched.retain(|&(term, index), _payload| is_in_log(LogPosition { index, term }));
         let are_adjacent = spans
             .windows(2)
             .all(|pair| pair[0].last + 1 == pair[1].first && pair[0].term < pair[1].term);
         assert!(are_adjacent, "a repaired log has no gap, and its terms grow: {spans:?}");
         assert!(
-            spans.first().is_none_or(|span| span.first <= next),
+            spans.first().is_none_or(|span| span.first <= after_snapshot),
             "it begins within the snapshot or right after it"
         );
         RepairedLog { purged, spans, fetched }
     }
 
-    /// The addresses of the other members, or all if no membership is known.
+    /// The index at which the repaired log of `spans` begins; at most `after_snapshot`. Entries
+    /// that the snapshot covers are not fetched. But followers and the archive may need them, so
+    /// the intact ones after the last damaged one are kept.
+    fn first_index_to_keep(&self, spans: &[TermSpan], after_snapshot: u64) -> u64 {
+        // The log must name the term of the entry before its first, unless it begins at index 0.
+        let earliest = spans.first().map_or(0, |span| span.first + u64::from(span.first > 0));
+        let mut first = self.directory.purged().map_or(0, |purged| purged + 1).max(earliest);
+        for span in spans.iter().filter(|span| span.first < after_snapshot) {
+            let mut rest = TermSpan { last: span.last.min(after_snapshot - 1), ..*span };
+            while rest.first <= rest.last {
+                let Some(intact) = self.directory.first_sound(rest) else {
+                    first = first.max(rest.last + 1);
+                    break;
+                };
+                if intact.first > rest.first {
+                    first = first.max(intact.first);
+                }
+                rest.first = intact.last + 1;
+            }
+        }
+        first.min(after_snapshot)
+    }
+
+    /// The peer addresses of the other members, or of all contacts if no membership is known.
     fn other_members(&self) -> Vec<&String> {
         match &self.members {
             Some(members) => members.membership.other_addresses(self.own.node_id).collect(),
@@ -393,27 +464,29 @@ impl<'a> LogRepair<'a> {
         }
     }
 
-    /// Who may still have a copy of the first entry of `gap`, or a proof that it is not needed.
-    fn awaited(&self, gap: &Gap) -> Vec<String> {
+    /// The sources that are worth waiting for because of `gap`: members that were silent in one of
+    /// the last two rounds, members whose snapshot could cover the gap, and an archive that has not
+    /// responded.
+    fn awaited_sources(&self, gap: &Gap) -> Vec<String> {
         let may_help = |address: &&String| {
-            let phase =
-                self.replies.get(*address).and_then(Reply::outline).map(|outline| outline.phase);
-            let covered = match phase {
-                Some(NodePhase::Starting { covered }) => covered,
-                other => other.and_then(NodePhase::applied),
-            };
-            self.is_silent(address)
-                || self.silent_before.contains(address)
-                || gap.last.is_some() && covered >= Some(gap.first)
+            let outline = self.replies.get(*address).and_then(Reply::outline);
+            let snapshot_reach = outline.and_then(|outline| match outline.phase {
+                NodePhase::Starting { covered } => covered,
+                running => running.applied(),
+            });
+            let could_send_snapshot = gap.last.is_some() && snapshot_reach >= Some(gap.first);
+            self.is_silent(address) || self.silent_before.contains(address) || could_send_snapshot
         };
-        let peers = self.other_members().into_iter().filter(may_help).cloned();
-        let mut awaited: Vec<_> = peers.collect();
-        if self.archive_calls.values().any(|(_asked_at, has_responded)| !has_responded) {
+        let mut awaited: Vec<_> =
+            self.other_members().into_iter().filter(may_help).cloned().collect();
+        if self.archive_calls.values().any(|call| !call.has_responded) {
             awaited.push("the archive".to_owned());
         }
         awaited
     }
 
+    /// Publishes that the start waits for the `awaited` sources to fill `gap`, and records that as
+    /// an event if the message has changed.
     fn report_waiting(&self, damage: &str, gap: &Gap, awaited: &[String]) {
         let text = format!(
             "{damage}; this node neither votes nor serves until it has a copy of {gap}, and waits \
@@ -425,6 +498,8 @@ impl<'a> LogRepair<'a> {
         }
     }
 
+    /// Records that the repair has failed, and returns the error that explains why neither the
+    /// members nor the archive can fill `gap`.
     fn give_up(&self, damage: &str, gap: &Gap) -> StartError {
         let is_unable = |address: &&String| matches!(self.replies[*address], Reply::Unable);
         let unable: Vec<_> = self.replies.keys().filter(is_unable).cloned().collect();
@@ -446,12 +521,14 @@ impl<'a> LogRepair<'a> {
         StartError::Unrepaired { report }
     }
 
+    /// Records an event for each of the `names` under which a damaged file is kept.
     fn record_kept(&self, names: &[String]) {
         for name in names {
             self.record(RepairStep::Kept, &format!("the damaged file is kept as {name}"));
         }
     }
 
+    /// Logs a step of the repair, and appends it to the node's local history.
     fn record(&self, step: RepairStep, text: &str) {
         record_repair_event(self.world.history.as_ref(), step, text);
     }

@@ -1,4 +1,5 @@
-//! Writes the record of a directory: again, if its other files prove whose it is, or after a removal.
+//! Writes the node record, which says whose directory this is: after damage, if the other files
+//! prove the owner, or after the node's removal.
 
 use std::io;
 
@@ -11,7 +12,9 @@ use crate::{
 };
 
 impl StartRepair {
-    /// Replaces the record that has caused `error`, and keeps a copy of it.
+    /// Replaces the damaged or missing node record that has caused `error` by one that is derived
+    /// from the other files, and keeps a copy of the old one. Impossible if those files name no
+    /// owner.
     ///
     /// # Errors
     /// The directory cannot be written.
@@ -21,7 +24,7 @@ impl StartRepair {
         if NodeRecord::load(disk).await.is_ok() {
             return Ok(Outcome::Applied);
         }
-        let Ok(Some(directory)) = NodeRecord::derive(disk, &self.node.name).await else {
+        let Ok(Some(record)) = NodeRecord::derive(disk, &self.node.name).await else {
             return Ok(Outcome::Impossible);
         };
         self.event(RepairStep::Found, &format!("at the start, {}", summary(error)));
@@ -32,7 +35,7 @@ impl StartRepair {
             Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
             Err(failure) => return Err(StartError::DirectoryWrite(failure)),
         }
-        directory.save(disk).await.map_err(StartError::DirectoryWrite)?;
+        record.save(disk).await.map_err(StartError::DirectoryWrite)?;
         self.event(
             RepairStep::Repaired,
             &format!("{NODE_RECORD_FILE} was written again from the vote"),

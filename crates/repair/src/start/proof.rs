@@ -26,7 +26,11 @@ use mainstay_storage::KnownTerms;
 /// Term and index, which order logs by how up to date they are.
 pub(super) type LogOrder = (u64, u64);
 
-/// The lowest bound that these responses prove. `earlier` is the round before `round`.
+/// The lowest position at which this node's repaired log may end without dropping an entry that it
+/// has helped to commit. That is the lowest of three bounds, which the module comment explains: the
+/// end of its `own` log, that of a current leader, and what a quorum of `voters` may share.
+///
+/// `round` has the peers' latest outlines, and `earlier` those of the round before.
 pub(super) fn least_end(
     terms: &KnownTerms,
     own: &LogOutline,
@@ -34,35 +38,43 @@ pub(super) fn least_end(
     earlier: &[LogOutline],
     round: &[LogOutline],
 ) -> LogOrder {
-    let is_current =
+    let is_current_leader =
         |peer: &&LogOutline| matches!(peer.phase, NodePhase::Leading { is_current: true, .. });
-    let leaders = round.iter().filter(is_current).map(end_at_most);
-    leaders
-        .chain(end_of_quorum(terms, own, voters, earlier, round))
-        .fold(end_at_most(own), Ord::min)
+    let leaders_ends = round.iter().filter(is_current_leader).map(end_at_most);
+    let quorums_end = end_of_quorum(terms, own, voters, earlier, round);
+    leaders_ends.chain(quorums_end).fold(end_at_most(own), Ord::min)
 }
 
+/// An upper bound on the position at which `log` ends. If its end is lost, that is the beginning of
+/// the term after its node's vote, since the node has accepted no entry of a later term.
 fn end_at_most(log: &LogOutline) -> LogOrder {
     if log.is_end_known { log_order_key(log.last) } else { (log.term.saturating_add(1), 0) }
 }
 
-/// An upper bound of the positions that are in both logs.
+/// An upper bound on the last position that the logs `one` and `other` have in common. It looks for
+/// the newest term that both have entries of. If `terms` does not show where the logs part, the
+/// bound is the lower of their two ends.
 fn shared_at_most(terms: &KnownTerms, one: &LogOutline, other: &LogOutline) -> LogOrder {
     let lower_end = end_at_most(one).min(end_at_most(other));
-    let trace = |log: &LogOutline| log.last.filter(|_| log.is_end_known).map(|at| terms.trace(at));
-    let (Some(ours), Some(theirs)) = (trace(one), trace(other)) else { return lower_end };
-    for span in ours.iter().rev() {
-        if let Some(same) = theirs.iter().find(|same| same.term == span.term) {
-            return (span.term, span.last.min(same.last));
+    let spans_of =
+        |log: &LogOutline| log.last.filter(|_| log.is_end_known).map(|end| terms.trace(end));
+    let Some(spans) = spans_of(one) else { return lower_end };
+    let Some(other_spans) = spans_of(other) else { return lower_end };
+    for span in spans.iter().rev() {
+        if let Some(same_term) = other_spans.iter().find(|other| other.term == span.term) {
+            return (span.term, span.last.min(same_term.last));
         }
-        // It may be in the part of the other log whose terms are not known.
-        if span.term < theirs[0].term {
+        // The other log's older terms are not known, so it may have all of this span.
+        if span.term < other_spans[0].term {
             return (span.term, span.last);
         }
     }
     lower_end
 }
 
+/// An upper bound on the positions that a quorum of `voters` may have acknowledged, now or by
+/// acknowledgements that a leader still remembers. `None` unless every voter has sent an outline
+/// both in the `earlier` round and in this `round`.
 fn end_of_quorum(
     terms: &KnownTerms,
     own: &LogOutline,
@@ -74,22 +86,25 @@ fn end_of_quorum(
         if *id == own.node_id {
             return Some(own);
         }
-        earlier.iter().find(|peer| peer.node_id == *id)?;
-        round.iter().find(|peer| peer.node_id == *id)
+        let responded_earlier = earlier.iter().any(|peer| peer.node_id == *id);
+        round.iter().find(|peer| responded_earlier && peer.node_id == *id)
     };
     let mut highest = None;
-    // During a change of members, either set may decide alone before or after it.
+    // During a membership change, either set may decide alone before or after it.
     for set in voters {
         let logs = set.iter().map(log_of).collect::<Option<Vec<_>>>()?;
         for one in &logs {
             let mut shared: Vec<_> =
                 logs.iter().map(|other| shared_at_most(terms, one, other)).collect();
             shared.sort_unstable();
-            highest = highest.max(Some(*shared.iter().nth_back(quorum(set.len()) - 1)?));
+            let shared_by_quorum = *shared.iter().nth_back(quorum(set.len()) - 1)?;
+            highest = highest.max(Some(shared_by_quorum));
         }
     }
+    // Whoever led in either round may yet complete a quorum for any entry in its log.
     let leads = |peer: &&LogOutline| matches!(peer.phase, NodePhase::Leading { .. });
-    Some(earlier.iter().chain(round).filter(leads).map(end_at_most).fold(highest?, Ord::max))
+    let leaders_ends = earlier.iter().chain(round).filter(leads).map(end_at_most);
+    Some(leaders_ends.fold(highest?, Ord::max))
 }
 
 #[cfg(test)]

@@ -66,16 +66,17 @@ enum RejoinError {
 }
 
 impl StartRepair {
-    /// Asks the leader, for at most `patience`, for a grant to give up the directory that has caused
-    /// `error`. With one, the next attempt sets the files aside.
+    /// Asks the leader, for at most `patience`, for a grant to give up the directory that has
+    /// caused `error`, and to rejoin as a new member. With the grant, the next attempt to start
+    /// sets the files aside. Peers' connections are closed meanwhile.
     pub async fn rebuild(&self, error: &StartError, patience: Duration) -> Outcome {
         let damage = summary(error);
         self.event(RepairStep::Found, &damage);
         let mut listener = self.peer_listener.clone();
         let begun = tokio::select! {
-        biased;
-        begun = Box::pin(self.begin_rebuild(&damage, patience)) => begun,
-        never = close_connections(&mut listener) => match never {},
+            biased;
+            begun = Box::pin(self.begin_rebuild(&damage, patience)) => begun,
+            never = close_connections(&mut listener) => match never {},
         };
         let Err(why) = begun else { return Outcome::Applied };
         self.world.buggify.note(|| NodeEvent::RepairGrantReleased);
@@ -85,6 +86,8 @@ impl StartRepair {
         Outcome::Impossible
     }
 
+    /// Checks that this node can give up its directory, gets the leader's grant for that, and
+    /// records the decision on disk. It does not touch the damaged files yet.
     async fn begin_rebuild(&self, damage: &str, patience: Duration) -> Result<(), RebuildError> {
         let disk = &self.world.log_disk;
         let mut peers = known_peers::load(self.world.history.as_ref());
@@ -112,7 +115,9 @@ impl StartRepair {
         Ok(())
     }
 
-    /// Returns the peer addresses of the other members, as the leader knows them.
+    /// Asks the peers in turn, in the name of the `former` member, until the leader grants the
+    /// rebuild or `patience` runs out. Returns the peer addresses of the other members, as the
+    /// leader knows them.
     async fn acquire_grant(
         &self,
         former: &FormerMember,
@@ -146,14 +151,15 @@ impl StartRepair {
                 self.event(RepairStep::Waiting, &text);
                 reported.push(why);
             }
-            // Random, so that two members that have stood in each other's way do not again.
-            world::sleep(PAUSE * (1 + u32::from(world::random_u64().to_le_bytes()[0] % 4))).await;
+            // The pause is random, so that two members that have blocked each other do not again.
+            let factor = 1 + (world::random_u64() % 4) as u32;
+            world::sleep(PAUSE * factor).await;
         }
     }
 }
 
-/// Has this node added in the place of the `former` member. Ends when it is in a cluster, or the
-/// cluster has removed that member.
+/// Keeps asking the cluster to add this node, which has given up its directory, in the place of the
+/// `former` member. Ends when the node is in the cluster, or the cluster has removed that member.
 pub(crate) async fn rejoin(
     consensus: Consensus,
     world: World,
@@ -191,6 +197,8 @@ pub(crate) async fn rejoin(
     }
 }
 
+/// Asks the `former` member's peers once to add this node under its new id, and on success records
+/// that it belongs to their cluster.
 async fn try_rejoin(
     consensus: &Consensus,
     world: &World,
@@ -212,20 +220,22 @@ async fn try_rejoin(
 /// Why a node does not come back by itself.
 const REMOVED: &str = "the cluster has removed it";
 
-/// Whose directory it is, by its record or else by the file of the secret.
+/// The identity of the member that owns the directory, as stored with the cluster's secret. Fails
+/// if that file is gone, or names another member than a readable node record does.
 async fn owner(disk: &Arc<dyn Disk>) -> Result<Identity, RebuildError> {
     let of_secret = PeerSecret::owner(disk).await.map_err(io::Error::other)?;
-    let of_record = NodeRecord::load(disk).await.ok().flatten();
-    let of_record = of_record.map(|record| Identity {
-        cluster_id: record.cluster_id,
-        node_id: record.node_id,
-        epoch: record.epoch,
+    let record = NodeRecord::load(disk).await.ok().flatten();
+    let of_record = record.map(|NodeRecord { cluster_id, node_id, epoch, .. }| Identity {
+        cluster_id,
+        node_id,
+        epoch,
     });
     of_secret
         .filter(|identity| of_record.is_none_or(|recorded| recorded == *identity))
         .ok_or(RebuildError::SecretLost)
 }
 
+/// The size of the largest log segment, vote, snapshot or value file on `disk`.
 async fn largest_file_bytes(disk: &Arc<dyn Disk>) -> io::Result<u64> {
     let mut largest = 0;
     for name in disk.list().await?.iter().filter(|name| is_state_file(name)) {
@@ -237,7 +247,8 @@ async fn largest_file_bytes(disk: &Arc<dyn Disk>) -> io::Result<u64> {
     Ok(largest)
 }
 
-/// Fails unless a file of `bytes` can be written again, and replaced once, while it is kept.
+/// Checks that the disk has room for two more files of `bytes` each. The damaged file is kept, so
+/// both its replacement and that file's successor need free space.
 ///
 /// # Errors
 /// There is no room.
@@ -250,13 +261,15 @@ pub(crate) async fn ensure_room(disk: &Arc<dyn Disk>, bytes: u64) -> io::Result<
     Ok(())
 }
 
-/// Calls members under the id that the node had.
+/// Calls members under the id that the node had before it gave up its directory.
 struct FormerCaller {
     world: World,
     local_identity: Arc<LocalIdentity>,
 }
 
 impl FormerCaller {
+    /// Builds the `former` member's identity from this node's `own`, and loads the cluster's
+    /// secret, by which it proves that identity.
     async fn open(
         world: &World,
         own: &LocalIdentity,
@@ -271,10 +284,10 @@ impl FormerCaller {
         Ok(Self { world: world.clone(), local_identity: Arc::new(own) })
     }
 
-    /// Asks the members to add the node with the new `id` at `peer_address`.
+    /// Asks the `peers` in turn to add the node at `peer_address` under its new `id`.
     ///
     /// # Errors
-    /// Why none did.
+    /// Why none of them did.
     async fn ask_to_add(
         &self,
         peers: &[String],
@@ -300,6 +313,9 @@ impl FormerCaller {
         Err(error)
     }
 
+    /// Sends `request` to the node at `address` on a new connection. A first query finds out
+    /// whether that node is new enough to understand repairs, and whether the former member was
+    /// removed.
     async fn call(&self, address: &str, request: &PeerRequest) -> Result<PeerResponse, RpcFailure> {
         let dialer = Dialer {
             local_identity: Arc::clone(&self.local_identity),

@@ -20,8 +20,8 @@ use crate::{
 };
 
 impl StartRepair {
-    /// Reads the record of repairs, and sets files aside if it says so. Returns the options with
-    /// which the directory is to be opened.
+    /// Continues a repair for which the node has restarted: reads the file `repairs`, and sets
+    /// files aside if it says so. Returns the options with which the directory is to be opened.
     ///
     /// # Errors
     /// The disk fails, or a damaged record may hide that this node must not found a cluster.
@@ -35,32 +35,22 @@ impl StartRepair {
         Ok(options)
     }
 
-    /// The lost writes that an earlier run has proven.
+    /// The range of committed writes that this node holds and its cluster has lost, if an earlier
+    /// run has recorded such a loss.
     #[must_use]
     pub const fn recorded_loss(&self) -> Option<LostWrites> {
         self.record.loss()
     }
 
+    /// Sets aside the files that the pending step of the repair record names. Then stores the step
+    /// that follows, and returns the updated record.
     async fn take_pending_step(&self) -> Result<RepairRecord, StartError> {
         let world = &self.world;
-        let disk = &world.log_disk;
-        let directory = async || NodeRecord::load(disk).await.ok().flatten();
-        let mut record = match RepairRecord::load(disk).await {
-            Ok(record) => record,
-            Err(_unusable) if directory().await.is_some_and(|own| own.cluster_id != 0) => {
-                return Ok(RepairRecord::default());
-            }
-            Err(error) => {
-                let why = format!(
-                    "the file repairs cannot be read ({error}), so this node may have been a member of \
-                 a cluster; nothing was changed, see {RUNBOOK}"
-                );
-                return Err(StartError::Preparation(why.into()));
-            }
-        };
+        let may_repair = self.options.mode == RepairMode::On;
+        let mut record = self.load_record().await?;
         record.pending = match record.pending.take() {
             Some(Pending::SetSnapshotAside) => {
-                if self.options.mode == RepairMode::On {
+                if may_repair {
                     set_files_aside(world, is_snapshot_file)
                         .await
                         .map_err(StartError::DirectoryWrite)?;
@@ -68,16 +58,14 @@ impl StartRepair {
                 Some(Pending::CatchUp)
             }
             Some(Pending::SetLogAside { leaves_term }) => {
-                if self.options.mode == RepairMode::On {
+                if may_repair {
                     Box::pin(self.set_log_aside(leaves_term)).await?;
                 }
                 Some(Pending::CatchUp)
             }
             Some(Pending::SetDirectoryAside(former)) => {
-                let is_another =
-                    |own: NodeRecord| own.cluster_id != 0 && own.node_id != former.node_id;
-                // An operator has put the files of another node here.
-                if directory().await.is_some_and(is_another) {
+                // An operator may have put the files of another member here, and those must stay.
+                if self.recorded_member_id().await.is_some_and(|id| id != former.node_id) {
                     None
                 } else {
                     set_directory_aside(world, &self.node.name)
@@ -88,8 +76,33 @@ impl StartRepair {
             }
             pending => return Ok(RepairRecord { pending, ..record }),
         };
-        record.save(disk).await.map_err(StartError::DirectoryWrite)?;
+        record.save(&world.log_disk).await.map_err(StartError::DirectoryWrite)?;
         Ok(record)
+    }
+
+    /// Reads the file `repairs`. If it is unreadable, a member starts with an empty record. Any
+    /// other node must not start: it may have been about to rejoin, and could now found a second
+    /// cluster.
+    async fn load_record(&self) -> Result<RepairRecord, StartError> {
+        match RepairRecord::load(&self.world.log_disk).await {
+            Ok(record) => Ok(record),
+            Err(_unreadable) if self.recorded_member_id().await.is_some() => {
+                Ok(RepairRecord::default())
+            }
+            Err(error) => {
+                let why = format!(
+                    "the file repairs cannot be read ({error}), so this node may have been a member \
+                     of a cluster; nothing was changed, see {RUNBOOK}"
+                );
+                Err(StartError::Preparation(why.into()))
+            }
+        }
+    }
+
+    /// The node id in the directory's node record, if that is readable and names a cluster.
+    async fn recorded_member_id(&self) -> Option<u64> {
+        let record = NodeRecord::load(&self.world.log_disk).await.ok().flatten()?;
+        (record.cluster_id != 0).then_some(record.node_id)
     }
 
     /// Sets log and snapshot aside and keeps the vote, so that the start fetches them as after their loss.
@@ -107,8 +120,9 @@ impl StartRepair {
     }
 }
 
-/// The new record comes first: the directory never looks empty, and the old files cannot be used
-/// with it.
+/// Turns the directory into that of a new node called `name`, with a random id and no cluster, and
+/// keeps the old files under other names. The new node record is written first, so that after a
+/// crash the directory does not look empty, and the old files cannot be used.
 async fn set_directory_aside(world: &World, name: &str) -> io::Result<()> {
     let disk = &world.log_disk;
     world.buggify.note(|| NodeEvent::DirectoryGivenUp);
@@ -122,9 +136,11 @@ async fn set_directory_aside(world: &World, name: &str) -> io::Result<()> {
     set_files_aside(world, is_state_file).await
 }
 
-async fn set_files_aside(world: &World, is_meant: fn(&str) -> bool) -> io::Result<()> {
+/// Renames all files whose names match `is_selected`, so that they are kept but no start reads
+/// them.
+async fn set_files_aside(world: &World, is_selected: fn(&str) -> bool) -> io::Result<()> {
     let mut kept = Vec::new();
-    for name in world.log_disk.list().await?.iter().filter(|name| is_meant(name)) {
+    for name in world.log_disk.list().await?.iter().filter(|name| is_selected(name)) {
         world.buggify.pause(CrashPoint::BeforeSetAside).await;
         kept.push(set_aside(&world.log_disk, name).await?);
     }

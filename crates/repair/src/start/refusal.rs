@@ -14,8 +14,9 @@ use crate::{
 };
 
 impl StartRepair {
-    /// `error` with the last intact revision in `data_dir`, and the command that recovers it. An error
-    /// that is not about the files says itself what to do, and is returned as it is.
+    /// Adds advice to the `error` of a start that cannot be repaired: the last intact revision in
+    /// `data_dir`, and the command that recovers it. An error that is not about the files is
+    /// returned unchanged.
     pub async fn explain(&self, error: StartError, data_dir: &Path) -> StartError {
         let is_of_files = StartDamage::of(&error).is_some()
             || matches!(
@@ -41,6 +42,8 @@ impl StartRepair {
     }
 }
 
+/// Tells the operator how far the data in `data_dir` is intact, and how to get the node running
+/// again: with the help of the other members if it has any, or else by `mainstay recover`.
 fn way_out(salvage: &Salvage, data_dir: &Path, mode: RepairMode) -> String {
     let revision = salvage.state.store.revision();
     let values = match salvage.lost_keys.len() {

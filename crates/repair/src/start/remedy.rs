@@ -1,8 +1,8 @@
 //! Says what is damaged when a start has failed, and chooses the remedy. Pure.
 //!
-//! The remedy that gives up least comes first: the node record (`folder`) is derived from the node's other files,
-//! log and snapshot are completed from the copies of others, and only if that is impossible is the
-//! directory given up. None of them deletes a damaged file.
+//! The remedy that gives up least comes first. The node record (the file `folder`) is derived from
+//! the node's other files. Log and snapshot are completed from the copies of other members. Only if
+//! that is impossible is the directory given up. No remedy deletes a damaged file.
 
 use mainstay_consensus::StartError;
 
@@ -24,8 +24,8 @@ pub enum StartDamage {
 }
 
 impl StartDamage {
-    /// `None` if `error` is no damage: the files are another node's or a newer version's, the disk is
-    /// full, or the options are wrong.
+    /// The kind of damage that has caused `error`. `None` if it is no damage: the files are another
+    /// node's or a newer version's, the disk is full, or the options are wrong.
     #[must_use]
     pub fn of(error: &StartError) -> Option<Self> {
         match error {
@@ -56,7 +56,7 @@ pub enum Remedy {
 }
 
 impl Remedy {
-    /// What the node does, as an infinitive.
+    /// What the node does, worded to follow "this node would".
     pub(super) const fn description(&self) -> &'static str {
         match self {
             Self::RewriteRecord => "write the record of its directory again",
@@ -100,13 +100,15 @@ pub struct StartFacts {
 }
 
 impl StartFacts {
-    /// Whether the node may change its log by what others have.
+    /// Whether the node may complete its log with entries from its peers.
     pub(super) fn may_fetch(self) -> bool {
         self.mode == RepairMode::On && self.can_ask_for_copies && !self.keeps_lost_writes
     }
 }
 
-/// The remedy for `damage`. `tried` has the earlier attempts, oldest first.
+/// Chooses what to do about the `damage` that has made a start fail. A repair of the files in place
+/// comes first. Once that is used up, the node gives up its directory and rejoins, unless it holds
+/// writes that its cluster has lost. `tried` has the earlier attempts of this start, oldest first.
 #[must_use]
 pub fn remedy(damage: &StartDamage, facts: StartFacts, tried: &[Tried]) -> Remedy {
     let fetch_copies = |unusable_snapshot| {
@@ -117,7 +119,7 @@ pub fn remedy(damage: &StartDamage, facts: StartFacts, tried: &[Tried]) -> Remed
     let in_place = match damage {
         StartDamage::Record => Some(Remedy::RewriteRecord),
         StartDamage::Files => fetch_copies(None),
-        // One failed read is no damage.
+        // A snapshot counts as unusable only at its second failure, since one may be a read error.
         StartDamage::Snapshot(name) => {
             let has_failed_before = tried.last().is_some_and(|last| last.damage == *damage);
             fetch_copies(has_failed_before.then(|| name.clone()))
@@ -132,7 +134,8 @@ pub fn remedy(damage: &StartDamage, facts: StartFacts, tried: &[Tried]) -> Remed
     }
 }
 
-/// Whether a remedy of this kind was impossible, or has been applied too often.
+/// Whether a remedy of this kind has turned out to be impossible, or has been applied too often, in
+/// the attempts that were `tried` before.
 fn is_used_up(remedy: &Remedy, tried: &[Tried]) -> bool {
     let kind = std::mem::discriminant(remedy);
     let same = || tried.iter().filter(|earlier| std::mem::discriminant(&earlier.remedy) == kind);

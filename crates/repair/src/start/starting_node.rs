@@ -25,6 +25,7 @@ pub(crate) enum StartingLog {
     Opened(Storage),
 }
 
+/// Responds to peers while Raft does not run.
 struct StartingNode {
     identity: Arc<LocalIdentity>,
     bootstrap_state: BootstrapState,
@@ -32,7 +33,8 @@ struct StartingNode {
 }
 
 impl StartRepair {
-    /// Does `work` while peers can ask for `log`. Their connections end with it.
+    /// Runs `work`, and meanwhile serves the peer port, so that other nodes can copy from this
+    /// node's `log`. Their connections are closed when `work` ends.
     pub(super) async fn while_answering_peers<T>(
         &self,
         identity: &Arc<LocalIdentity>,
@@ -59,6 +61,8 @@ impl PeerHandler for StartingNode {
         Arc::clone(&self.identity)
     }
 
+    /// Serves only what other starting nodes need: who this node is, and for an authenticated
+    /// `peer` also copies of its log and the cluster's secret.
     async fn respond(self: &Arc<Self>, peer: Option<u64>, request: PeerRequest) -> PeerResponse {
         match (peer, request) {
             (_, PeerRequest::BootstrapQuery) => {
@@ -79,7 +83,7 @@ impl PeerHandler for StartingNode {
 }
 
 impl StartingLog {
-    /// Whether its cluster was initialised.
+    /// Whether this log has ever had entries, which means that its cluster was initialised.
     fn has_had_entries(&self) -> bool {
         match self {
             Self::Damaged(directory) => directory.vote().is_some(),
@@ -87,7 +91,8 @@ impl StartingLog {
         }
     }
 
-    /// Responds on the node `node_id`; an error is the reason of a refusal.
+    /// Gives a peer an outline of this log or entries from it; `node_id` is this node's id.
+    /// Snapshots and values are declined, since a starting node has no store to verify them.
     async fn respond(
         &self,
         node_id: u64,

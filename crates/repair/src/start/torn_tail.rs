@@ -16,28 +16,27 @@ use tracing::info;
 
 use crate::{
     copies::members_in,
-    start::{
-        StartRepair,
-        contacts::{Contacts, Reply},
-        starting_node::StartingLog,
-    },
+    start::{StartRepair, contacts::Contacts, starting_node::StartingLog},
 };
 
 impl StartRepair {
-    /// Whether this start has cut an incomplete last batch off the log. It says so only once.
+    /// Whether this start has cut an incomplete last batch off the log, either during a repair or
+    /// when it `opened` the log. A cut during a repair is reported by the first call only.
     pub fn had_torn_tail(&mut self, opened: &OpenedNode) -> bool {
         std::mem::take(&mut self.has_cut_torn_tail) || opened.had_torn_tail
     }
 
-    /// Asks the peers for the end of the log of `opened`, if a torn write was cut there.
+    /// Briefly asks the peers for the entries that follow the end of the log of `opened`, and
+    /// appends them. Call it after a torn write was cut off there, since the node may have
+    /// acknowledged it.
     ///
     /// # Errors
     /// The record of the directory or the secret cannot be read.
     pub async fn fetch_torn_tail(&self, opened: &OpenedNode) -> Result<(), StartError> {
-        let Some(storage) = opened.storage.as_ref().filter(|_storage| self.facts().may_fetch())
-        else {
+        let Some(storage) = &opened.storage else { return Ok(()) };
+        if !self.facts().may_fetch() {
             return Ok(());
-        };
+        }
         let own = self.member_identity().await?;
         let within = Duration::from_millis(self.node.settings.election_timeout_ms_max);
         let asking =
@@ -48,26 +47,28 @@ impl StartRepair {
     }
 }
 
-/// Appends up to one batch of `batch_bytes`; waits at most `within` for each of the two steps.
+/// Finds the peer whose log continues this node's log furthest, and appends about one batch of
+/// `batch_bytes` from there. Waits at most `within` for the outlines, and as long for the entries.
 async fn ask_peers(
     mut contacts: Contacts,
     storage: &Storage,
     batch_bytes: usize,
     within: Duration,
 ) {
-    let (Some(last), Some(vote)) = (storage.last(), storage.vote()) else { return };
+    let Some(last) = storage.last() else { return };
+    let Some(vote) = storage.vote() else { return };
     if let Some(members) = storage.snapshot().and_then(|info| members_in(&info.meta)) {
         contacts.add_members(&members);
     }
     let replies = contacts.outlines(vote.term, Some(within)).await;
     let continuations = replies.iter().filter_map(|(address, reply)| {
-        let Reply::Outline(outline) = reply else { return None };
-        let spans = continuation(last, vote.term, outline.terms.trace(outline.last?));
-        let end = spans.last().map(|span| LogPosition { index: span.last, term: span.term });
-        Some((log_order_key(end), address, spans))
+        let outline = reply.outline()?;
+        Some((address, continuation(last, vote.term, outline.terms.trace(outline.last?))))
     });
-    let best = continuations.max_by_key(|(end, ..)| *end);
-    let Some((_end, address, spans)) = best else { return };
+    let furthest = continuations.max_by_key(|(_address, spans)| {
+        log_order_key(spans.last().map(|span| LogPosition { index: span.last, term: span.term }))
+    });
+    let Some((address, spans)) = furthest else { return };
     let mut entries = Vec::new();
     let fetching = fetch(&contacts, address, &spans, batch_bytes, &mut entries);
     let _as_far_as_it_got = world::timeout(within, fetching).await;
@@ -81,13 +82,17 @@ async fn ask_peers(
     let _ = synced.await;
 }
 
-/// The entries of `theirs` that follow `last`, as far as a node in `term` can have had them.
+/// The part of a peer's log `theirs` that follows this node's `last` entry; empty if that log lacks
+/// the entry. Terms above `term`, that of this node's vote, are left out: it cannot have had those.
 fn continuation(last: LogPosition, term: u64, theirs: Vec<TermSpan>) -> Vec<TermSpan> {
     let from_last = theirs.into_iter().skip_while(|span| !span.contains(last));
     let after = from_last.map(|span| TermSpan { first: span.first.max(last.index + 1), ..span });
     after.filter(|span| span.first <= span.last && span.term <= term).collect()
 }
 
+/// Fetches the entries of `spans` in order from the peer at `address`, up to the first that it
+/// lacks or until they exceed `batch_bytes`. They are added to `entries`, so that they survive a
+/// timeout.
 async fn fetch(
     contacts: &Contacts,
     address: &str,

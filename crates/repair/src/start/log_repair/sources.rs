@@ -9,7 +9,11 @@ use tracing::warn;
 use crate::{
     archived_log::ArchivedEntries,
     events::RepairStep,
-    start::{contacts::Reply, gap::Gap, log_repair::LogRepair},
+    start::{
+        contacts::Reply,
+        gap::Gap,
+        log_repair::{ArchiveCall, LogRepair},
+    },
 };
 
 /// The time limit for the archive, and the pause before it is asked for the same entry again.
@@ -19,8 +23,17 @@ const ARCHIVE_PAUSE: Duration = Duration::from_secs(2);
 /// The pause before a peer whose snapshot has failed is asked for one again.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(1);
 
+/// A peer that can send a snapshot; ordered by how far it has applied the log.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SnapshotSource {
+    applied: u64,
+    address: String,
+}
+
 impl LogRepair<'_> {
-    /// Makes sure that there is a copy of each entry of `spans` from the index `from` on.
+    /// Makes sure that this node has each entry of `spans` from the index `from` on, either intact
+    /// on its disk or fetched into memory. The error is the first run of entries that no source
+    /// supplies.
     pub(super) async fn fetch_entries(&mut self, spans: &[TermSpan], from: u64) -> Result<(), Gap> {
         for span in spans {
             let mut rest = TermSpan { first: span.first.max(from), ..*span };
@@ -29,36 +42,42 @@ impl LogRepair<'_> {
                     rest.first += 1;
                     continue;
                 }
-                let sound = self.directory.first_sound(rest);
-                if let Some(sound) = sound.filter(|sound| sound.first == rest.first) {
-                    rest.first = sound.last + 1;
+                let intact = self.directory.first_sound(rest);
+                if let Some(intact) = intact.filter(|intact| intact.first == rest.first) {
+                    rest.first = intact.last + 1;
                     continue;
                 }
-                let last = sound.map_or(rest.last, |sound| sound.first - 1);
-                if !self.fetch_first(TermSpan { last, ..rest }).await {
-                    let mut later = self.fetched.range((rest.term, rest.first)..=(rest.term, last));
-                    let last = later.next().map_or(last, |((_term, index), _payload)| index - 1);
-                    return Err(Gap { first: rest.first, last: Some(last) });
+                let lost =
+                    TermSpan { last: intact.map_or(rest.last, |intact| intact.first - 1), ..rest };
+                if !self.fetch_first(lost).await {
+                    // The gap ends before the next entry that has been fetched already.
+                    let mut later =
+                        self.fetched.range((lost.term, lost.first)..=(lost.term, lost.last));
+                    let last =
+                        later.next().map_or(lost.last, |((_term, index), _payload)| index - 1);
+                    return Err(Gap { first: lost.first, last: Some(last) });
                 }
             }
         }
         Ok(())
     }
 
-    /// Fetches some of the `wanted` entries; returns whether the first is among them.
+    /// Asks the responsive peers in turn, and then the archive, for the `wanted` entries, until one
+    /// of them supplies the first. Keeps all entries that arrive, and returns whether the first
+    /// did.
     async fn fetch_first(&mut self, wanted: TermSpan) -> bool {
         let first = (wanted.term, wanted.first);
         let peers = self.replies.iter().filter(|(_address, reply)| reply.outline().is_some());
         let peers: Vec<String> = peers.map(|(address, _reply)| address.clone()).collect();
         for address in peers {
-            let has_room = self.fetched_bytes <= self.fetched_bytes_max;
-            let entries =
-                if has_room { self.contacts.entries(&address, wanted).await } else { None };
-            match entries {
-                Some(entries) => entries.into_iter().for_each(|entry| self.keep(entry)),
-                // It has not said that it lacks them. Its outline has been used already.
-                None if has_room => drop(self.replies.insert(address, Reply::Silent)),
-                None => self.silent_before.push(address),
+            // A peer that has not said that it lacks the entries counts as silent, and so is
+            // awaited.
+            if self.fetched_bytes > self.fetched_bytes_max {
+                self.silent_before.push(address);
+            } else if let Some(entries) = self.contacts.entries(&address, wanted).await {
+                entries.into_iter().for_each(|entry| self.keep(entry));
+            } else {
+                self.replies.insert(address, Reply::Silent);
             }
             if self.fetched.contains_key(&first) {
                 return true;
@@ -67,47 +86,63 @@ impl LogRepair<'_> {
         self.ask_archive(wanted.first).await && self.fetched.contains_key(&first)
     }
 
-    /// Takes terms and entries around `index` from the archive, once the peers have been asked.
-    /// Returns whether it got any. An index that it has responded to is not asked for again.
+    /// Asks the archive for the entries around `index`, if there is one and that is worth trying
+    /// now. Returns whether it has supplied any.
     pub(super) async fn ask_archive(&mut self, index: u64) -> bool {
         let Some(archive) = self.options.archive.clone() else { return false };
-        let is_due = self.archive_calls.get(&index).is_none_or(|(asked_at, has_responded)| {
-            !has_responded && asked_at.elapsed() >= ARCHIVE_PAUSE
-        });
-        // Without a snapshot the log is needed from its first membership on, which is not archived.
-        let is_of_use = self.directory.covered().is_some() || self.directory.purged().is_none();
-        if self.rounds == 0 || !is_due || !is_of_use || self.fetched_bytes > self.fetched_bytes_max
-        {
+        if !self.may_ask_archive(index) {
             return false;
         }
         let asking = archive.entries_around(self.contacts.identity.cluster_id, index);
         let response = world::timeout(ARCHIVE_DEADLINE, asking).await;
         let response =
             response.unwrap_or_else(|_elapsed| Err(std::io::Error::other("it does not respond")));
-        let asked_before = self.archive_calls.insert(index, (Instant::now(), response.is_ok()));
+        let call = ArchiveCall { ended_at: Instant::now(), has_responded: response.is_ok() };
+        let is_first_call = self.archive_calls.insert(index, call).is_none();
         match &response {
-            Ok(_) => self.archive_calls.retain(|_index, (_at, has_responded)| *has_responded),
-            Err(why) if asked_before.is_none() => {
+            // The archive works again, so earlier failures are no reason to wait for it.
+            Ok(_) => self.archive_calls.retain(|_index, call| call.has_responded),
+            Err(why) if is_first_call => {
                 warn!(index, %why, "the archive cannot be asked for a log entry");
             }
             Err(_again) => {}
         }
-        let Ok(Some(ArchivedEntries { mut before, entries })) = response else { return false };
+        let Ok(Some(archived)) = response else { return false };
+        self.keep_archived(archived);
+        true
+    }
+
+    /// Whether to ask the archive for the entry `index` now. The peers come first. An index is
+    /// asked for again only if the archive has not responded, and only after a pause.
+    fn may_ask_archive(&self, index: u64) -> bool {
+        let is_due = self
+            .archive_calls
+            .get(&index)
+            .is_none_or(|call| !call.has_responded && call.ended_at.elapsed() >= ARCHIVE_PAUSE);
+        // Without a snapshot the log is needed from its first membership on, which is not archived.
+        let is_of_use = self.directory.covered().is_some() || self.directory.purged().is_none();
+        let has_room = self.fetched_bytes <= self.fetched_bytes_max;
+        self.rounds > 0 && is_due && is_of_use && has_room
+    }
+
+    /// Learns the terms of committed entries from the archive, and keeps those that this node's
+    /// disk lacks. The archive stores memberships without their payload, so those cannot be kept.
+    fn keep_archived(&mut self, ArchivedEntries { mut before, entries }: ArchivedEntries) {
         for entry in entries {
             let position = entry.position();
             self.terms.note_after(before, position);
             self.terms.note_committed(position);
             // A leader's first entry is blank. Any other without a payload may be a membership.
-            let is_whole = !entry.payload.is_empty() || entry.term > before.term;
-            let alone = TermSpan { term: entry.term, first: entry.index, last: entry.index };
-            if is_whole && self.directory.first_sound(alone).is_none() {
+            let is_complete = !entry.payload.is_empty() || entry.term > before.term;
+            let span = TermSpan { term: entry.term, first: entry.index, last: entry.index };
+            if is_complete && self.directory.first_sound(span).is_none() {
                 self.keep(entry);
             }
             before = position;
         }
-        true
     }
 
+    /// Holds a fetched entry in memory until the repaired log is written, and counts its bytes.
     fn keep(&mut self, LogEntry { index, term, payload }: LogEntry) {
         let len = payload.len();
         if self.fetched.insert((term, index), payload).is_none() {
@@ -115,37 +150,27 @@ impl LogRepair<'_> {
         }
     }
 
-    /// Fetches a snapshot that covers the index `least`, and `wanted` if the peer has applied that,
-    /// unless this node has one. Returns whether it did.
+    /// Fetches a peer's snapshot that covers at least the index `least`, and up to `wanted` if the
+    /// peer has applied that. Tries the most advanced peer first. Returns whether it has fetched
+    /// one; false also if this node's own snapshot covers `least` already.
     pub(super) async fn fetch_snapshot(&mut self, least: u64, wanted: u64) -> bool {
         let directory = self.directory;
-        let covering = || directory.covered().filter(|covered| covered.index >= least);
-        if covering().is_some() {
+        let sufficient_snapshot = || directory.covered().filter(|covered| covered.index >= least);
+        if sufficient_snapshot().is_some() {
             return false;
         }
-        let mut peers: Vec<(u64, String)> = Vec::new();
-        for (address, reply) in &self.replies {
-            let applied = reply.outline().and_then(|outline| outline.phase.applied());
-            let has_failed = |at: &Instant| at.elapsed() < SNAPSHOT_PAUSE;
-            if !self.failed_snapshots.get(address).is_some_and(has_failed) {
-                peers.extend(
-                    applied
-                        .filter(|applied| *applied >= least)
-                        .map(|applied| (applied, address.clone())),
-                );
-            }
-        }
-        peers.sort();
-        if !peers.is_empty() && self.failed_snapshots.is_empty() {
+        let sources = self.snapshot_sources(least);
+        let is_first_try = self.failed_snapshots.is_empty();
+        if !sources.is_empty() && is_first_try {
             match directory.set_snapshots_aside().await {
                 Ok(kept) => self.record_kept(&kept),
                 Err(error) => self.record(RepairStep::Failed, &with_causes(&error)),
             }
         }
-        while let Some((applied, address)) = peers.pop() {
+        for SnapshotSource { applied, address } in sources {
             let fetching = self.contacts.fetch_snapshot(&address, wanted.min(applied), directory);
             let fetched = Box::pin(fetching).await;
-            if let Some(covered) = covering() {
+            if let Some(covered) = sufficient_snapshot() {
                 self.terms.note_committed(covered);
                 self.fetched.retain(|(_term, index), _payload| *index > covered.index);
                 self.fetched_bytes = self.fetched.values().map(|payload| payload.len()).sum();
@@ -153,7 +178,9 @@ impl LogRepair<'_> {
                 self.record(RepairStep::Fetched, &text);
                 return true;
             }
-            if self.failed_snapshots.insert(address.clone(), Instant::now()).is_none() {
+            let is_first_failure =
+                self.failed_snapshots.insert(address.clone(), Instant::now()).is_none();
+            if is_first_failure {
                 let why =
                     fetched.map_or_else(|error| with_causes(&error), |()| "it is old".to_owned());
                 let text = format!("no snapshot could be fetched from {address}: {why}");
@@ -161,5 +188,22 @@ impl LogRepair<'_> {
             }
         }
         false
+    }
+
+    /// The running peers that have applied the index `least`, most advanced first. A peer whose
+    /// snapshot has just failed is left out.
+    fn snapshot_sources(&self, least: u64) -> Vec<SnapshotSource> {
+        let mut sources = Vec::new();
+        for (address, reply) in &self.replies {
+            let failed_at = self.failed_snapshots.get(address);
+            if failed_at.is_none_or(|failed_at| failed_at.elapsed() >= SNAPSHOT_PAUSE)
+                && let Some(applied) = reply.outline().and_then(|outline| outline.phase.applied())
+                && applied >= least
+            {
+                sources.push(SnapshotSource { applied, address: address.clone() });
+            }
+        }
+        sources.sort_by(|one, other| other.cmp(one));
+        sources
     }
 }
