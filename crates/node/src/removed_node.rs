@@ -15,24 +15,18 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_storage::NodeRecord;
-use mainstay_world::Disk;
+use mainstay_storage::{
+    NODE_RECORD_FILE, NodeRecord,
+    entry_names::{DAMAGED_PREFIX, HISTORY_DIR, REMOVED_PREFIX},
+};
+use mainstay_world::{Disk, LOCK_FILE};
 use tracing::warn;
 
 use crate::run_error::RunError;
 
-/// The beginning of the names of directories with the files of removed nodes.
-const ASIDE: &str = "removed-";
-
-/// The beginning of the names of damaged files, which stay, since the node never deletes them.
-const EVIDENCE: &str = "damaged-";
-
-/// The record that identifies a data directory.
-const RECORD: &str = "folder";
-
 /// Files that are not moved at first: the lock of this process, the node's history, etcd's files
 /// with the marker of their conversion, and the record.
-const STAY: [&str; 5] = ["LOCK", "history", "member", "etcd-conversion", RECORD];
+const STAY: [&str; 5] = [LOCK_FILE, HISTORY_DIR, "member", "etcd-conversion", NODE_RECORD_FILE];
 
 /// Empties `data_dir` if it belongs to a node that its cluster has removed.
 pub(crate) async fn reset_if_removed(
@@ -44,7 +38,7 @@ pub(crate) async fn reset_if_removed(
     if !directory.removed {
         return Ok(());
     }
-    let aside = format!("{ASIDE}{}", directory.node_id);
+    let aside = format!("{REMOVED_PREFIX}{}", directory.node_id);
     set_aside(data_dir, &aside)
         .map_err(|source| RunError::SetAside { folder: data_dir.display().to_string(), source })?;
     warn!(
@@ -61,12 +55,14 @@ fn set_aside(data_dir: &Path, aside: &str) -> io::Result<()> {
     for entry in fs::read_dir(data_dir)? {
         let entry = entry?;
         let name = entry.file_name();
-        let stays =
-            name.to_str().is_some_and(|name| STAY.contains(&name) || name.starts_with(EVIDENCE));
+        // The node never deletes damaged files here.
+        let stays = name
+            .to_str()
+            .is_some_and(|name| STAY.contains(&name) || name.starts_with(DAMAGED_PREFIX));
         if name == aside || stays {
             continue;
         }
-        if name.to_str().is_some_and(|name| name.starts_with(ASIDE)) {
+        if name.to_str().is_some_and(|name| name.starts_with(REMOVED_PREFIX)) {
             fs::remove_dir_all(entry.path())?;
         } else {
             fs::rename(entry.path(), target.join(name))?;
@@ -74,7 +70,7 @@ fn set_aside(data_dir: &Path, aside: &str) -> io::Result<()> {
     }
     // A log without the record would count as damage.
     sync(data_dir)?;
-    fs::rename(data_dir.join(RECORD), target.join(RECORD))?;
+    fs::rename(data_dir.join(NODE_RECORD_FILE), target.join(NODE_RECORD_FILE))?;
     sync(data_dir)
 }
 

@@ -4,6 +4,7 @@
 
 pub(crate) mod address_changes;
 pub(crate) mod damaged;
+pub mod entry_names;
 pub(crate) mod evidence;
 pub(crate) mod inventory;
 pub(crate) mod node_record;

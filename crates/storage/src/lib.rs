@@ -43,6 +43,7 @@ mod wal;
 
 pub use data_dir::address_changes::{AddressChange, FILE_NAME as ADDRESS_CHANGES_FILE};
 pub use data_dir::damaged::{DamagedDirectory, SurveyOptions};
+pub use data_dir::entry_names;
 pub use data_dir::evidence::set_aside;
 pub use data_dir::evidence::{count_kept_files, keep_copy, keep_first_copy, trim_kept_files};
 pub use data_dir::inventory::{is_node_file, remove_unrecorded_files};

@@ -45,7 +45,7 @@ pub use clock::{
     ALIGNMENT, Elapsed, Instant, aligned, sleep, sleep_aligned, sleep_until, timeout,
     true_duration, wall_clock_ms, wall_clock_ns,
 };
-pub use disk::data_dir_lock::{DataDirError, DataDirLock};
+pub use disk::data_dir_lock::{DataDirError, DataDirLock, LOCK_FILE};
 pub use disk::interposed::{DiskCall, DiskInterposer, DiskIntervention, InterposedDisk};
 pub use disk::ownership::{DirectoryForOwner, Owner, check_access};
 pub use disk::read_only::{OnRead, ReadOnlyDisk};

@@ -12,30 +12,27 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mainstay_storage::{NODE_RECORD_FILE as RECORD, is_node_file};
+use mainstay_storage::{
+    NODE_RECORD_FILE as RECORD,
+    entry_names::{BEFORE_FORCED_PREFIX, FORCED_MARKER, FORCED_MOVING_DIR, FORCED_NEW_DIR},
+    is_node_file,
+};
 use mainstay_world::DirectoryForOwner;
 use tracing::info;
 
 use crate::offline::{new_cluster::owner_for, sync_parent};
-
-const WRITTEN: &str = "forced-new";
-const MOVING: &str = "forced-moving";
-const BEFORE: &str = "before-forced-";
-
-/// The empty file that [`mark`] creates.
-pub(crate) const MARKER: &str = "forced";
 
 /// The most directories with earlier files.
 const BEFORE_MAX: u32 = 1_000;
 
 /// Where the new cluster has to be for the exchange to begin.
 pub(crate) fn staging_directory(data_dir: &Path) -> PathBuf {
-    data_dir.join(WRITTEN)
+    data_dir.join(FORCED_NEW_DIR)
 }
 
 /// Does what remains of the exchange, if one has begun.
 pub(crate) fn complete(data_dir: &Path) -> io::Result<()> {
-    let (written, moving) = (data_dir.join(WRITTEN), data_dir.join(MOVING));
+    let (written, moving) = (data_dir.join(FORCED_NEW_DIR), data_dir.join(FORCED_MOVING_DIR));
     if written.try_exists()? {
         let before = before_directory(data_dir)?;
         if !before.try_exists()? {
@@ -45,7 +42,7 @@ pub(crate) fn complete(data_dir: &Path) -> io::Result<()> {
         move_node_files(data_dir, &before)?;
         fs::rename(&written, &moving)?;
         sync_parent(&moving)?;
-        info!("the node's earlier files stay in {BEFORE}* until you delete them");
+        info!("the node's earlier files stay in {BEFORE_FORCED_PREFIX}* until you delete them");
     }
     if moving.try_exists()? {
         move_node_files(&moving, data_dir)?;
@@ -58,12 +55,14 @@ pub(crate) fn complete(data_dir: &Path) -> io::Result<()> {
 
 /// The first directory for earlier files without a complete set of them.
 fn before_directory(data_dir: &Path) -> io::Result<PathBuf> {
-    for path in (1..=BEFORE_MAX).map(|number| data_dir.join(format!("{BEFORE}{number}"))) {
+    for path in
+        (1..=BEFORE_MAX).map(|number| data_dir.join(format!("{BEFORE_FORCED_PREFIX}{number}")))
+    {
         if !path.join(RECORD).try_exists()? {
             return Ok(path);
         }
     }
-    Err(io::Error::other(format!("there are too many directories {BEFORE}*")))
+    Err(io::Error::other(format!("there are too many directories {BEFORE_FORCED_PREFIX}*")))
 }
 
 /// Moves the files of a node durably, the record last.
@@ -85,7 +84,7 @@ fn move_node_files(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Records that the node has been made the only member of a new cluster.
 pub(crate) fn mark(data_dir: &Path) -> io::Result<()> {
-    let marker = data_dir.join(MARKER);
+    let marker = data_dir.join(FORCED_MARKER);
     // One that root has made may not be writable for the node.
     if !marker.try_exists()? {
         fs::write(&marker, "")?;
@@ -119,13 +118,13 @@ mod tests {
     #[test]
     fn an_exchange_is_completed_wherever_it_was_interrupted() {
         let mut renames: Vec<_> =
-            FILES.map(|name| (name.to_owned(), format!("{BEFORE}2/{name}"))).into();
-        renames.push((WRITTEN.to_owned(), MOVING.to_owned()));
-        renames.extend(FILES.map(|name| (format!("{MOVING}/{name}"), name.to_owned())));
+            FILES.map(|name| (name.to_owned(), format!("{BEFORE_FORCED_PREFIX}2/{name}"))).into();
+        renames.push((FORCED_NEW_DIR.to_owned(), FORCED_MOVING_DIR.to_owned()));
+        renames.extend(FILES.map(|name| (format!("{FORCED_MOVING_DIR}/{name}"), name.to_owned())));
         for done in 0..=renames.len() {
             let directory = tempfile::tempdir().expect("a directory");
             let data_dir = directory.path();
-            let mut wanted = BTreeMap::from([(MARKER.to_owned(), String::new())]);
+            let mut wanted = BTreeMap::from([(FORCED_MARKER.to_owned(), String::new())]);
             let mut write = |path: &str, text: &str, ends_at: &str| {
                 let path = data_dir.join(path);
                 fs::create_dir_all(path.parent().expect("has one")).expect("is made");
@@ -133,8 +132,8 @@ mod tests {
                 wanted.insert(ends_at.to_owned(), text.to_owned());
             };
             for name in FILES {
-                write(name, "old", &format!("{BEFORE}2/{name}"));
-                write(&format!("{WRITTEN}/{name}"), "new", name);
+                write(name, "old", &format!("{BEFORE_FORCED_PREFIX}2/{name}"));
+                write(&format!("{FORCED_NEW_DIR}/{name}"), "new", name);
             }
             for stays in [
                 "LOCK",
@@ -145,7 +144,7 @@ mod tests {
             ] {
                 write(stays, "stays", stays);
             }
-            fs::create_dir(data_dir.join(format!("{BEFORE}2"))).expect("is made");
+            fs::create_dir(data_dir.join(format!("{BEFORE_FORCED_PREFIX}2"))).expect("is made");
             for (from, to) in &renames[..done] {
                 fs::rename(data_dir.join(from), data_dir.join(to)).expect("is moved");
             }

@@ -19,8 +19,8 @@ use mainstay_consensus::{ClusterSeed, NewCluster, NewClusterError, OfflineState}
 use mainstay_peer::member_record::MemberRecord;
 use mainstay_storage::{NodeRecord, OfflineReader, StorageOptions, is_node_file};
 use mainstay_world::{
-    Buggify, DataDirError, DataDirLock, DirectoryForOwner, Disk, Owner, ReadOnlyDisk, RealDisk,
-    Scope, free_bytes,
+    Buggify, DataDirError, DataDirLock, DirectoryForOwner, Disk, LOCK_FILE, Owner, ReadOnlyDisk,
+    RealDisk, Scope, free_bytes,
 };
 
 use crate::offline::{ProgressReporter, exchange, read_only, readable_bytes, sync_parent};
@@ -266,7 +266,7 @@ fn remove_unfinished(path: &Path) -> Result<(), NewDirectoryError> {
 fn is_of_a_new_directory(entry: &fs::DirEntry) -> bool {
     let name = entry.file_name();
     let name = name.to_string_lossy();
-    let known = name == "LOCK" || is_node_file(&name);
+    let known = name == LOCK_FILE || is_node_file(&name);
     known && entry.file_type().is_ok_and(|kind| kind.is_file())
 }
 

@@ -13,14 +13,14 @@ use std::{
 
 use futures_util::future::join;
 use mainstay_consensus::NewCluster;
-use mainstay_storage::NODE_RECORD_FILE as RECORD;
+use mainstay_storage::{NODE_RECORD_FILE as RECORD, entry_names::FORCED_MARKER};
 use mainstay_world::{DataDirLock, Net};
 use tracing::{info, warn};
 
 use super::{OpenDirectory, QuorumRecovery, RecoveryError, open_directory};
 use crate::offline::{
     ProgressReporter,
-    exchange::{self, MARKER, mark},
+    exchange::{self, mark},
     new_cluster::Destination,
     sync_parent,
 };
@@ -84,7 +84,7 @@ pub fn resume(data_dir: &Path, _lock: &DataDirLock) -> Result<(), ForceError> {
 /// # Errors
 /// [`ForceError::Files`].
 pub fn rearm(data_dir: &Path, _lock: &DataDirLock) -> Result<(), ForceError> {
-    let marker = data_dir.join(MARKER);
+    let marker = data_dir.join(FORCED_MARKER);
     if !marker.try_exists().map_err(in_directory(data_dir))? {
         return Ok(());
     }
@@ -103,7 +103,7 @@ pub async fn force(
     name: &str,
     net: &Arc<dyn Net>,
 ) -> Result<(), ForceError> {
-    let marker = data_dir.join(MARKER);
+    let marker = data_dir.join(FORCED_MARKER);
     if marker.try_exists().map_err(in_directory(data_dir))? {
         warn!(
             marker = %marker.display(),

@@ -15,7 +15,15 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mainstay_storage::{NODE_RECORD_FILE, PEER_SECRET_FILE, is_node_file, is_state_file};
+use mainstay_storage::{
+    NODE_RECORD_FILE, PEER_SECRET_FILE,
+    entry_names::{
+        BEFORE_FORCED_PREFIX, DAMAGED_PREFIX, FORCED_MARKER, FORCED_MOVING_DIR, HISTORY_DIR,
+        REMOVED_PREFIX,
+    },
+    is_node_file, is_state_file,
+};
+use mainstay_world::LOCK_FILE;
 use tracing::{info, warn};
 
 pub use self::error::LayoutError;
@@ -32,14 +40,15 @@ pub const NODE_DIR: &str = "member/mainstay";
 /// Its name until it has all files, so that no copy of `member` has a part of them under the other.
 const UNFINISHED: &str = "member/mainstay.moving";
 
-/// It moves last, and so shows whether all files have moved.
-const LOCK: &str = "LOCK";
-
-const HISTORY: &str = "history";
-
 /// The beginnings of the names of what a node keeps besides its storage and its history.
-const KEPT_BY_THE_NODE: [&str; 6] =
-    [marker::NAME, start_count::NAME, "forced", "before-forced-", "damaged-", "removed-"];
+const KEPT_BY_THE_NODE: [&str; 6] = [
+    marker::NAME,
+    start_count::NAME,
+    FORCED_MARKER,
+    BEFORE_FORCED_PREFIX,
+    DAMAGED_PREFIX,
+    REMOVED_PREFIX,
+];
 
 /// Where a starting node finds its files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,9 +131,9 @@ pub fn move_into_member(data_dir: &Path) -> Result<(), LayoutError> {
     let run = || {
         // What a start has left that was refused, or waited for other members.
         for name in steps::names(&to)? {
-            if name == HISTORY {
+            if name == HISTORY_DIR {
                 fs::remove_dir_all(to.join(name))?;
-            } else if name == LOCK || name.starts_with(start_count::NAME) {
+            } else if name == LOCK_FILE || name.starts_with(start_count::NAME) {
                 fs::remove_file(to.join(name))?;
             }
         }
@@ -147,8 +156,9 @@ fn steps_to_move(data_dir: &Path) -> io::Result<Vec<Step>> {
     let (unfinished, to) = (data_dir.join(UNFINISHED), data_dir.join(NODE_DIR));
     let mut steps = vec![Step::MakeDirectory(data_dir.join(MEMBER))];
     steps.push(Step::MakeDirectory(unfinished.clone()));
-    // The votes go first: without them, an earlier release does not use the rest.
-    let names = own_names(data_dir)?.into_iter().rev().chain([LOCK.to_owned()]);
+    // The votes go first: without them, an earlier release does not use the rest. The lock
+    // goes last, and so shows whether all files have moved.
+    let names = own_names(data_dir)?.into_iter().rev().chain([LOCK_FILE.to_owned()]);
     steps.extend(names.map(|name| Step::Move(data_dir.join(&name), unfinished.join(name))));
     steps.push(Step::Rename(unfinished, to));
     Ok(steps)
@@ -159,7 +169,7 @@ pub(super) fn own_names(directory: &Path) -> io::Result<Vec<String>> {
     let mut names = steps::names(directory)?;
     names.retain(|name| {
         is_node_file(name)
-            || name == HISTORY
+            || name == HISTORY_DIR
             || KEPT_BY_THE_NODE.iter().any(|beginning| name.starts_with(beginning))
     });
     Ok(names)
@@ -179,8 +189,11 @@ impl NodeFiles {
     fn of(directory: &Path) -> io::Result<Self> {
         let of_name = |name: String| match name.as_str() {
             // Or the node was interrupted while it replaced its files.
-            NODE_RECORD_FILE | "forced-moving" => Self::Identified,
-            name if name.strip_prefix("removed-").is_some_and(|id| id.parse::<u64>().is_ok()) => {
+            NODE_RECORD_FILE | FORCED_MOVING_DIR => Self::Identified,
+            name if name
+                .strip_prefix(REMOVED_PREFIX)
+                .is_some_and(|id| id.parse::<u64>().is_ok()) =>
+            {
                 Self::Identified
             }
             PEER_SECRET_FILE | marker::NAME => Self::Traces,
@@ -213,7 +226,7 @@ impl Contents {
             etcd: fence::EtcdState::of(data_dir)?,
             // A copy of `member` that was made meanwhile has neither lock.
             is_partly_moved: has(UNFINISHED)?
-                && (has(LOCK)? || exists(&data_dir.join(UNFINISHED).join(LOCK))?),
+                && (has(LOCK_FILE)? || exists(&data_dir.join(UNFINISHED).join(LOCK_FILE))?),
             is_converted: has(marker::NAME)?,
             is_member: has("snap/db")? || fence::is_fence(&data_dir.join("snap")),
             is_member_a_data_dir: has("member/member")? || has("member/folder")?,

@@ -14,7 +14,7 @@ use mainstay_etcd_migration::data_dir::{
 use mainstay_kv::Store;
 use mainstay_repair::RepairMode;
 use mainstay_storage::is_node_file;
-use mainstay_world::{DataDirLock, Disk, Listener, RealDisk, World, check_access};
+use mainstay_world::{DataDirLock, Disk, LOCK_FILE, Listener, RealDisk, World, check_access};
 
 use crate::{
     config::{Config, EtcdData},
@@ -26,7 +26,7 @@ use crate::{
 pub(crate) fn layout(config: &Config) -> Result<Layout, RunError> {
     // Every later step would fail, too, and blame what it was looking for.
     for directory in [config.data_dir.clone(), config.data_dir.join(layout::NODE_DIR)] {
-        check_access(&directory, |name| name == "LOCK" || is_node_file(name))?;
+        check_access(&directory, |name| name == LOCK_FILE || is_node_file(name))?;
     }
     refuse_undecided(&config.data_dir)?;
     Ok(Layout::of(&config.data_dir, config.etcd_data == EtcdData::Convert)?)

@@ -5,9 +5,10 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use mainstay_world::{Disk, FileId};
 
-use crate::disk::{SECTOR_LEN, retrying_disk::RetryingDisk};
-
-const PREFIX: &str = "damaged-";
+use crate::{
+    data_dir::entry_names::DAMAGED_PREFIX,
+    disk::{SECTOR_LEN, retrying_disk::RetryingDisk},
+};
 
 /// The bytes that are copied at a time.
 const COPY_BYTES: usize = 256 * 1024;
@@ -118,16 +119,16 @@ async fn copy_content(disk: &Arc<dyn Disk>, from: FileId, to: FileId) -> io::Res
 /// The name that a file had before it was set aside; `None` if it was not.
 pub(crate) fn original_name(name: &str) -> Option<&str> {
     evidence_number(name)?;
-    Some(name.strip_prefix(PREFIX)?.split_once('-')?.1)
+    Some(name.strip_prefix(DAMAGED_PREFIX)?.split_once('-')?.1)
 }
 
 async fn evidence_name(disk: &Arc<dyn Disk>, name: &str) -> io::Result<String> {
     let highest = disk.list().await?.iter().filter_map(|name| evidence_number(name)).max();
-    Ok(format!("{PREFIX}{}-{name}", highest.unwrap_or(0).saturating_add(1)))
+    Ok(format!("{DAMAGED_PREFIX}{}-{name}", highest.unwrap_or(0).saturating_add(1)))
 }
 
 fn evidence_number(name: &str) -> Option<u64> {
-    name.strip_prefix(PREFIX)?.split_once('-')?.0.parse().ok()
+    name.strip_prefix(DAMAGED_PREFIX)?.split_once('-')?.0.parse().ok()
 }
 
 #[cfg(test)]

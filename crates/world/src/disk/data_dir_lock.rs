@@ -16,6 +16,9 @@ pub(crate) const DIRECTORY_MODE: u32 = 0o700;
 /// The mode of new files.
 pub(crate) const FILE_MODE: u32 = 0o600;
 
+/// The file that a process locks while it uses a data directory.
+pub const LOCK_FILE: &str = "LOCK";
+
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
@@ -75,7 +78,7 @@ impl DataDirLock {
             .create(true)
             .truncate(false)
             .mode(FILE_MODE)
-            .open(directory.join("LOCK"))
+            .open(directory.join(LOCK_FILE))
             .map_err(not_writable)?;
         file.try_lock().map_err(|error| match error {
             fs::TryLockError::WouldBlock => DataDirError::InUse { path: directory.to_path_buf() },
@@ -100,7 +103,7 @@ impl DataDirLock {
         let not_readable =
             |source| DataDirError::NotReadable { path: directory.to_path_buf(), source };
         fs::read_dir(directory).map_err(not_readable)?;
-        let file = match File::open(directory.join("LOCK")) {
+        let file = match File::open(directory.join(LOCK_FILE)) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(not_readable(source)),

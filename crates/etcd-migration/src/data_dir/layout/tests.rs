@@ -124,7 +124,7 @@ fn what_a_waiting_start_has_left_in_member_gives_way_to_the_files_that_move_in()
         directory("LOCK folder history/new member/mainstay/LOCK member/mainstay/history/old");
     count_start(directory.path());
     move_into_member(directory.path()).expect("moves");
-    let history = steps::names(&directory.path().join(NODE_DIR).join(HISTORY));
+    let history = steps::names(&directory.path().join(NODE_DIR).join(HISTORY_DIR));
     assert_eq!(history.expect("lists"), ["new"]);
 }
 
