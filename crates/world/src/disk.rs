@@ -47,12 +47,6 @@ pub trait Disk: Send + Sync + 'static {
     /// Writes all of `data` at `offset`, extending the file if needed.
     fn write_at(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()>;
 
-    /// As [`Self::write_at`], for a caller that submits a sync next. The write may be submitted only
-    /// with that call, so that the thread of the disk is woken once for both.
-    fn write_before_sync(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
-        self.write_at(file, offset, data)
-    }
-
     /// Reads up to `len` bytes from `offset`; fewer only at the end of the file.
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes>;
 

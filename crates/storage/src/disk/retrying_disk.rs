@@ -115,10 +115,6 @@ impl Disk for RetryingDisk {
         self.0.write_at(file, offset, data)
     }
 
-    fn write_before_sync(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
-        self.0.write_before_sync(file, offset, data)
-    }
-
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
         self.repeat(move |disk| disk.read_at(file, offset, len))
     }

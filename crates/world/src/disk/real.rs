@@ -16,7 +16,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use rustix::fs::statvfs;
 #[cfg(target_os = "linux")]
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
@@ -58,8 +58,6 @@ struct DiskThread {
 /// A directory of the file system.
 pub struct RealDisk {
     jobs: mpsc::Sender<Job>,
-    /// A write that is sent to the thread together with the next call.
-    held: Mutex<Option<Job>>,
     files: Arc<OpenFiles>,
 }
 
@@ -121,45 +119,23 @@ impl RealDisk {
                 job(&mut directory);
             }
         })?;
-        Ok(Self { jobs, held: Mutex::default(), files })
+        Ok(Self { jobs, files })
     }
 
+    /// Queues `work` for the thread, and returns its result.
     fn submit<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut DiskThread) -> io::Result<T> + Send + 'static,
     ) -> DiskFuture<T> {
-        let (job, outcome) = job_of(work);
-        self.send(Some(job), None);
-        outcome
+        let (sender, outcome) = oneshot::channel();
+        // If the thread has ended, the job is dropped, which fails the call.
+        drop(self.jobs.send(Box::new(move |directory| {
+            // The caller may have stopped waiting; the call is executed anyway.
+            let _ = sender.send(work(directory));
+        })));
+        let gone = |_closed| io::Error::other("the disk thread has ended");
+        Box::pin(async move { outcome.await.map_err(gone)? })
     }
-
-    /// Sends the held write and then `job` to the thread, and holds `hold`. If the thread has ended,
-    /// the jobs are dropped, which fails their calls.
-    fn send(&self, job: Option<Job>, hold: Option<Job>) {
-        let mut held = self.held.lock();
-        let job: Job = match (std::mem::replace(&mut *held, hold), job) {
-            (Some(first), Some(second)) => Box::new(move |directory| {
-                first(directory);
-                second(directory);
-            }),
-            (Some(only), None) | (None, Some(only)) => only,
-            (None, None) => return,
-        };
-        drop(self.jobs.send(job));
-    }
-}
-
-/// The job that runs `work`, and its result.
-fn job_of<T: Send + 'static>(
-    work: impl FnOnce(&mut DiskThread) -> io::Result<T> + Send + 'static,
-) -> (Job, DiskFuture<T>) {
-    let (sender, outcome) = oneshot::channel();
-    let job: Job = Box::new(move |directory| {
-        // The caller may have stopped waiting; the call is executed anyway.
-        let _ = sender.send(work(directory));
-    });
-    let gone = |_closed| io::Error::other("the disk thread has ended");
-    (job, Box::pin(async move { outcome.await.map_err(gone)? }))
 }
 
 impl Disk for RealDisk {
@@ -191,13 +167,6 @@ impl Disk for RealDisk {
 
     fn write_at(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
         self.submit(move |directory| directory.file(file)?.write_all_at(&data, offset))
-    }
-
-    fn write_before_sync(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
-        let (job, outcome) =
-            job_of(move |directory| directory.file(file)?.write_all_at(&data, offset));
-        self.send(None, Some(job));
-        outcome
     }
 
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
@@ -437,11 +406,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_before_a_sync_is_executed_before_any_later_call() {
+    async fn a_write_that_is_not_awaited_is_executed_before_any_later_call() {
         let (_directory, disk) = disk();
         let file = disk.create("a").await.expect("creates");
-        let first = disk.write_before_sync(file, 0, Bytes::from_static(b"ab"));
-        let second = disk.write_before_sync(file, 1, Bytes::from_static(b"cd"));
+        let first = disk.write_at(file, 0, Bytes::from_static(b"ab"));
+        let second = disk.write_at(file, 1, Bytes::from_static(b"cd"));
         assert_eq!(disk.read_at(file, 0, 9).await.expect("reads"), "acd");
         first.await.and(second.await).expect("both are written");
     }

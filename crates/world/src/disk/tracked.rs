@@ -59,10 +59,6 @@ impl Disk for TrackedDisk {
         self.disk.write_at(file, offset, data)
     }
 
-    fn write_before_sync(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
-        self.disk.write_before_sync(file, offset, data)
-    }
-
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
         self.disk.read_at(file, offset, len)
     }

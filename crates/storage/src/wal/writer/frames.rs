@@ -157,7 +157,7 @@ impl WalWriter {
         shared.buggify.pause(CrashPoint::BeforeWrite).await;
         let started = Instant::now();
         shared.state().io_started = Some(started);
-        let written = shared.log_disk.write_before_sync(file, self.active.offset, frame);
+        let written = shared.log_disk.write_at(file, self.active.offset, frame);
         planted!(
             shared.buggify,
             AckBeforeSync,
