@@ -43,7 +43,7 @@ const PREFIX: &str = "snapshot-";
 pub struct SnapshotInfo {
     /// The last entry that it covers; `None` for the initial state.
     pub last: Option<LogPosition>,
-    /// The metadata that the layers above passed to [`crate::Storage::snapshot_writer`].
+    /// The metadata that the layers above passed to [`crate::SnapshotTarget::begin`].
     pub meta: Bytes,
     /// Length of the file in bytes.
     pub bytes: u64,

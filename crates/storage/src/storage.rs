@@ -5,9 +5,8 @@ pub(crate) mod open;
 pub(crate) mod replace;
 pub(crate) mod scrub;
 
-use std::{io, ops::Range, sync::Arc, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use tokio::sync::{oneshot, watch};
 
 use crate::{
@@ -18,7 +17,6 @@ use crate::{
         SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
         target::SnapshotTarget,
-        writer::SnapshotWriter,
     },
     values::ValueFiles,
     vote::Vote,
@@ -300,22 +298,7 @@ impl Storage {
         (held, longest_log.max(log_bytes) + state_bytes + reserve)
     }
 
-    /// Begins a snapshot of the state after `last`; `meta` is returned in [`SnapshotInfo`].
-    ///
-    /// # Errors
-    /// The error of the disk; the previous snapshot stays current.
-    ///
-    /// # Panics
-    /// If `meta` is larger than [`crate::SNAPSHOT_META_BYTES_MAX`].
-    pub async fn snapshot_writer(
-        &self,
-        last: Option<LogPosition>,
-        meta: Bytes,
-    ) -> io::Result<SnapshotWriter> {
-        self.snapshot_target().begin(last, meta, crate::SnapshotFormat::SelfContained).await
-    }
-
-    /// The directory, for a snapshot that may refer to value files.
+    /// The place to which a new snapshot and its values are written.
     #[must_use]
     pub fn snapshot_target(&self) -> SnapshotTarget {
         SnapshotTarget {

@@ -4,7 +4,7 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use mainstay_storage::{LogPosition, NodeRecord, OfflineReader, Storage, StorageOptions, Vote};
+use mainstay_storage::{LogPosition, NodeRecord, OfflineReader, SnapshotFormat, Storage, StorageOptions, Vote};
 use mainstay_world::{Buggify, Disk};
 use tokio::sync::oneshot;
 
@@ -39,7 +39,7 @@ async fn write() -> Files {
         storage.save_committed(batch[0].position());
     }
     let last = Some(LogPosition { index: 9, term: 1 });
-    let mut snapshot = storage.snapshot_writer(last, Bytes::from("meta")).await.expect("begins");
+    let target = storage.snapshot_target(); let mut snapshot = target.begin(last, Bytes::from("meta"), SnapshotFormat::SelfContained).await.expect("begins");
     for chunk in store::chunks(&mut store::replayed(&entries)) {
         snapshot.write(chunk).await.expect("is written");
     }

@@ -1,10 +1,10 @@
 //! A consistent iteration over all versions in the order of revisions, for exports to other
 //! formats.
 //!
-//! [`Store::history_begin`] fixes a point in time; [`Store::history_next`] then yields its versions
-//! in slices, repeatedly if needed, while further entries are applied. The versions are pinned as
-//! for a snapshot, see `snapshot.rs`. Any number of walks can run concurrently; the caller bounds
-//! them. Versions that compaction frees are retained until the walks end, and
+//! [`Store::history_begin`] fixes a point in time; [`Store::history_next_with`] then yields its
+//! versions in slices, repeatedly if needed, while further entries are applied. The versions are
+//! pinned as for a snapshot, see `snapshot.rs`. Any number of walks can run concurrently; the caller
+//! bounds them. Versions that compaction frees are retained until the walks end, and
 //! [`Store::retained_bytes`] returns how much that is.
 //!
 //! A walk yields what the store has: below the compaction revision the newest version of each key,
@@ -141,24 +141,8 @@ impl Store {
     }
 
     /// Passes the next versions to `visit`: about `bytes_budget` logical bytes, and at least one
-    /// version. Returns whether there was any.
-    ///
-    /// # Errors
-    /// [`HistoryIteratorInvalidated`] if the walk does not belong to this store.
-    ///
-    /// # Panics
-    /// At a cold value; see [`Self::history_next_with`].
-    pub fn history_next(
-        &self,
-        walk: &mut HistoryIterator,
-        bytes_budget: u64,
-        visit: impl FnMut(HistoryVersion<'_>),
-    ) -> Result<bool, HistoryIteratorInvalidated> {
-        let visited = self.history_next_with(walk, bytes_budget, &LoadedValues::new(), visit);
-        visited.expect("cold values are loaded before their use")
-    }
-
-    /// As [`Self::history_next`], for a store that may have cold values.
+    /// version. The inner result says whether there was any, or that the walk does not belong to
+    /// this store.
     ///
     /// # Errors
     /// The cold values that it needs in addition to the `loaded` ones; nothing was visited.

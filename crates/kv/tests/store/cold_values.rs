@@ -124,8 +124,10 @@ fn compare_reads(cold: &mut ColdStore, twin: &mut Store, queries: &[RangeQuery])
     };
     while cold.read(&mut next) == Ok(true) {}
     let visited =
-        twin.history_next(&mut twin_walk, u64::MAX, |it| expected.push(format!("{it:?}")));
-    assert!(visited.is_ok());
+        twin.history_next_with(&mut twin_walk, u64::MAX, &LoadedValues::new(), |version| {
+            expected.push(format!("{version:?}"))
+        });
+    assert!(visited.expect("no value is cold").is_ok());
     assert_eq!(found, expected);
 }
 

@@ -1,7 +1,8 @@
 //! History walks: each yields the versions of its point in time, whatever is applied meanwhile.
 
 use mainstay_kv::{
-    Command, HistoryIterator, HistoryIteratorInvalidated, HistoryVersion, KeyRange, KeyValue, Store,
+    Command, HistoryIterator, HistoryIteratorInvalidated, HistoryVersion, KeyRange, KeyValue,
+    LoadedValues, Store,
 };
 use proptest::prelude::*;
 
@@ -32,7 +33,10 @@ fn row(version: HistoryVersion<'_>) -> Row {
 /// The next slice; `None` at the end.
 fn next(store: &Store, walk: &mut HistoryIterator, budget: u64) -> Option<Vec<Row>> {
     let mut rows = Vec::new();
-    let any = store.history_next(walk, budget, |version| rows.push(row(version)));
+    let visit = |version: HistoryVersion<'_>| rows.push(row(version));
+    let any = store
+        .history_next_with(walk, budget, &LoadedValues::new(), visit)
+        .expect("no value is cold");
     assert_eq!(any, Ok(!rows.is_empty()));
     any.is_ok_and(|any| any).then_some(rows)
 }
@@ -87,10 +91,8 @@ fn a_walk_of_another_store_fails_with_history_lost() {
     let mut harness = full_harness();
     let mut walk = harness.store.history_begin();
     harness.store = TestStore::new().store;
-    assert_eq!(
-        harness.store.history_next(&mut walk, 100, |_version| ()),
-        Err(HistoryIteratorInvalidated)
-    );
+    let visited = harness.store.history_next_with(&mut walk, 100, &LoadedValues::new(), |_| ());
+    assert_eq!(visited.expect("no value is cold"), Err(HistoryIteratorInvalidated));
     harness.store.history_end(walk);
 }
 

@@ -23,10 +23,14 @@ pub struct SnapshotTarget {
 }
 
 impl SnapshotTarget {
-    /// As [`Storage::snapshot_writer`](crate::Storage::snapshot_writer), in `format`.
+    /// Begins a snapshot of the state after `last`, in `format`. `meta` is returned in
+    /// [`SnapshotInfo`](crate::SnapshotInfo).
     ///
     /// # Errors
     /// The error of the disk; the previous snapshot stays current.
+    ///
+    /// # Panics
+    /// If `meta` is larger than [`crate::SNAPSHOT_META_BYTES_MAX`].
     pub async fn begin(
         &self,
         last: Option<LogPosition>,

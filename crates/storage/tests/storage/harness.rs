@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_storage::{
-    Identity, LogEntry, LogPosition, OpenError, RecoveredState, Storage, StorageFailure,
-    StorageOptions,
+    Identity, LogEntry, LogPosition, OpenError, RecoveredState, SnapshotFormat, Storage,
+    StorageFailure, StorageOptions,
 };
 use mainstay_world::Buggify;
 use tokio::sync::oneshot;
@@ -113,7 +113,8 @@ pub(crate) async fn read_all(storage: &Storage) -> Vec<LogEntry> {
 /// Writes a snapshot with some chunks and makes it current.
 pub(crate) async fn snapshot(storage: &Storage, last: LogPosition) -> std::io::Result<()> {
     let meta = Bytes::from(format!("state at {last}"));
-    let mut writer = storage.snapshot_writer(Some(last), meta).await?;
+    let mut writer =
+        storage.snapshot_target().begin(Some(last), meta, SnapshotFormat::SelfContained).await?;
     for chunk in chunks(last) {
         writer.write(chunk).await?;
     }

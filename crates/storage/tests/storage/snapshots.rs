@@ -1,9 +1,9 @@
 //! Snapshots: written, read, replaced, installed, and interrupted at every call.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 
 use bytes::Bytes;
-use mainstay_storage::{LogPosition, Storage};
+use mainstay_storage::{LogPosition, SnapshotFormat, SnapshotWriter, Storage};
 
 use crate::{
     faulty_disk::FaultyDisk,
@@ -11,6 +11,10 @@ use crate::{
         append, at, chunks, entries, entry, open, read_all, read_snapshot, run_process, snapshot,
     },
 };
+
+async fn begin(storage: &Storage, last: Option<LogPosition>) -> io::Result<SnapshotWriter> {
+    storage.snapshot_target().begin(last, Bytes::new(), SnapshotFormat::SelfContained).await
+}
 
 fn snapshot_files(disk: &FaultyDisk) -> Vec<String> {
     let names = disk.directory().names();
@@ -31,7 +35,7 @@ fn a_snapshot_is_read_back_with_its_metadata_and_its_chunks() {
         );
         assert_eq!(info.bytes, disk.directory().content(&info.file_name).len() as u64);
         assert_eq!(read_snapshot(&storage).await, Some(chunks(at(5, 2))));
-        let mut empty = storage.snapshot_writer(None, Bytes::new()).await.expect("begins");
+        let mut empty = begin(&storage, None).await.expect("begins");
         empty.write(Bytes::new()).await.expect("writes");
         empty.finish().await.expect("finishes");
         assert_eq!(storage.snapshot(), Some(info), "a later state stays");
@@ -62,8 +66,7 @@ fn an_abandoned_snapshot_leaves_no_file() {
     let disk = FaultyDisk::new(1);
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
-        let mut writer =
-            storage.snapshot_writer(Some(at(5, 1)), Bytes::new()).await.expect("begins");
+        let mut writer = begin(&storage, Some(at(5, 1))).await.expect("begins");
         writer.write(entry(1, 1).payload).await.expect("writes");
         assert_eq!(snapshot_files(&disk).len(), 1);
         drop(writer);
@@ -82,7 +85,7 @@ fn a_snapshot_with_a_part_that_was_not_written_is_never_finished() {
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
         snapshot(&storage, at(5, 1)).await.expect("writes");
-        let begun = storage.snapshot_writer(Some(at(9, 1)), Bytes::new()).await;
+        let begun = begin(&storage, Some(at(9, 1))).await;
         let mut writer = begun.expect("begins");
         disk.directory().fail_write = Some(("snapshot-".to_owned(), ErrorKind::StorageFull));
         writer.write(Bytes::from_static(&[1; 512])).await.expect_err("the disk is full");
@@ -98,8 +101,7 @@ fn a_large_snapshot_is_synced_in_steps() {
     let disk = FaultyDisk::new(1);
     run_process(async {
         let (storage, _recovered) = open(&disk).await.expect("opens");
-        let mut writer =
-            storage.snapshot_writer(Some(at(5, 1)), Bytes::new()).await.expect("begins");
+        let mut writer = begin(&storage, Some(at(5, 1))).await.expect("begins");
         for _ in 0..64 {
             writer.write(Bytes::from_static(&[3; 512])).await.expect("writes");
         }

@@ -1,7 +1,7 @@
 //! Tests reading database files of etcd.
 
 use mainstay_kv::{
-    Auth, AuthCommand, HistoryVersion, RangeQuery,
+    Auth, AuthCommand, HistoryIterator, HistoryVersion, LoadedValues, RangeQuery,
     auth::{KeyAccess, Permission, Secret, User},
     command::KeyRange,
 };
@@ -24,19 +24,21 @@ impl FileBytes for Memory {
     }
 }
 
+fn visit_all(store: &Store, walk: &mut HistoryIterator, mut visit: impl FnMut(HistoryVersion<'_>)) {
+    let loaded = LoadedValues::new();
+    let mut next = || store.history_next_with(walk, 1_000, &loaded, &mut visit);
+    while next().expect("no value is cold").expect("is whole") {}
+}
+
 /// The file of a store, as an etcd client gets it.
 fn file(store: &mut Store) -> Vec<u8> {
     let mut walk = store.history_begin();
     let mut planner = DatabaseLayoutPlanner::new(DatabaseMetadata::new(&walk, 77, 5));
-    while store
-        .history_next(&mut walk, 1_000, |version| planner.version(version))
-        .expect("is whole")
-    {}
+    visit_all(store, &mut walk, |version| planner.version(version));
     let (plan, metadata) = planner.finish();
     let mut writer = DatabaseWriter::new(plan, metadata);
     walk.rewind();
-    let mut show = |version: HistoryVersion<'_>| writer.version(version);
-    while store.history_next(&mut walk, 1_000, &mut show).expect("is whole") {}
+    visit_all(store, &mut walk, |version| writer.version(version));
     let mut file = writer.take();
     while writer.some_leases() {
         file.extend(writer.take());
