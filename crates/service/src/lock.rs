@@ -163,10 +163,10 @@ pub enum LockError {
          is gone. Nothing was done; to ask for the lock again, use a new idempotency key"
     )]
     AcquisitionEnded,
-    /// A transaction that is within the limits only without its guard.
+    /// A transaction that is too large or too deep together with its guard.
     #[error(
-        "the guard of the lock counts as one level of nesting, and before format 6 as one \
-         operation; nothing was done: make the transaction smaller by that"
+        "{0}. The guard of the lock counts as one level of nesting, and before format 6 as one \
+         operation; nothing was done"
     )]
     GuardExceeds(Refusal),
     /// Others held for as long as the caller would wait.

@@ -165,13 +165,12 @@ impl Service {
         if !may_hold.await?.value || token == 0 {
             return Err(not_held);
         }
-        let fits_alone = txn.check(&self.settings()).is_ok();
         let guarded = txn.guarded(shared.range.clone(), token);
         let mut result =
             self.txn(context, consistency, guarded).await.map_err(|error| match error {
                 ServiceError::Refused(
                     refusal @ (Refusal::TooManyOperations { .. } | Refusal::TooDeep { .. }),
-                ) if fits_alone => LockError::GuardExceeds(refusal),
+                ) => LockError::GuardExceeds(refusal),
                 other => other.into(),
             })?;
         // The wrapper has an outcome only if the guard held: that of the caller's transaction.
