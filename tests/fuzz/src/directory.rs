@@ -4,7 +4,9 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use mainstay_storage::{LogPosition, NodeRecord, OfflineReader, SnapshotFormat, Storage, StorageOptions, Vote};
+use mainstay_storage::{
+    LogPosition, NodeRecord, OfflineReader, SnapshotFormat, Storage, StorageOptions, Vote,
+};
 use mainstay_world::{Buggify, Disk};
 use tokio::sync::oneshot;
 
@@ -39,7 +41,11 @@ async fn write() -> Files {
         storage.save_committed(batch[0].position());
     }
     let last = Some(LogPosition { index: 9, term: 1 });
-    let target = storage.snapshot_target(); let mut snapshot = target.begin(last, Bytes::from("meta"), SnapshotFormat::SelfContained).await.expect("begins");
+    let target = storage.snapshot_target();
+    let mut snapshot = target
+        .begin(last, Bytes::from("meta"), SnapshotFormat::SelfContained)
+        .await
+        .expect("begins");
     for chunk in store::chunks(&mut store::replayed(&entries)) {
         snapshot.write(chunk).await.expect("is written");
     }
