@@ -11,6 +11,8 @@ use std::{
     ops::{Deref, DerefMut},
 };
 
+use mainstay_client::ElectionCause;
+
 use crate::{
     checkers::{Rule, Violation},
     cluster::Cluster,
@@ -200,7 +202,7 @@ impl ScenarioDriver {
     pub fn require_election_cause(
         &mut self,
         previous: u32,
-        cause: &str,
+        cause: ElectionCause,
         rule: Rule,
     ) -> Result<BTreeMap<String, f64>, WaitTimeout> {
         let leader = self.wait_for_leader()?;
@@ -211,7 +213,7 @@ impl ScenarioDriver {
             self.wait("report of the failure detector", WAIT_MS_MAX, |_driver| call.is_ready())?;
             let newest = call.take().and_then(|report| report.ok()?.value.elections.pop());
             let is_explained = newest.as_ref().is_some_and(|election| {
-                election.cause == cause
+                election.cause() == cause
                     && (&election.previous_name, &election.leader_name) == (&names.0, &names.1)
             });
             self.require(is_explained, rule, || {

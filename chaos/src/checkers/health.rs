@@ -2,6 +2,8 @@
 //!
 //! A fault may begin or end between two of these judgements, so only what has lasted counts.
 
+use mainstay_client::ErrorCode;
+
 use super::{Rule, verdicts::VERDICT_AGE_US_MAX};
 use crate::history::{History, Outcome};
 
@@ -80,7 +82,9 @@ fn refuses(node: u32, now_us: u64, history: &History) -> bool {
     for write in writes {
         match &write.outcome {
             Outcome::Ok { .. } => return false,
-            Outcome::Refused { code } if code == "read_only" => refused_us.push(write.settled_us()),
+            Outcome::Refused { code } if code == ErrorCode::ReadOnly.as_str() => {
+                refused_us.push(write.settled_us())
+            }
             Outcome::Refused { .. } | Outcome::Unknown => {}
         }
     }

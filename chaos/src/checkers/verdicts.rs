@@ -8,6 +8,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use mainstay_client::ErrorCode;
 use mainstay_scenario::Fault;
 
 use super::{CheckerTolerances, Rule, Violation, fault_tolerance::tolerated};
@@ -153,8 +154,7 @@ fn outages(operations: &[Operation]) -> Vec<Outage> {
             });
             outage.to_us = sent_us;
             outage.returned_us = outage.returned_us.max(operation.returned_us.unwrap_or(sent_us));
-            outage.is_read_only |=
-                matches!(&operation.outcome, Outcome::Refused { code } if code == "read_only");
+            outage.is_read_only |= matches!(&operation.outcome, Outcome::Refused { code } if code == ErrorCode::ReadOnly.as_str());
         }
     }
     ended.extend(open.into_values());

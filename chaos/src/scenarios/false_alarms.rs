@@ -1,6 +1,7 @@
 //! Links make a living leader look dead, or look worse than it is. It must stay in office for as long
 //! as a majority reaches it.
 
+use mainstay_client::ElectionCause;
 use mainstay_scenario::Fault;
 
 use super::{Scenario, default_workload};
@@ -65,7 +66,7 @@ fn firewall(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.run_ms(3_500);
     let rejection = driver.inject(Fault::Reject, &[leader]);
     driver.run_ms(2_000);
-    driver.require_election_cause(leader, "crash", Rule::TitleKept)?;
+    driver.require_election_cause(leader, ElectionCause::Crash, Rule::TitleKept)?;
     let leadership = driver.leadership()?;
     driver.end(rejection);
     driver.wait_for_writes(10)?;

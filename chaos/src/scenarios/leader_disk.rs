@@ -38,7 +38,11 @@ fn stalled(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for (rest_ms, is_killed) in [(0, false), (BETWEEN_ROUNDS_MS, true)] {
         // The stall budget is at most a second, and a transfer takes some round trips.
         let (old, stall) = strike_leader(driver, rest_ms + 500, Fault::DiskStall, 1_500)?;
-        let numbers = driver.require_election_cause(old, "stall", Rule::TitleKept)?;
+        let numbers = driver.require_election_cause(
+            old,
+            mainstay_client::ElectionCause::Stall,
+            Rule::TitleKept,
+        )?;
         let times_ms = numbers.get("oldest_sync_ms").zip(numbers.get("budget_ms"));
         let is_overdue = times_ms.is_some_and(|(sync_ms, budget_ms)| sync_ms >= budget_ms);
         driver.require(is_overdue, Rule::TitleKept, || {

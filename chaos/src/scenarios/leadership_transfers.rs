@@ -1,6 +1,7 @@
 //! Leadership transfers during faults: a refused transfer changes nothing, and a transfer that has
 //! started ends with some leader.
 
+use mainstay_client::{ElectionCause, ErrorCode};
 use mainstay_scenario::Fault;
 use mainstay_world::CrashPoint;
 
@@ -20,10 +21,10 @@ pub(super) const SCENARIO: Scenario = Scenario {
 };
 
 /// The code of a refusal, and words of its description.
-type Refusal = (&'static str, &'static str);
+type Refusal = (ErrorCode, &'static str);
 
-const LAGGING: Refusal = ("lagging", "entries behind; the leader stays");
-const NOT_HEALTHY: Refusal = ("not_healthy", "cannot take over now");
+const LAGGING: Refusal = (ErrorCode::Lagging, "entries behind; the leader stays");
+const NOT_HEALTHY: Refusal = (ErrorCode::NotHealthy, "cannot take over now");
 
 /// A disk that has hung for less than this does not yet count as slow: half of the least stall
 /// budget, less the time of a request.
@@ -56,7 +57,7 @@ fn to_one_that_works(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.wait_for_writes(10)?;
     // The winner explains its election with its heartbeats.
     driver.run_ms(500);
-    driver.require_election_cause(leader, "operator", Rule::TransferTruth)?;
+    driver.require_election_cause(leader, ElectionCause::Operator, Rule::TransferTruth)?;
     Ok(())
 }
 
@@ -162,7 +163,7 @@ fn refused(
     let outcome = driver.wait_for_admin_op(op)?;
     let is_expected = expected.iter().any(|(wanted, words)| {
         matches!(&outcome, AdminOutcome::Refused { code, detail }
-            if code == wanted && detail.contains(words))
+            if code == wanted.as_str() && detail.contains(words))
     });
     driver.require(is_expected, Rule::TransferTruth, || {
         format!("leadership was to go to node {to}, but {why}; {outcome:?}")

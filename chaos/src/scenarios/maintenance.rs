@@ -4,6 +4,7 @@
 //! The long variant also adds and removes members. In the short ones every voter must keep its
 //! vote.
 
+use mainstay_client::ElectionCause;
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
@@ -74,7 +75,11 @@ fn rolling_restarts(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
             driver.wait_for_writes(10)?;
             driver.run_ms(1_000);
             if has_led {
-                driver.require_election_cause(node, "shutdown", Rule::TransferTruth)?;
+                driver.require_election_cause(
+                    node,
+                    ElectionCause::Shutdown,
+                    Rule::TransferTruth,
+                )?;
             }
         }
         compact(driver)?;

@@ -26,6 +26,8 @@ pub(super) use self::{
     reservations::RESERVED_MEMBERS,
     restless_leaders::RESTLESS_LEADERS,
 };
+use mainstay_client::{ErrorCode, MemberChangeKind};
+
 use crate::{
     checkers::Rule,
     driver::{ScenarioDriver, WaitTimeout},
@@ -102,18 +104,19 @@ pub(super) fn send_and_check(
     let Some(committed) = configurations.first() else { return Ok(outcome) };
     let members = committed.members();
     let is_true = match &outcome {
-        AdminOutcome::Members { change, id, replaces } => match change.as_str() {
-            "removed" => !members.contains(id),
-            "promoted" => committed.is_voter(*id),
-            "replaced" => {
+        AdminOutcome::Members { change, id, replaces } => match change.as_str().into() {
+            MemberChangeKind::Removed => !members.contains(id),
+            MemberChangeKind::Promoted => committed.is_voter(*id),
+            MemberChangeKind::Replaced => {
                 committed.is_voter(*id) && replaces.is_none_or(|old| !members.contains(&old))
             }
-            "added" | "described" => members.contains(id),
+            MemberChangeKind::Added | MemberChangeKind::Described => members.contains(id),
             _ => true,
         },
         AdminOutcome::Refused { code, .. } => match op {
             AdminOp::RemoveMember { id, .. } => {
-                members.contains(&id) || matches!(code.as_str(), "removed" | "unknown_member")
+                members.contains(&id)
+                    || matches!(code.as_str().into(), ErrorCode::Removed | ErrorCode::UnknownMember)
             }
             _ => true,
         },

@@ -2,6 +2,7 @@
 //! a whole directory by joining again. The checks that hold in every scenario are in
 //! `cluster::repairs`.
 
+use mainstay_client::RepairStep;
 use mainstay_repair::{RepairMode, RepairPhase};
 use mainstay_scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
@@ -136,7 +137,7 @@ fn observed(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let fault = driver.apply_wrongly(node);
     driver.wait("record of what would be done", REPAIRED_WITHIN_MS, |driver| {
         let events = driver.repair_of(node).map(|it| it.events(1)).unwrap_or_default();
-        events.iter().any(|event| event.step == "observed")
+        events.iter().any(|event| event.step == RepairStep::Observed.as_str())
     })?;
     // The node judges its health twice meanwhile.
     driver.run_ms(2_500);

@@ -1,6 +1,7 @@
 //! Warnings before a failure: a voter that becomes slow is named and does not lead, and a quota that
 //! fills up raises an alert before it refuses a write.
 
+use mainstay_client::Resource;
 use mainstay_peer::message::{ElectionCause, SlowPart};
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
@@ -162,14 +163,17 @@ fn fill_the_quota(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     });
     driver.wait("response of the node", 5_000, |_driver| call.is_ready())?;
     let (alerts, forecasts) = call.take().flatten().unwrap_or_default();
-    let fires = alerts.iter().any(|it| it.name == "runs_out_in_an_hour" && it.subject == "quota");
+    let fires = alerts
+        .iter()
+        .any(|it| it.name == "runs_out_in_an_hour" && it.subject == Resource::Quota.as_str());
     let space = driver.consensus(node).map(|it| it.read(mainstay_kv::Store::space));
     let truth_ms = space.map_or(0, |space| {
         space.quota_bytes.saturating_sub(space.bytes) * (driver.now_us() / 1_000) / space.bytes
     });
     let near = truth_ms / 2..truth_ms * 2;
-    let is_near =
-        forecasts.iter().any(|it| it.resource == "quota" && near.contains(&it.runs_out_in_ms));
+    let is_near = forecasts
+        .iter()
+        .any(|it| it.resource() == Resource::Quota && near.contains(&it.runs_out_in_ms));
     driver.require(fires && is_near, Rule::WarningTruth, || {
         format!("the quota is reached in {truth_ms} ms; {alerts:?}, {forecasts:?}")
     });

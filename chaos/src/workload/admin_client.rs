@@ -259,7 +259,7 @@ impl AdminClient {
                 AdminOp::EtcdMembers { through, call } => {
                     let changed = members::change(Arc::clone(&self.net), through, call).await;
                     Ok(changed.map_or(AdminOutcome::Unknown, |(change, id)| {
-                        AdminOutcome::Members { change: change.to_owned(), id, replaces: None }
+                        AdminOutcome::Members { change: change.to_string(), id, replaces: None }
                     }))
                 }
                 AdminOp::DryRunRemoval { through, id, force } => {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use mainstay_client::ErrorCode;
 use mainstay_world as world;
 
 use crate::{
@@ -59,7 +60,7 @@ async fn call_and_perhaps_again(caller: &mut RecordingClient, call: Call) -> Out
         return outcome;
     }
     if let Outcome::Refused { code } = &outcome
-        && code == "session_ended"
+        && code == ErrorCode::SessionEnded.as_str()
     {
         caller.drop_session();
     }

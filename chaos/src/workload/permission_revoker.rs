@@ -8,8 +8,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use mainstay_client::{
-    AuthChange, CallError, Client, ClientOptions, Credentials, GetRequest, KeyAccess, Password,
-    Permission, PutRequest, command::KeyRange,
+    AuthChange, CallError, Client, ClientOptions, Credentials, ErrorCode, GetRequest, KeyAccess,
+    Password, Permission, PutRequest, command::KeyRange,
 };
 use mainstay_world::{self as world, Net};
 
@@ -182,5 +182,8 @@ impl PermissionRevoker {
 }
 
 fn is_done(error: &CallError) -> bool {
-    matches!(error.code(), Some("user_exists" | "role_exists" | "not_granted"))
+    matches!(
+        error.error_code(),
+        Some(ErrorCode::UserExists | ErrorCode::RoleExists | ErrorCode::NotGranted)
+    )
 }

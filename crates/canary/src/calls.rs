@@ -8,8 +8,8 @@ use mainstay_checkers::history::{
     WatchMessage, WriteIdentity,
 };
 use mainstay_client::{
-    self as client, CallError, Client, DeleteRequest, EventKind, GetRequest, Origin, PutRequest,
-    ResponseMetadata, TookEffect, TxnRequest, WatchError,
+    self as client, CallError, Client, DeleteRequest, ErrorCode, EventKind, GetRequest, Origin,
+    PutRequest, ResponseMetadata, TookEffect, TxnRequest, WatchError,
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
 };
 
@@ -42,7 +42,7 @@ pub async fn execute(client: &Client, prefix: &[u8], call: &Call) -> Executed {
         Call::LeaseTimeToLive { .. } => Some(Response::LeaseTimeToLive { left_ms: None }),
         _ => None,
     };
-    if let (Some(response), Some("lease_not_found")) = (no_lease, error.code()) {
+    if let (Some(response), Some(ErrorCode::LeaseNotFound)) = (no_lease, error.error_code()) {
         let outcome = Outcome::Ok { revision: 0, repeated: false, response };
         return Executed { outcome, header: None, error: None };
     }

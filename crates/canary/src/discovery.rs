@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_client::{
-    CallError, Client, ClientOptions, Cluster, Endpoint, Member, Response, ResponseMetadata,
+    CallError, Client, ClientOptions, Cluster, Endpoint, Member, MemberRole, ReadOnly, Response,
+    ResponseMetadata,
 };
 use mainstay_world::with_causes;
 
@@ -72,7 +73,7 @@ impl Discovery {
         };
         self.cluster_id = Some(view.header.cluster_id);
         self.members = view.value.members;
-        self.members.retain(|member| member.role != "reserved");
+        self.members.retain(|member| member.role() != MemberRole::Reserved);
         self.members.sort_by(|one, other| one.name.cmp(&other.name));
         self.probe_new(&mut probes).await;
         let identity = StoreIdentity::of(&view.header);
@@ -113,7 +114,7 @@ impl Discovery {
             (is_configured || Some(view.header.cluster_id) == self.cluster_id).then_some(view)
         });
         views.max_by_key(|Response { header, value }| {
-            let is_open = value.node.read_only.as_deref() != Some("disaster_recovery");
+            let is_open = value.node.read_only() != Some(ReadOnly::DisasterRecovery);
             (is_open, header.epoch, value.leader.is_some(), header.term, value.node.applied_index)
         })
     }

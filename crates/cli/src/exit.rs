@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use mainstay_client::{CallError, Failure, Problem, QueueError, TookEffect, WatchError};
+use mainstay_client::{CallError, ErrorCode, Failure, Problem, QueueError, TookEffect, WatchError};
 use mainstay_node::{JoinError, RunError};
 
 /// The exit codes of the program. Scripts rely on the numbers.
@@ -88,11 +88,18 @@ impl Exit {
     }
 
     fn of_problem(problem: &Problem) -> Self {
-        match (problem.status, problem.code.as_str()) {
-            (_, "not_found" | "lease_not_found" | "exists" | "lease_exists" | "compare_failed") => {
+        match (problem.status, problem.code()) {
+            (
+                _,
+                ErrorCode::NotFound
+                | ErrorCode::LeaseNotFound
+                | ErrorCode::Exists
+                | ErrorCode::LeaseExists
+                | ErrorCode::CompareFailed,
+            ) => Self::NotHeld,
+            (_, ErrorCode::LockBlocked | ErrorCode::LimitDiffers | ErrorCode::LockNotHeld) => {
                 Self::NotHeld
             }
-            (_, "lock_blocked" | "limit_differs" | "lock_not_held") => Self::NotHeld,
             (429 | 503 | 504, _) => Self::Unavailable,
             _ => Self::Failed,
         }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_api::{MemberRole, ReadOnly};
+
 /// The cluster, as seen by one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cluster {
@@ -45,6 +47,14 @@ pub struct NodeState {
     pub certificate_expires_at_ms: Option<u64>,
 }
 
+impl NodeState {
+    /// The field `read_only` as an enum.
+    #[must_use]
+    pub fn read_only(&self) -> Option<ReadOnly> {
+        self.read_only.as_deref().map(ReadOnly::of)
+    }
+}
+
 /// One member of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
@@ -64,6 +74,14 @@ pub struct Member {
     pub zone: String,
     /// Whether the responding node receives heartbeats from it.
     pub healthy: bool,
+}
+
+impl Member {
+    /// The field `role` as an enum.
+    #[must_use]
+    pub fn role(&self) -> MemberRole {
+        self.role.as_str().into()
+    }
 }
 
 /// The response of a node, with settings that this client may not know.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::StatusCode;
-use mainstay_api::{BaseList, LostWritePage};
+use mainstay_api::{BaseList, ErrorCode, LostWritePage};
 use mainstay_disaster_recovery::{ArchiveContents, ArchiveError, LostWritesCursor};
 use mainstay_service::RequestContext;
 use mainstay_world::{BoxFuture, timeout, with_causes};
@@ -52,7 +52,12 @@ async fn list<T>(
             Err(_elapsed) => format!("that takes more than {} s", LISTING_MAX.as_secs()),
         };
         let detail = format!("the archive cannot be listed: {why}");
-        Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "archive", "The archive failed", detail))
+        Err(Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            ErrorCode::Archive,
+            "The archive failed",
+            detail,
+        ))
     };
     let listed = listing.await;
     match &listed {

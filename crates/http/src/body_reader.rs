@@ -7,6 +7,7 @@ use futures_util::stream;
 use http::StatusCode;
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt as _, StreamBody};
+use mainstay_api::ErrorCode;
 use mainstay_service::request_limits::{BodyBudget, JsonLimitScanner, ListLimitError, ListLimits};
 
 use crate::problem::Problem;
@@ -119,7 +120,7 @@ impl BodyReader {
         mainstay_world::timeout(BODY_MAX, read).await.unwrap_or_else(|_elapsed| {
             let title = "The request did not arrive";
             let detail = "the body did not arrive within 30 seconds";
-            Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "bad_request", title, detail))
+            Err(Problem::new(StatusCode::REQUEST_TIMEOUT, ErrorCode::BadRequest, title, detail))
         })
     }
 }
@@ -134,7 +135,7 @@ const fn capacity_for(len: usize, announced: usize) -> usize {
 async fn next_data(body: &mut (impl Body<Data = Bytes> + Unpin)) -> Result<Option<Bytes>, Problem> {
     while let Some(frame) = body.frame().await {
         let Ok(frame) = frame else {
-            return Err(Problem::bad_request("bad_request", "the body broke off"));
+            return Err(Problem::bad_request(ErrorCode::BadRequest, "the body broke off"));
         };
         if let Ok(data) = frame.into_data() {
             return Ok(Some(data));

@@ -17,6 +17,7 @@ use http::{
     header::{CONNECTION, CONTENT_LENGTH, DATE},
 };
 use http_body::Body as _;
+use mainstay_api::ErrorCode;
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::RouteCounts;
 use mainstay_world::{BoxFuture, Instant};
@@ -113,7 +114,8 @@ impl Dispatcher {
         } else {
             let (is_stopping, is_dry_run) = (state.is_stopping(), matches!(dry_run, Ok(true)));
             let arrival = RequestInfo { client, started, is_stopping, dry_run: is_dry_run };
-            let of_grpc = dry_run.as_ref().err().filter(|it| is_etcd && it.code() == "bad_header");
+            let of_grpc =
+                dry_run.as_ref().err().filter(|it| is_etcd && it.code() == ErrorCode::BadHeader);
             let of_grpc = of_grpc.and_then(|it| EtcdApi::invalid_call(&request, it.detail()));
             let mut native: BoxFuture<'_, _> = if let Some(refusal) = of_grpc {
                 Box::pin(ready(Ok(refusal.map(Body::etcd))))

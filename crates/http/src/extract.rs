@@ -14,6 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use http::{header::CONTENT_TYPE, request::Parts};
+use mainstay_api::ErrorCode;
 use mainstay_service::{Priority, RequestContext};
 use mainstay_world::Instant;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -90,7 +91,7 @@ fn bad_path(rejection: &PathRejection) -> Problem {
         }
         _ => rejection.body_text(),
     };
-    Problem::bad_request("bad_request", detail)
+    Problem::bad_request(ErrorCode::BadRequest, detail)
 }
 
 /// The query parameters, as the module `query` reads them.

@@ -14,7 +14,7 @@ use http::{
     request::Parts,
 };
 use http_body::Body as _;
-use mainstay_api::{Deleted, Written};
+use mainstay_api::{Deleted, ErrorCode, Written};
 use mainstay_kv::{
     Compare, Delete, KeyRange, KeyValue, Operand, Operation, OperationOutcome, Put, RangeQuery,
     Relation, Txn,
@@ -185,7 +185,8 @@ async fn get(
     let Some(pair) = read.value else {
         let at = if revision == 0 { read.revision } else { revision };
         let detail = format!("the key does not exist at revision {at}");
-        let problem = Problem::new(StatusCode::NOT_FOUND, "not_found", "No such key", detail);
+        let problem =
+            Problem::new(StatusCode::NOT_FOUND, ErrorCode::NotFound, "No such key", detail);
         return Ok(problem.respond(headers));
     };
     describe(&mut headers, &pair);
@@ -347,7 +348,12 @@ fn condition_failed(condition: WritePrecondition, found: Option<OperationOutcome
     if condition == WritePrecondition::Absent {
         let since = found.map_or(0, |pair| pair.create_revision);
         let detail = format!("the key exists since revision {since}; nothing was written");
-        return Problem::new(StatusCode::CONFLICT, "exists", "The key already exists", detail);
+        return Problem::new(
+            StatusCode::CONFLICT,
+            ErrorCode::Exists,
+            "The key already exists",
+            detail,
+        );
     }
     let detail = match found {
         Some(pair) => {
@@ -356,5 +362,5 @@ fn condition_failed(condition: WritePrecondition, found: Option<OperationOutcome
         None => "the key does not exist; nothing was written".to_owned(),
     };
     let title = "The condition does not hold";
-    Problem::new(StatusCode::PRECONDITION_FAILED, "compare_failed", title, detail)
+    Problem::new(StatusCode::PRECONDITION_FAILED, ErrorCode::CompareFailed, title, detail)
 }

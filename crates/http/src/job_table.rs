@@ -6,7 +6,7 @@
 use std::{collections::VecDeque, time::Duration};
 
 use http::StatusCode;
-use mainstay_api::{Job, JobProgress, JobState};
+use mainstay_api::{ErrorCode, Job, JobProgress, JobState};
 use mainstay_world::{timeout, wall_clock_ms};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -87,7 +87,7 @@ fn check_is_idle(entries: &VecDeque<JobEntry>) -> Result<(), Problem> {
         "this node is running the job {id} ({understood}), so nothing was started; wait for it, ask \
          another node, or cancel it with DELETE /v1/jobs/{id}"
     );
-    Err(Problem::new(StatusCode::CONFLICT, "busy", "Another job is running", detail))
+    Err(Problem::new(StatusCode::CONFLICT, ErrorCode::Busy, "Another job is running", detail))
 }
 
 impl JobEntry {
@@ -184,7 +184,7 @@ mod tests {
     async fn one_job_runs_at_a_time_until_it_is_cancelled_or_its_task_is_gone() {
         let table = JobTable::default();
         let (entry, running) = table.add(Job::default()).expect("is idle");
-        assert_eq!(table.check_is_idle().expect_err("is busy").code(), "busy");
+        assert_eq!(table.check_is_idle().expect_err("is busy").code(), ErrorCode::Busy);
         entry.cancel("it was cancelled");
         running.end(running.unless_cancelled(pending()).await);
         drop(running);

@@ -11,7 +11,7 @@ mod scrub;
 use std::{sync::Arc, time::Duration};
 
 use http::{Method, StatusCode};
-use mainstay_api::{Job, JobList, KeyRestoreRequest};
+use mainstay_api::{ErrorCode, Job, JobList, KeyRestoreRequest};
 use mainstay_monitoring::MemberNames;
 use mainstay_service::{Access, Authorized, RequestContext};
 use mainstay_world::{BoxFuture, Instant, random_u64, timeout, whole_ms};
@@ -266,6 +266,6 @@ fn owner(
     all.into_iter().find(|member| Some(member.id) == node_id).ok_or_else(|| {
         let detail = "there is no such job; a node forgets its jobs when it restarts, and a job that \
             was running then may have done a part of its work. GET /v1/jobs lists all jobs";
-        Problem::new(StatusCode::NOT_FOUND, "job_not_found", "No such job", detail)
+        Problem::new(StatusCode::NOT_FOUND, ErrorCode::JobNotFound, "No such job", detail)
     })
 }

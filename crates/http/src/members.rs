@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::Method;
-use mainstay_api::MemberResults;
+use mainstay_api::{ErrorCode, MemberResults};
 use mainstay_client::Client;
 use mainstay_service::{Authorized, RequestContext};
 use mainstay_world::{Instant, with_causes};
@@ -51,7 +51,7 @@ pub(crate) fn all(
         (state.examiner.client_for(authorized, timeout), authorized.consensus().status());
     if status.members.is_empty() {
         let detail = "this node is not in a cluster yet; ask another one";
-        return Err(Problem::unavailable("not_ready", detail));
+        return Err(Problem::unavailable(ErrorCode::NotReady, detail));
     }
     let members = status.members.iter().map(|(id, member)| {
         let name = &member.record.name;
@@ -89,7 +89,7 @@ impl Member {
     ) -> Result<T, Problem> {
         let unreachable = |why: &str| {
             let detail = format!("the member {} did not respond: {why}", self.name);
-            Problem::unavailable("member_unreachable", detail)
+            Problem::unavailable(ErrorCode::MemberUnreachable, detail)
         };
         let client =
             self.client.as_ref().ok_or_else(|| unreachable("it has no usable client URL"))?;

@@ -10,6 +10,7 @@ mod body_fields;
 
 use bytes::Bytes;
 use http::{HeaderMap, Uri};
+use mainstay_api::ErrorCode;
 
 use self::body_fields::{BodyField, BodyFields, Syntax};
 use crate::{
@@ -89,7 +90,7 @@ fn check_field(
         }
         let detail =
             format!("the body must be JSON, as {}; nothing was done", in_json(route, name));
-        return Err(Problem::bad_request("malformed_json", detail));
+        return Err(Problem::bad_request(ErrorCode::MalformedJson, detail));
     }
     // A null names nothing.
     let Some(value) = value else { return Ok(()) };
@@ -135,7 +136,10 @@ fn mentions_dry_run(body: &[u8]) -> bool {
 }
 
 fn rejected(name: &str, why: &str) -> Problem {
-    Problem::bad_request("bad_parameter", format!("\"{name}\" in the body {why}; nothing was done"))
+    Problem::bad_request(
+        ErrorCode::BadParameter,
+        format!("\"{name}\" in the body {why}; nothing was done"),
+    )
 }
 
 #[cfg(test)]

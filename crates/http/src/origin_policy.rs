@@ -17,6 +17,7 @@ use http::{
     HeaderMap, HeaderValue, Request, StatusCode,
     header::{ACCEPT_LANGUAGE, HOST, ORIGIN, USER_AGENT},
 };
+use mainstay_api::ErrorCode;
 
 use crate::problem::Problem;
 
@@ -130,7 +131,7 @@ fn foreign_host(address: &str) -> Problem {
         "browsers may not use this node as {address:?}, which is none of its names; nothing was \
          done. If the name is yours, add it to the option allowed_hosts"
     );
-    Problem::new(StatusCode::FORBIDDEN, "foreign_host", "Not a name of this node", detail)
+    Problem::new(StatusCode::FORBIDDEN, ErrorCode::ForeignHost, "Not a name of this node", detail)
 }
 
 fn foreign_origin(origin: &str) -> Problem {
@@ -138,7 +139,12 @@ fn foreign_origin(origin: &str) -> Problem {
         "a web page of {origin} may not write here; nothing was done. If the page is yours, add its \
          host to the option allowed_hosts"
     );
-    Problem::new(StatusCode::FORBIDDEN, "foreign_origin", "Sent by a foreign web page", detail)
+    Problem::new(
+        StatusCode::FORBIDDEN,
+        ErrorCode::ForeignOrigin,
+        "Sent by a foreign web page",
+        detail,
+    )
 }
 
 #[cfg(test)]
@@ -155,13 +161,13 @@ mod tests {
     }
 
     /// The code of the refusal of a request with these headers, or nothing.
-    fn refused(method: &str, headers: &[(&str, &str)]) -> Option<String> {
+    fn refused(method: &str, headers: &[(&str, &str)]) -> Option<ErrorCode> {
         let mut request = Request::builder().method(method).uri("/v1/txn");
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
         let request = request.body(()).expect("is a request");
-        pages().check(&request).err().map(|problem| problem.code().to_owned())
+        pages().check(&request).err().map(|problem| problem.code())
     }
 
     #[test]
@@ -215,7 +221,7 @@ mod tests {
             ("n1.example.com:443", "http://n1.example.com"),
         ] {
             let code = write(host, origin);
-            assert_eq!(code.as_deref(), Some("foreign_origin"), "{origin} to {host}");
+            assert_eq!(code, Some(ErrorCode::ForeignOrigin), "{origin} to {host}");
         }
     }
 
@@ -223,12 +229,12 @@ mod tests {
     fn a_page_cannot_read_either_after_it_pointed_its_name_at_the_node() {
         let rebound = "attacker.example:2379";
         let read = |host| refused("GET", &[("host", host), ("user-agent", FIREFOX)]);
-        assert_eq!(read(rebound).as_deref(), Some("foreign_host"));
+        assert_eq!(read(rebound), Some(ErrorCode::ForeignHost));
         for own in ["console.example.com", "n1.example.com:2379", "mainstay:2379"] {
             assert_eq!(read(own), None, "{own}");
         }
         let write = [("host", rebound), ("origin", "http://attacker.example:2379")];
-        assert_eq!(refused("POST", &write).as_deref(), Some("foreign_host"));
+        assert_eq!(refused("POST", &write), Some(ErrorCode::ForeignHost));
     }
 
     #[test]

@@ -17,6 +17,7 @@ use http::{
     },
     uri::Authority,
 };
+use mainstay_api::ErrorCode;
 use mainstay_etcd::EtcdApi;
 
 use crate::problem::Problem;
@@ -97,7 +98,7 @@ impl PortPolicy {
         if let Some(detail) = self.why_closed(api, arrival.is_http_listener) {
             return Err(Problem::new(
                 StatusCode::NOT_FOUND,
-                "unknown_route",
+                ErrorCode::UnknownRoute,
                 "Not on this port",
                 detail,
             ));
@@ -147,7 +148,7 @@ impl PortPolicy {
              name to the option host_whitelist"
         );
         let title = "Not a name of this node";
-        Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, "foreign_host", title, detail))
+        Err(Problem::new(StatusCode::MISDIRECTED_REQUEST, ErrorCode::ForeignHost, title, detail))
     }
 }
 

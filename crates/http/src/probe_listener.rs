@@ -18,6 +18,7 @@ use futures_util::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
+use mainstay_api::ErrorCode;
 use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
 use tokio::sync::{Mutex, watch};
 
@@ -137,7 +138,12 @@ impl ProbeListener {
 
     fn admit(&self, method: &Method, path: &str) -> Result<(), Problem> {
         let refused = |detail| {
-            Err(Problem::new(StatusCode::NOT_FOUND, "unknown_route", "Not on this port", detail))
+            Err(Problem::new(
+                StatusCode::NOT_FOUND,
+                ErrorCode::UnknownRoute,
+                "Not on this port",
+                detail,
+            ))
         };
         let is_metrics = is_below(path, &METRICS);
         if is_metrics && !self.serves_metrics {

@@ -10,7 +10,7 @@ use http::{
     HeaderMap, HeaderValue, Method, Response, StatusCode,
     header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE},
 };
-use mainstay_api::{ReadOnly, TookEffect, error_advice};
+use mainstay_api::{ErrorCode, ReadOnly, TookEffect, error_advice};
 use mainstay_consensus::{ReadOnlyReason, RequestRejection};
 use mainstay_kv::{AuthRefusal, ImportRefusal, QueryError, Refusal};
 use mainstay_monitoring::PlannedRefusal;
@@ -54,7 +54,7 @@ impl Problem {
     /// An error without an effect.
     pub fn new(
         status: StatusCode,
-        code: &'static str,
+        code: impl Into<ErrorCode>,
         title: &'static str,
         detail: impl Into<String>,
     ) -> Self {
@@ -67,7 +67,7 @@ impl Problem {
             title: title.to_owned(),
             status: status.as_u16(),
             detail,
-            code: code.to_owned(),
+            code: code.into().as_str().to_owned(),
             took_effect: TookEffect::No,
             retry_after_ms: None,
             reason: None,
@@ -82,22 +82,22 @@ impl Problem {
     }
 
     /// A malformed request.
-    pub fn bad_request(code: &'static str, detail: impl Into<String>) -> Self {
+    pub fn bad_request(code: impl Into<ErrorCode>, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, "The request cannot be understood", detail)
     }
 
     /// A query parameter with a wrong value.
     pub(crate) fn bad_parameter(name: &str, why: &str) -> Self {
-        Self::bad_request("bad_parameter", format!("the query parameter {name:?} {why}"))
+        Self::bad_request(ErrorCode::BadParameter, format!("the query parameter {name:?} {why}"))
     }
 
     pub(crate) fn bad_header(name: &str, why: &str) -> Self {
-        Self::bad_request("bad_header", format!("the header {name} {why}"))
+        Self::bad_request(ErrorCode::BadHeader, format!("the header {name} {why}"))
     }
 
     pub(crate) fn too_large(what: &str, limit: usize) -> Self {
         let detail = format!("{what} has more than the {limit} bytes allowed");
-        Self::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
+        Self::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, "Too large", detail)
     }
 
     /// Adds the name of the setting for the exceeded limit, if the error is an exceeded limit.
@@ -120,7 +120,7 @@ impl Problem {
             let similar: String = similar.take(SIMILAR_ROUTES_MAX).collect();
             format!("there is nothing at {path:?}{similar}; GET /v1 lists all routes")
         };
-        Self::new(StatusCode::NOT_FOUND, "unknown_route", "No such route", detail)
+        Self::new(StatusCode::NOT_FOUND, ErrorCode::UnknownRoute, "No such route", detail)
     }
 
     /// A method that the route does not have; `allow` lists those that it has.
@@ -134,7 +134,7 @@ impl Problem {
         let detail = format!("this route does not take {method}, only {allowed}{why}");
         let title = "Method not allowed";
         let mut problem =
-            Self::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", title, detail);
+            Self::new(StatusCode::METHOD_NOT_ALLOWED, ErrorCode::MethodNotAllowed, title, detail);
         problem.0.allow = Some(allow);
         problem
     }
@@ -142,24 +142,25 @@ impl Problem {
     /// The request needs an archive, and the node has none.
     pub(crate) fn no_archive() -> Self {
         let detail = "this node has no archive; start it with --archive URL";
-        Self::new(StatusCode::CONFLICT, "no_archive", "There is no archive", detail)
+        Self::new(StatusCode::CONFLICT, ErrorCode::NoArchive, "There is no archive", detail)
     }
 
     /// The node is stopping.
     pub(crate) fn shutting_down() -> Self {
-        Self::unavailable("shutting_down", "this node is shutting down; ask another one")
+        Self::unavailable(ErrorCode::ShuttingDown, "this node is shutting down; ask another one")
     }
 
     /// An operation of unknown outcome.
     pub(crate) fn outcome_unknown(detail: impl Into<String>) -> Self {
         let title = "The outcome is unknown";
-        let mut problem = Self::new(StatusCode::GATEWAY_TIMEOUT, "outcome_unknown", title, detail);
+        let mut problem =
+            Self::new(StatusCode::GATEWAY_TIMEOUT, ErrorCode::OutcomeUnknown, title, detail);
         problem.0.document.took_effect = TookEffect::Unknown;
         problem
     }
 
     /// The node cannot serve the request now, and did nothing.
-    pub(crate) fn unavailable(code: &'static str, detail: impl Into<String>) -> Self {
+    pub(crate) fn unavailable(code: ErrorCode, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, code, "Not available right now", detail)
             .retry_after(Duration::from_secs(1))
     }
@@ -178,14 +179,15 @@ impl Problem {
             | ReadOnlyReason::DisasterRecovery => Duration::from_secs(1),
         };
         let title = "Writes are refused";
-        let mut problem = Self::new(StatusCode::SERVICE_UNAVAILABLE, "read_only", title, detail);
+        let mut problem =
+            Self::new(StatusCode::SERVICE_UNAVAILABLE, ErrorCode::ReadOnly, title, detail);
         problem.0.document.reason = Some(reason.as_str().to_owned());
         problem.retry_after(after)
     }
 
     pub(crate) fn overloaded(detail: impl Into<String>, retry_after: Duration) -> Self {
         let title = "Too much is going on";
-        Self::new(StatusCode::TOO_MANY_REQUESTS, "overloaded", title, detail)
+        Self::new(StatusCode::TOO_MANY_REQUESTS, ErrorCode::Overloaded, title, detail)
             .retry_after(retry_after)
     }
 
@@ -223,7 +225,7 @@ impl Problem {
 
     /// The error for a compacted revision; `compact_revision` is the lowest readable one.
     pub(crate) fn compacted(compact_revision: u64, title: &'static str, detail: String) -> Self {
-        let mut problem = Self::new(StatusCode::GONE, "compacted", title, detail);
+        let mut problem = Self::new(StatusCode::GONE, ErrorCode::Compacted, title, detail);
         problem.0.document.compact_revision = Some(compact_revision.to_string());
         problem
     }
@@ -240,8 +242,8 @@ impl Problem {
     }
 
     /// The code by which programs recognise the problem.
-    pub fn code(&self) -> &str {
-        &self.0.document.code
+    pub fn code(&self) -> ErrorCode {
+        self.0.document.code()
     }
 
     /// Its detail.
@@ -309,16 +311,19 @@ impl From<Denied> for Problem {
         let log_in =
             |code| Self::new(StatusCode::UNAUTHORIZED, code, "Not logged in", detail.clone());
         match denied {
-            Denied::NoUser => log_in("no_user"),
-            Denied::InvalidToken => log_in("invalid_token"),
-            Denied::WrongPassword => log_in("wrong_password"),
-            Denied::NotPermitted { .. } => {
-                Self::new(StatusCode::FORBIDDEN, "permission_denied", "Not permitted", detail)
-            }
+            Denied::NoUser => log_in(ErrorCode::NoUser),
+            Denied::InvalidToken => log_in(ErrorCode::InvalidToken),
+            Denied::WrongPassword => log_in(ErrorCode::WrongPassword),
+            Denied::NotPermitted { .. } => Self::new(
+                StatusCode::FORBIDDEN,
+                ErrorCode::PermissionDenied,
+                "Not permitted",
+                detail,
+            ),
             Denied::TooManyFailures { retry_after } => Self::overloaded(detail, retry_after),
             Denied::Busy => Self::overloaded(detail, Duration::from_millis(500)),
-            Denied::Outdated => Self::unavailable("permissions_changed", detail),
-            Denied::CutOff => Self::unavailable("cut_off", detail),
+            Denied::Outdated => Self::unavailable(ErrorCode::PermissionsChanged, detail),
+            Denied::CutOff => Self::unavailable(ErrorCode::CutOff, detail),
         }
     }
 }
@@ -333,20 +338,24 @@ impl From<ServiceError> for Problem {
             ServiceError::Denied(denied) => Self::from(denied),
             ServiceError::AuthDisabled => {
                 let title = "Authentication is disabled";
-                Self::new(StatusCode::CONFLICT, "auth_disabled", title, detail)
+                Self::new(StatusCode::CONFLICT, ErrorCode::AuthDisabled, title, detail)
             }
-            ServiceError::PasswordTooLong { .. } => Self::bad_request("password_too_long", detail),
+            ServiceError::PasswordTooLong { .. } => {
+                Self::bad_request(ErrorCode::PasswordTooLong, detail)
+            }
             ServiceError::Refused(refusal) => refused(&refusal, detail),
             ServiceError::RefusedBefore(refusal) => refused(&refusal, detail).repeated(true),
             ServiceError::Query(query) => not_readable(query, detail),
             // The node is in trouble, not the client, and another node may have room.
             ServiceError::Overloaded { limit: limit @ Limit::Memory, .. } => {
-                Self::unavailable("overloaded", detail).of_limit(limit.name())
+                Self::unavailable(ErrorCode::Overloaded, detail).of_limit(limit.name())
             }
             ServiceError::Overloaded { limit, retry_after, .. } => {
                 Self::overloaded(detail, retry_after).of_limit(limit.name())
             }
-            ServiceError::ResponseTooLarge { .. } => Self::bad_request("answer_too_large", detail),
+            ServiceError::ResponseTooLarge { .. } => {
+                Self::bad_request(ErrorCode::AnswerTooLarge, detail)
+            }
             ServiceError::RequestRejection(rejection) => rejection_problem(&rejection, detail),
             // The routes for leadership and members translate their errors, with the members' names.
             ServiceError::OutcomeUnknown { .. }
@@ -355,7 +364,7 @@ impl From<ServiceError> for Problem {
             | ServiceError::Membership(_) => Self::outcome_unknown(detail),
             ServiceError::SnapshotFailed(_) => {
                 let title = "No snapshot was taken";
-                Self::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, detail)
+                Self::new(StatusCode::SERVICE_UNAVAILABLE, ErrorCode::SnapshotFailed, title, detail)
             }
             ServiceError::ValueUnreadable(value) => {
                 let title = "A value cannot be read on this node";
@@ -363,11 +372,11 @@ impl From<ServiceError> for Problem {
                     Some(_) => StatusCode::INTERNAL_SERVER_ERROR,
                     None => StatusCode::SERVICE_UNAVAILABLE,
                 };
-                Self::new(status, "value_unreadable", title, detail)
+                Self::new(status, ErrorCode::ValueUnreadable, title, detail)
             }
             ServiceError::ReadTimeout => {
                 let title = "Not answered in time";
-                Self::new(StatusCode::GATEWAY_TIMEOUT, "timeout", title, detail)
+                Self::new(StatusCode::GATEWAY_TIMEOUT, ErrorCode::Timeout, title, detail)
                     .retry_after(Duration::from_millis(100))
             }
         }
@@ -378,75 +387,85 @@ fn refused(refusal: &Refusal, detail: String) -> Problem {
     let conflict = |code, title| Problem::new(StatusCode::CONFLICT, code, title, detail.clone());
     let missing = |code, title| Problem::new(StatusCode::NOT_FOUND, code, title, detail.clone());
     match refusal {
-        Refusal::KeyEmpty => Problem::bad_request("key_empty", detail),
-        Refusal::KeyTooLarge { .. } => Problem::bad_request("key_too_large", detail),
+        Refusal::KeyEmpty => Problem::bad_request(ErrorCode::KeyEmpty, detail),
+        Refusal::KeyTooLarge { .. } => Problem::bad_request(ErrorCode::KeyTooLarge, detail),
         Refusal::ValueTooLarge { .. } => {
-            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
+            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, "Too large", detail)
         }
-        Refusal::KeyNotFound => missing("not_found", "No such key"),
-        Refusal::TooManyOperations { .. } => Problem::bad_request("too_many_operations", detail),
-        Refusal::DuplicateKey => Problem::bad_request("duplicate_key", detail),
-        Refusal::TooDeep { .. } => Problem::bad_request("too_deep", detail),
+        Refusal::KeyNotFound => missing(ErrorCode::NotFound, "No such key"),
+        Refusal::TooManyOperations { .. } => {
+            Problem::bad_request(ErrorCode::TooManyOperations, detail)
+        }
+        Refusal::DuplicateKey => Problem::bad_request(ErrorCode::DuplicateKey, detail),
+        Refusal::TooDeep { .. } => Problem::bad_request(ErrorCode::TooDeep, detail),
         Refusal::Query(query) => not_readable(*query, detail),
-        Refusal::LeaseNotFound { .. } => missing("lease_not_found", "No such lease"),
-        Refusal::LeaseExists { .. } => conflict("lease_exists", "The lease exists"),
-        Refusal::LeaseTtlTooLarge { .. } => Problem::bad_request("lease_ttl_too_large", detail),
+        Refusal::LeaseNotFound { .. } => missing(ErrorCode::LeaseNotFound, "No such lease"),
+        Refusal::LeaseExists { .. } => conflict(ErrorCode::LeaseExists, "The lease exists"),
+        Refusal::LeaseTtlTooLarge { .. } => {
+            Problem::bad_request(ErrorCode::LeaseTtlTooLarge, detail)
+        }
         Refusal::SpaceExceeded { .. } => Problem::read_only(ReadOnlyReason::Quota, detail),
         Refusal::ReadOnly => Problem::read_only(ReadOnlyReason::Operator, detail),
         Refusal::Importing => Problem::read_only(ReadOnlyReason::Import, detail),
         Refusal::Import(refusal) => match refusal {
-            ImportRefusal::NotEmpty { .. } => conflict("not_empty", "The cluster is not empty"),
+            ImportRefusal::NotEmpty { .. } => {
+                conflict(ErrorCode::NotEmpty, "The cluster is not empty")
+            }
             ImportRefusal::OtherSource { .. } => {
-                conflict("import_running", "Another import is going on")
+                conflict(ErrorCode::ImportRunning, "Another import is going on")
             }
-            ImportRefusal::NotBegun => conflict("no_import", "No import is going on"),
+            ImportRefusal::NotBegun => conflict(ErrorCode::NoImport, "No import is going on"),
             ImportRefusal::OutOfPlace { .. } => {
-                conflict("import_out_of_place", "The step does not follow the one before it")
+                conflict(ErrorCode::ImportOutOfPlace, "The step does not follow the one before it")
             }
-            ImportRefusal::Impossible { .. } => Problem::bad_request("bad_import", detail),
+            ImportRefusal::Impossible { .. } => Problem::bad_request(ErrorCode::BadImport, detail),
         },
-        Refusal::SessionEnded { .. } => conflict("session_ended", "The session has ended"),
+        Refusal::SessionEnded { .. } => conflict(ErrorCode::SessionEnded, "The session has ended"),
         Refusal::SessionNumberForgotten { .. } | Refusal::SessionWindowExceeded { .. } => {
-            Problem::bad_request("session_number", detail)
+            Problem::bad_request(ErrorCode::SessionNumber, detail)
         }
         Refusal::KeyReused => {
             let title = "Used for another request";
-            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, "key_reused", title, detail)
+            Problem::new(StatusCode::UNPROCESSABLE_ENTITY, ErrorCode::KeyReused, title, detail)
         }
-        Refusal::IdempotencyKeyLength { .. } => Problem::bad_request("bad_header", detail),
+        Refusal::IdempotencyKeyLength { .. } => Problem::bad_request(ErrorCode::BadHeader, detail),
         Refusal::IdempotencyTableFull { retry_after_ms } => {
             let title = "Too many idempotency keys";
-            Problem::new(StatusCode::TOO_MANY_REQUESTS, "idempotency_full", title, detail)
+            Problem::new(StatusCode::TOO_MANY_REQUESTS, ErrorCode::IdempotencyFull, title, detail)
                 .retry_after(Duration::from_millis(*retry_after_ms))
         }
         Refusal::TooManySessions { .. } | Refusal::TooManyLeases { .. } => {
             Problem::overloaded(detail, Duration::from_secs(1))
         }
-        Refusal::AnswerTooLarge { .. } => Problem::bad_request("answer_too_large", detail),
-        Refusal::InvalidSetting { .. } => Problem::bad_request("bad_setting", detail),
+        Refusal::AnswerTooLarge { .. } => Problem::bad_request(ErrorCode::AnswerTooLarge, detail),
+        Refusal::InvalidSetting { .. } => Problem::bad_request(ErrorCode::BadSetting, detail),
         Refusal::NotPrimary | Refusal::SiteChanged | Refusal::Diverged => {
             Problem::read_only(ReadOnlyReason::DisasterRecovery, detail)
         }
-        Refusal::Unsupported => Problem::bad_request("bad_request", detail),
+        Refusal::Unsupported => Problem::bad_request(ErrorCode::BadRequest, detail),
         Refusal::Auth(refusal) => match refusal {
-            AuthRefusal::RevisionChanged => Problem::unavailable("permissions_changed", detail),
-            AuthRefusal::FormatTooOld { .. } => conflict("format_too_old", "Not available yet"),
+            AuthRefusal::RevisionChanged => {
+                Problem::unavailable(ErrorCode::PermissionsChanged, detail)
+            }
+            AuthRefusal::FormatTooOld { .. } => {
+                conflict(ErrorCode::FormatTooOld, "Not available yet")
+            }
             AuthRefusal::RootUserMissing
             | AuthRefusal::RootRoleMissing
-            | AuthRefusal::RootNeeded => conflict("root_needed", "Root is needed"),
-            AuthRefusal::UserExists => conflict("user_exists", "The user exists"),
-            AuthRefusal::RoleExists => conflict("role_exists", "The role exists"),
-            AuthRefusal::TooMany { .. } => conflict("too_many", "Too many"),
-            AuthRefusal::UserNotFound => missing("user_not_found", "No such user"),
-            AuthRefusal::RoleNotFound => missing("role_not_found", "No such role"),
+            | AuthRefusal::RootNeeded => conflict(ErrorCode::RootNeeded, "Root is needed"),
+            AuthRefusal::UserExists => conflict(ErrorCode::UserExists, "The user exists"),
+            AuthRefusal::RoleExists => conflict(ErrorCode::RoleExists, "The role exists"),
+            AuthRefusal::TooMany { .. } => conflict(ErrorCode::TooMany, "Too many"),
+            AuthRefusal::UserNotFound => missing(ErrorCode::UserNotFound, "No such user"),
+            AuthRefusal::RoleNotFound => missing(ErrorCode::RoleNotFound, "No such role"),
             AuthRefusal::RoleNotGranted | AuthRefusal::PermissionNotGranted => {
-                missing("not_granted", "Not granted")
+                missing(ErrorCode::NotGranted, "Not granted")
             }
             AuthRefusal::UserNameEmpty
             | AuthRefusal::RoleNameEmpty
             | AuthRefusal::NameTooLong { .. }
             | AuthRefusal::NameReserved
-            | AuthRefusal::RangeEmpty => Problem::bad_request("bad_request", detail),
+            | AuthRefusal::RangeEmpty => Problem::bad_request(ErrorCode::BadRequest, detail),
         },
     }
 }
@@ -457,21 +476,20 @@ fn not_readable(query: QueryError, detail: String) -> Problem {
             let title = "The revision is compacted";
             Problem::compacted(compact_revision, title, detail)
         }
-        QueryError::Future { .. } => Problem::bad_request("future_revision", detail),
+        QueryError::Future { .. } => Problem::bad_request(ErrorCode::FutureRevision, detail),
     }
 }
 
 fn rejection_problem(rejection: &RequestRejection, detail: String) -> Problem {
     match rejection {
-        RequestRejection::NoLeader => {
-            Problem::unavailable("no_leader", detail).retry_after(Duration::from_millis(200))
-        }
+        RequestRejection::NoLeader => Problem::unavailable(ErrorCode::NoLeader, detail)
+            .retry_after(Duration::from_millis(200)),
         RequestRejection::NotReady | RequestRejection::NoData => {
-            Problem::unavailable("not_ready", detail)
+            Problem::unavailable(ErrorCode::NotReady, detail)
         }
         // At this code, every released client goes to another node at once.
         RequestRejection::Damaged(_) => {
-            let mut problem = Problem::unavailable("not_ready", detail);
+            let mut problem = Problem::unavailable(ErrorCode::NotReady, detail);
             problem.0.document.reason = Some("damaged".to_owned());
             problem
         }
@@ -479,12 +497,12 @@ fn rejection_problem(rejection: &RequestRejection, detail: String) -> Problem {
             Problem::overloaded(detail, *retry_after).of_limit("proposals")
         }
         RequestRejection::TooLarge { .. } => {
-            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
+            Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, "Too large", detail)
         }
         RequestRejection::Unencodable { .. } => {
-            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "A bug", detail)
+            Problem::new(StatusCode::INTERNAL_SERVER_ERROR, ErrorCode::Internal, "A bug", detail)
         }
         RequestRejection::ReadOnly { reason } => Problem::read_only(*reason, detail),
-        RequestRejection::ShuttingDown => Problem::unavailable("shutting_down", detail),
+        RequestRejection::ShuttingDown => Problem::unavailable(ErrorCode::ShuttingDown, detail),
     }
 }

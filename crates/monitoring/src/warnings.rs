@@ -8,15 +8,15 @@ mod trend;
 
 use std::time::Duration;
 
-use mainstay_api::{Forecast, SlowVoter, Warnings};
+use mainstay_api::{Forecast, Resource, SlowVoter, Warnings};
 use mainstay_consensus::Consensus;
 use mainstay_world::{Instant, whole_ms};
 
 use self::trend::Trend;
 use crate::{member_names::MemberNames, milliseconds};
 
-/// The resources, by their names in the API.
-pub(crate) const RESOURCES: [&str; 3] = ["quota", "disk", "memory"];
+/// The resources for which there are forecasts.
+pub(crate) const RESOURCES: [Resource; 3] = [Resource::Quota, Resource::Disk, Resource::Memory];
 
 /// One sample of a resource, in bytes.
 #[derive(Debug, Clone, Copy)]
@@ -54,10 +54,10 @@ impl Forecaster {
         reason = "numbers of bytes, which are not negative"
     )]
     pub(crate) fn forecasts(&self) -> Vec<Forecast> {
-        let forecast = |(resource, (trend, _limit)): (&str, &(Trend, u64))| {
+        let forecast = |(resource, (trend, _limit)): (Resource, &(Trend, u64))| {
             let estimate = trend.estimate()?;
             let mut forecast = Forecast::default();
-            resource.clone_into(&mut forecast.resource);
+            forecast.resource = resource.to_string();
             forecast.runs_out_in_ms = whole_ms(estimate.runs_out_in);
             forecast.left_bytes = estimate.left as u64;
             forecast.bytes_per_hour = estimate.per_hour as u64;

@@ -4,7 +4,8 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_client::{
-    Client, ClientOptions, Condition, DeleteRequest, Endpoint, LockRequest, PutRequest, QueueError,
+    Client, ClientOptions, Condition, DeleteRequest, Endpoint, ErrorCode, LockRequest, PutRequest,
+    QueueError,
 };
 use mainstay_tests::{Cluster, WAIT_TIMEOUT, until};
 use mainstay_world::RealNet;
@@ -65,11 +66,11 @@ async fn a_holder_learns_that_its_key_was_deleted_and_a_free_lock_needs_no_patie
     let lock = client.lock(request.clone()).await.expect("it is free");
     assert!(matches!(client.lock(request.clone()).await, Err(QueueError::Taken { .. })));
     let refused = client.semaphore(request, 2).await;
-    assert!(matches!(refused, Err(QueueError::Call(it)) if it.code() == Some("limit_differs")));
+    assert!(matches!(refused, Err(QueueError::Call(it)) if it.has_code(ErrorCode::LimitDiffers)));
     let create = PutRequest { condition: Some(Condition::Absent), ..PutRequest::new("k", "") };
     lock.put(create.clone()).await.expect("is created");
     let again = lock.put(create).await;
-    assert!(matches!(again, Err(QueueError::Call(it)) if it.code() == Some("exists")));
+    assert!(matches!(again, Err(QueueError::Call(it)) if it.has_code(ErrorCode::Exists)));
 
     assert!(lock.is_sure());
     client.delete(DeleteRequest::new(lock.key().clone())).await.expect("is deleted");

@@ -1,5 +1,6 @@
 //! Adds, removes and replaces random nodes while one of them has a fault.
 
+use mainstay_client::MemberChangeKind;
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
@@ -100,7 +101,7 @@ fn remove(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     };
     let through = other_running_node(driver, node);
     let outcome = send_and_check(driver, AdminOp::RemoveMember { through, id, force: false })?;
-    let removed = matches!(&outcome, AdminOutcome::Members { change, .. } if change == "removed");
+    let removed = matches!(&outcome, AdminOutcome::Members { change, .. } if change == MemberChangeKind::Removed.as_str());
     if let Some(cut) = cut {
         driver.end(cut);
     }

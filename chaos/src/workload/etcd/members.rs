@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_client::MemberChangeKind;
 use mainstay_etcd_protocol::etcdserverpb::{
     MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest, cluster_client::ClusterClient,
 };
@@ -36,7 +37,7 @@ pub(in crate::workload) async fn change(
     net: Arc<dyn Net>,
     through: u32,
     call: EtcdMemberCall,
-) -> Option<(&'static str, u64)> {
+) -> Option<(MemberChangeKind, u64)> {
     let channel = Channel::new(net, through);
     let mut client = ClusterClient::with_origin(channel.clone(), channel.origin());
     let changed = async {
@@ -44,15 +45,15 @@ pub(in crate::workload) async fn change(
             EtcdMemberCall::Add { node, is_learner } => {
                 let peer_ur_ls = vec![format!("http://{}", peer_address(node))];
                 let added = client.member_add(MemberAddRequest { peer_ur_ls, is_learner }).await?;
-                ("added", added.into_inner().member.unwrap_or_default().id)
+                (MemberChangeKind::Added, added.into_inner().member.unwrap_or_default().id)
             }
             EtcdMemberCall::Promote(id) => {
                 client.member_promote(MemberPromoteRequest { id }).await?;
-                ("promoted", id)
+                (MemberChangeKind::Promoted, id)
             }
             EtcdMemberCall::Remove(id) => {
                 client.member_remove(MemberRemoveRequest { id }).await?;
-                ("removed", id)
+                (MemberChangeKind::Removed, id)
             }
         })
     };

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use http::{Method, Request};
 use http_body_util::BodyExt as _;
-use mainstay_client::lock_key;
+use mainstay_client::{ErrorCode, lock_key};
 use mainstay_etcd_protocol::{
     v3electionpb::{CampaignRequest, LeaderKey, ResignRequest, election_client::ElectionClient},
     v3lockpb::{LockRequest, UnlockRequest, lock_client::LockClient},
@@ -149,7 +149,7 @@ impl NativeResponse {
     }
 
     /// The code of an error.
-    pub(super) fn code(&self) -> Option<&str> {
-        self.json["code"].as_str()
+    pub(super) fn code(&self) -> Option<ErrorCode> {
+        self.json["code"].as_str().map(ErrorCode::from)
     }
 }

@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use http::Method;
-use mainstay_client::{PageRequest, lock_key};
+use mainstay_client::{ErrorCode, PageRequest, lock_key};
 use mainstay_kv::{KeyValue, LOCK_RETRY_FORMAT};
 use mainstay_world::{self as world, Net};
 
@@ -201,7 +201,8 @@ impl<'a> ImpatientClient<'a> {
         let wanted = if self.caller.rng.percent(30) { long } else { time_to_hold(self.caller) };
         world::sleep(wanted.min(left.saturating_sub(RETRY_PAUSE))).await;
         let written = self.call(NativeRequest::guarded_write(&self.turn.name, token)).await;
-        let is_denied = written.as_ref().is_some_and(|it| it.code() == Some("lock_not_held"));
+        let is_denied =
+            written.as_ref().is_some_and(|it| it.code() == Some(ErrorCode::LockNotHeld));
         let Turn { name, limit } = &self.turn;
         self.caller.record.lock().history.lock_holds.push(LockHold {
             name: name.clone().into(),
@@ -272,8 +273,10 @@ impl KeyedSender {
         let outcome = match (grant, response.code()) {
             (Some(grant), _) => KeyedLockOutcome::Granted(grant.token),
             // A copy also finds its key or lease gone if another copy has left the queue.
-            (None, Some("held" | "lease_not_found" | "lock_lost")) => KeyedLockOutcome::Refused,
-            (None, Some("acquisition_ended")) => KeyedLockOutcome::Ended,
+            (None, Some(ErrorCode::Held | ErrorCode::LeaseNotFound | ErrorCode::LockLost)) => {
+                KeyedLockOutcome::Refused
+            }
+            (None, Some(ErrorCode::AcquisitionEnded)) => KeyedLockOutcome::Ended,
             (None, _) => return None,
         };
         self.record(sent_us, outcome);

@@ -55,7 +55,11 @@ fn a_killed_leader_is_replaced_long_before_its_lease_ends() {
             driver.wait("new leader", 100, |it| it.leader().is_some_and(|new| new != old))?;
             driver.run_ms(500);
             assert_eq!(driver.leadership()?.term, term + 1, "no vote is split");
-            driver.require_election_cause(old, "crash", Rule::TitleKept)?;
+            driver.require_election_cause(
+                old,
+                mainstay_client::ElectionCause::Crash,
+                Rule::TitleKept,
+            )?;
             driver.restart(old);
         }
         Ok(())

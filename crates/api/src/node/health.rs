@@ -20,6 +20,14 @@ pub struct Health {
     pub checks: Vec<HealthCheck>,
 }
 
+impl Health {
+    /// The field `health` as a boolean.
+    #[must_use]
+    pub fn takes_writes(&self) -> bool {
+        self.health == "true"
+    }
+}
+
 /// One check of a node's health.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -7,7 +7,7 @@
 use std::str::FromStr;
 
 use anyhow::ensure;
-use mainstay_client::{CallError, Client};
+use mainstay_client::{CallError, Client, ErrorCode};
 
 use crate::{
     exit::UsageError,
@@ -78,7 +78,7 @@ impl LeaseId {
 async fn exists(id: u64, client: &Client) -> Result<bool, CallError> {
     match client.lease(id).await {
         Ok(_lease) => Ok(true),
-        Err(error) if error.code() == Some("lease_not_found") => Ok(false),
+        Err(error) if error.has_code(ErrorCode::LeaseNotFound) => Ok(false),
         Err(error) => Err(error),
     }
 }

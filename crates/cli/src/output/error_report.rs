@@ -4,7 +4,7 @@
 use std::{fmt::Write as _, io::ErrorKind};
 
 use mainstay_client::{
-    CallError, Failure, QueueError, ReadOnly, TookEffect, WatchError,
+    CallError, ErrorCode, Failure, QueueError, ReadOnly, TookEffect, WatchError,
     error_advice::for_command_line,
 };
 use serde::Serialize;
@@ -153,11 +153,11 @@ fn advice(error: &CallError) -> Option<String> {
             "try again, name more nodes with --endpoints, or allow more time with --timeout"
         }
         Failure::Malformed { .. } => "check --endpoints: the server there is not a Mainstay node",
-        Failure::Refused(problem) => match problem.code.as_str() {
-            "no_leader" | "not_ready" | "shutting_down" => {
+        Failure::Refused(problem) => match problem.code() {
+            ErrorCode::NoLeader | ErrorCode::NotReady | ErrorCode::ShuttingDown => {
                 "try again shortly; `mainstay status` shows which nodes are missing"
             }
-            "read_only" => match problem.read_only() {
+            ErrorCode::ReadOnly => match problem.read_only() {
                 Some(ReadOnly::Operator) => "`mainstay read-only off` lets writes in again",
                 // The message of the node already says to delete keys and to compact.
                 Some(ReadOnly::Quota) => {
@@ -170,20 +170,24 @@ fn advice(error: &CallError) -> Option<String> {
                 Some(ReadOnly::NoQuorum) => NO_QUORUM,
                 _ => "`mainstay status` shows the cause and what to do",
             },
-            "timeout" => NO_QUORUM,
-            "unknown_member" => "`mainstay status` shows the members",
-            "not_healthy" | "lagging" | "no_candidate" => {
+            ErrorCode::Timeout => NO_QUORUM,
+            ErrorCode::UnknownMember => "`mainstay status` shows the members",
+            ErrorCode::NotHealthy | ErrorCode::Lagging | ErrorCode::NoCandidate => {
                 "`mainstay detector` shows who is well; try again, or name another node"
             }
-            "exists" | "compare_failed" => {
+            ErrorCode::Exists | ErrorCode::CompareFailed => {
                 "read the key again, and repeat the command with its current revision"
             }
-            "lock_not_held" => "stop the work: another program may hold the lock",
-            "compacted" => "name a newer revision; without --revision, the current value is read",
-            "too_large" | "key_too_large" | "too_many_operations" => {
+            ErrorCode::LockNotHeld => "stop the work: another program may hold the lock",
+            ErrorCode::Compacted => {
+                "name a newer revision; without --revision, the current value is read"
+            }
+            ErrorCode::TooLarge | ErrorCode::KeyTooLarge | ErrorCode::TooManyOperations => {
                 "send less at a time, or raise the limit with PUT /v1/cluster/settings"
             }
-            "overloaded" | "idempotency_full" => "try again later, or send less at a time",
+            ErrorCode::Overloaded | ErrorCode::IdempotencyFull => {
+                "try again later, or send less at a time"
+            }
             _ => return None,
         },
         Failure::Busy { .. } | Failure::Cancelled { .. } | Failure::Unsendable { .. } => {

@@ -8,7 +8,7 @@ use http::{
     HeaderValue, Method, StatusCode,
     header::{CACHE_CONTROL, IF_MATCH, IF_NONE_MATCH},
 };
-use mainstay_api::{Deleted, Page, Written};
+use mainstay_api::{Deleted, ErrorCode, Page, Written};
 use mainstay_kv::{Origin, query::KeyValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_encode};
 
@@ -395,7 +395,7 @@ fn entity_tag(revision: u64) -> HeaderValue {
 /// Checks that a 404 response means a missing key, not an unknown route.
 fn absent(call: &Call, response: RawResponse) -> Result<(), CallError> {
     match crate::retry::refusal(&response.endpoint, response.status, &response.body) {
-        crate::error::Failure::Refused(problem) if problem.code == "not_found" => Ok(()),
+        crate::error::Failure::Refused(problem) if problem.code() == ErrorCode::NotFound => Ok(()),
         failure => Err(malformed(call, response.endpoint, failure.to_string())),
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
-use mainstay_api::{LockList, LockStatus};
+use mainstay_api::{ErrorCode, LockList, LockStatus};
 use mainstay_world::whole_ms;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
@@ -88,7 +88,7 @@ impl Client {
         QueryBuilder::new(&mut path).base64("name_base64", name);
         match read(path).await {
             // An older node takes a name only in the path.
-            Err(error) if error.code() == Some("bad_parameter") => {}
+            Err(error) if error.has_code(ErrorCode::BadParameter) => {}
             read => return read,
         }
         let may_be_another = |error: &CallError| {

@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use http::Method;
-use mainstay_api::{Deleted, SessionOpened, TookEffect, TxnResponse, Written};
+use mainstay_api::{Deleted, ErrorCode, SessionOpened, TookEffect, TxnResponse, Written};
 use mainstay_kv::Origin;
 use mainstay_world::{Instant, timeout};
 use serde::de::DeserializeOwned;
@@ -121,7 +121,7 @@ impl Client {
 
 /// Whether the session has ended and the write certainly had no effect.
 fn has_ended(error: &CallError) -> bool {
-    error.code() == Some("session_ended") && error.took_effect == TookEffect::No
+    error.has_code(ErrorCode::SessionEnded) && error.took_effect == TookEffect::No
 }
 
 impl Session {

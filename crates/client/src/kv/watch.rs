@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header::ACCEPT};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use mainstay_api::{Cancelled, Change, InitialState, StartCompacted, TookEffect};
+use mainstay_api::{CancelReason, Cancelled, Change, InitialState, StartCompacted, TookEffect};
 use mainstay_kv::{Event, RevisionChanges};
 use mainstay_resilience::Backoff;
 use mainstay_world::{Instant, random_u64, sleep, timeout, whole_ms};
@@ -262,7 +262,7 @@ impl Watch {
             WatchStep::Nothing => return Ok(None),
             // Every node would say the same.
             WatchStep::Interrupted(Failure::Cancelled { endpoint, reason })
-                if reason == "too_large" =>
+                if CancelReason::from(reason.as_str()) == CancelReason::TooLarge =>
             {
                 self.stream = None;
                 return Err(self.ended(Failure::Cancelled { endpoint, reason }));
@@ -360,7 +360,8 @@ impl Watch {
         let now = Instant::now();
         let endpoints = &self.client.shared.endpoints;
         // If this watcher was too slow or lost its permission, the node is not to blame.
-        let is_own = |reason: &str| ["slow", "not_permitted"].contains(&reason);
+        let is_own =
+            |reason: &str| matches!(reason.into(), CancelReason::Slow | CancelReason::NotPermitted);
         if !matches!(&failure, Failure::Cancelled { reason, .. } if is_own(reason)) {
             endpoints.failed(self.node.endpoint(), now);
         }
@@ -439,7 +440,7 @@ fn interpret(
         }
         "cancelled" => {
             let cancelled: Cancelled = serde_json::from_str(&message.data)?;
-            if cancelled.reason == "store_replaced" {
+            if cancelled.reason() == CancelReason::StoreReplaced {
                 return Ok(WatchStep::Over(WatchError::StoreReplaced));
             }
             // The watch resumes after the last message that it saw.

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use mainstay_api::ErrorCode;
 use mainstay_world::{Instant, random_u64, sleep, sleep_until, spawn, whole_ms};
 use tokio::sync::watch;
 
@@ -207,5 +208,5 @@ fn alive_until(requested_at: Instant, ttl: Duration) -> Instant {
 }
 
 fn is_over(error: &CallError) -> bool {
-    error.code() == Some("lease_not_found")
+    error.has_code(ErrorCode::LeaseNotFound)
 }

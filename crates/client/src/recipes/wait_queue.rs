@@ -18,7 +18,7 @@ pub(crate) mod older_nodes;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_api::{Problem, TookEffect};
+use mainstay_api::{ErrorCode, Problem, TookEffect};
 use mainstay_kv::{
     OperationOutcome,
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
@@ -185,7 +185,7 @@ impl WaitQueueEntry {
                 let holds = status.holders.iter().any(|holder| holder.token == self.token);
                 Ok(holds.then_some(status.revision))
             }
-            Err(error) if error.code() == Some("lock_lost") => Err(QueueError::Lost),
+            Err(error) if error.has_code(ErrorCode::LockLost) => Err(QueueError::Lost),
             Err(error) if older_nodes::lacks_route(&error) => {
                 Box::pin(older_nodes::look(client, &request.name, self.token, wait)).await
             }
@@ -281,15 +281,15 @@ impl Drop for WaitQueueEntry {
 /// The error that [`Client::put`] gives for a condition that does not hold.
 fn condition_failed(condition: Option<Condition>) -> CallError {
     let (status, code) = if condition == Some(Condition::Absent) {
-        (409, "exists")
+        (409, ErrorCode::Exists)
     } else {
-        (412, "compare_failed")
+        (412, ErrorCode::CompareFailed)
     };
     let problem = Problem {
         title: "The condition does not hold".to_owned(),
         status,
         detail: String::new(),
-        code: code.to_owned(),
+        code: code.to_string(),
         took_effect: TookEffect::No,
         retry_after_ms: None,
         reason: None,

@@ -9,7 +9,7 @@
 
 use std::{io::ErrorKind, time::Duration};
 
-use mainstay_api::{Problem, ReadOnly, TookEffect};
+use mainstay_api::{ErrorCode, Problem, ReadOnly, TookEffect};
 
 use super::call::{Call, Idempotency};
 use crate::error::Failure;
@@ -62,18 +62,20 @@ fn decide_on_refusal(problem: &Problem, repeatable: bool, is_read: bool) -> Retr
             TookEffect::Unknown | TookEffect::No => {}
         }
     }
-    match (problem.status, problem.code.as_str()) {
+    match (problem.status, problem.code()) {
         // Another node may be able to respond at once. A full store stays full until somebody frees
         // space.
-        (503, "shutting_down" | "not_ready") => RetryDecision::NextEndpoint,
-        (503, "read_only") if problem.read_only().is_some_and(|reason| is_transient(&reason)) => {
+        (503, ErrorCode::ShuttingDown | ErrorCode::NotReady) => RetryDecision::NextEndpoint,
+        (503, ErrorCode::ReadOnly)
+            if problem.read_only().is_some_and(|reason| is_transient(&reason)) =>
+        {
             RetryDecision::RetryAfter(Duration::ZERO)
         }
         // Another endpoint may be one of the primary site.
-        (503, "read_only") if problem.read_only() == Some(ReadOnly::DisasterRecovery) => {
+        (503, ErrorCode::ReadOnly) if problem.read_only() == Some(ReadOnly::DisasterRecovery) => {
             RetryDecision::NextEndpoint
         }
-        (503, "read_only") => RetryDecision::Fail,
+        (503, ErrorCode::ReadOnly) => RetryDecision::Fail,
         (503 | 504, _) => RetryDecision::RetryAfter(Duration::ZERO),
         (429, _) => {
             RetryDecision::RetryAfter(Duration::from_millis(problem.retry_after_ms.unwrap_or(0)))

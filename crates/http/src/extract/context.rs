@@ -8,7 +8,7 @@ use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, request::Parts};
-use mainstay_api::decode_base64;
+use mainstay_api::{ErrorCode, decode_base64};
 use mainstay_kv::{Origin, auth::Secret};
 use mainstay_service::{Identity, Priority, RequestContext};
 use mainstay_world::Instant;
@@ -127,7 +127,7 @@ impl Idempotency<'_> {
                 let lowest_awaited = self.session_lowest_awaited.unwrap_or(number);
                 if number == 0 || lowest_awaited > number {
                     return Err(Problem::bad_request(
-                        "session_number",
+                        ErrorCode::SessionNumber,
                         "writes of a session are numbered from 1, and the lowest awaited is not above",
                     ));
                 }
@@ -241,17 +241,20 @@ mod tests {
         let long: &'static str =
             "0123456789012345678901234567890123456789012345678901234567890123x";
         for (pairs, code) in [
-            (vec![("mainstay-session", "3")], "bad_header"),
-            (vec![("mainstay-session-number", "3")], "bad_header"),
-            (vec![("mainstay-session-lowest-awaited", "3")], "bad_header"),
-            (vec![("idempotency-key", "")], "bad_header"),
-            (vec![("idempotency-key", long)], "bad_header"),
-            (vec![("idempotency-key", "k"), ("mainstay-session", "3")], "bad_header"),
-            (vec![("mainstay-session", "3"), ("mainstay-session-number", "0")], "session_number"),
-            (vec![("mainstay-sesion", "3")], "bad_header"),
-            (vec![("mainstay-timeout-ms", "0")], "bad_header"),
-            (vec![("mainstay-timeout-ms", "60001")], "bad_header"),
-            (vec![("mainstay-timeout-ms", "soon")], "bad_header"),
+            (vec![("mainstay-session", "3")], ErrorCode::BadHeader),
+            (vec![("mainstay-session-number", "3")], ErrorCode::BadHeader),
+            (vec![("mainstay-session-lowest-awaited", "3")], ErrorCode::BadHeader),
+            (vec![("idempotency-key", "")], ErrorCode::BadHeader),
+            (vec![("idempotency-key", long)], ErrorCode::BadHeader),
+            (vec![("idempotency-key", "k"), ("mainstay-session", "3")], ErrorCode::BadHeader),
+            (
+                vec![("mainstay-session", "3"), ("mainstay-session-number", "0")],
+                ErrorCode::SessionNumber,
+            ),
+            (vec![("mainstay-sesion", "3")], ErrorCode::BadHeader),
+            (vec![("mainstay-timeout-ms", "0")], ErrorCode::BadHeader),
+            (vec![("mainstay-timeout-ms", "60001")], ErrorCode::BadHeader),
+            (vec![("mainstay-timeout-ms", "soon")], ErrorCode::BadHeader),
         ] {
             let problem = origin(&pairs).expect_err("is refused");
             assert_eq!(problem.code(), code, "{pairs:?}");

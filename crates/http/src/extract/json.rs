@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write};
 
+use mainstay_api::ErrorCode;
 use serde::de::DeserializeOwned;
 
 use crate::problem::Problem;
@@ -17,7 +18,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     // serde also accepts a list with the values of the fields, which is never intended.
     if body.trim_ascii_start().starts_with(b"[") {
         let detail = "the JSON is wrong at line 1, column 1: a list, expected an object";
-        return Err(Problem::bad_request("malformed_json", detail));
+        return Err(Problem::bad_request(ErrorCode::MalformedJson, detail));
     }
     Ok(parsed)
 }
@@ -38,7 +39,7 @@ fn malformed<T: DeserializeOwned>(error: serde_json::Error, body: &[u8]) -> Prob
         // A field whose name was read as an enum is a question mark.
         detail += &format!(" (at {})", ErrorExcerpt::of(error.path()).replace(".?", ""));
     }
-    Problem::bad_request("malformed_json", detail)
+    Problem::bad_request(ErrorCode::MalformedJson, detail)
 }
 
 /// The start of a message, which may quote a string of any length from the request.
@@ -141,7 +142,7 @@ mod tests {
             ("[\"YQ==\", 7]", "line 1, column 1: a list, expected an object"),
         ] {
             let problem = parse::<Wanted>(body.as_bytes()).expect_err(body);
-            assert_eq!(problem.code(), "malformed_json");
+            assert_eq!(problem.code(), ErrorCode::MalformedJson);
             assert!(problem.detail().contains(wanted), "{body}: {}", problem.detail());
         }
     }

@@ -9,6 +9,7 @@ use std::{borrow::Cow, cell::Cell, fmt};
 
 use bytes::Bytes;
 use http::{Method, Uri, request::Parts};
+use mainstay_api::ErrorCode;
 use mainstay_kv::KeyRange;
 use percent_encoding::percent_decode_str;
 use serde::{
@@ -167,7 +168,7 @@ impl Base64Bytes {
         let of_path = percent_decode(raw).ok_or_else(|| {
             let detail =
                 format!("the {what} has a % in the path that is not followed by two hex digits");
-            Problem::bad_request("bad_request", detail)
+            Problem::bad_request(ErrorCode::BadRequest, detail)
         })?;
         match self.0 {
             None => Ok(of_path.into()),
@@ -395,7 +396,7 @@ mod tests {
             ("prefix_base64=%%%", "\"prefix_base64\" is not base64"),
         ] {
             let problem = prefix(query).expect_err(query);
-            assert_eq!(problem.code(), "bad_parameter");
+            assert_eq!(problem.code(), ErrorCode::BadParameter);
             assert!(problem.detail().contains(says), "{query}: {}", problem.detail());
         }
     }
@@ -428,7 +429,7 @@ mod tests {
 
         #[test]
         fn any_query_is_parsed_or_refused(query in "(on|limit|prefix|_base64|[&=%+a1]){0,12}") {
-            prop_assert!(wanted(&query).err().is_none_or(|it| it.code() == "bad_parameter"));
+            prop_assert!(wanted(&query).err().is_none_or(|it| it.code() == ErrorCode::BadParameter));
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Reads the archive for a job, and the job that verifies it.
 
 use http::StatusCode;
-use mainstay_api::JobProgress;
+use mainstay_api::{ErrorCode, JobProgress};
 use mainstay_disaster_recovery::{
     ArchiveMessage, ArchiveReader, ArchiveReaderOptions, ArchiveTask, Sites, lost_archive_end,
 };
@@ -22,7 +22,12 @@ pub(super) fn check(state: &AppState) -> Result<(&Sites, &ArchiveReaderOptions),
             "this node cannot read its archive now, and nothing was done: {why}. Ask another node, \
              or use the command line with --from"
         );
-        Problem::new(StatusCode::CONFLICT, "archive", "The archive cannot be read here", detail)
+        Problem::new(
+            StatusCode::CONFLICT,
+            ErrorCode::Archive,
+            "The archive cannot be read here",
+            detail,
+        )
     };
     let options =
         archive.reader.as_ref().ok_or_else(|| rejected("it runs within another program"))?;

@@ -8,7 +8,7 @@ mod past_time;
 
 use std::time::Duration;
 
-use mainstay_api::{JobProgress, KeyRestoreRequest, KeyRestoreResult};
+use mainstay_api::{ErrorCode, JobProgress, KeyRestoreRequest, KeyRestoreResult};
 use mainstay_client::{difference::Outcome, fresh_key};
 use mainstay_disaster_recovery::{ArchiveMessage, ArchiveReader, ArchiveTask, Archiver, PastPoint};
 use mainstay_kv::{KeyValue, Txn};
@@ -70,7 +70,7 @@ impl KeyRestore {
         request: &KeyRestoreRequest,
     ) -> Result<Self, Problem> {
         let rejected =
-            |why| Problem::bad_request("bad_request", format!("{why}; nothing was done"));
+            |why| Problem::bad_request(ErrorCode::BadRequest, format!("{why}; nothing was done"));
         let at = match (request.revision, &request.time) {
             (Some(revision @ 1..), None) => PastPoint::Revision(revision),
             (None, Some(time)) => {
@@ -93,7 +93,7 @@ impl KeyRestore {
         {
             let detail =
                 format!("the cluster is at revision {revision}, not {future}; nothing was done");
-            return Err(Problem::bad_request("future_revision", detail));
+            return Err(Problem::bad_request(ErrorCode::FutureRevision, detail));
         }
         Ok(Self { keys, at, revision, is_in_history, compared_revision: request.compared_revision })
     }
@@ -250,7 +250,7 @@ impl Steps<'_> {
                     }
                     Err(error) => Problem::from(error),
                 };
-            may_be_written |= problem.code() == "outcome_unknown";
+            may_be_written |= problem.code() == ErrorCode::OutcomeUnknown;
             match self.pause_before_retry(problem, began).await {
                 Err(error) if may_be_written => {
                     let why = "whether its last transaction took effect is unknown";

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use http::Method;
-use mainstay_api::{JobProgress, MemberResults, Scrubbed};
+use mainstay_api::{ErrorCode, JobProgress, MemberResults, Scrubbed};
 use mainstay_service::{Access, RequestContext};
 
 use super::next_step;
@@ -43,7 +43,8 @@ pub(super) async fn run(
 async fn scrub(state: &AppState, context: &RequestContext, id: u64) -> Result<Scrubbed, Problem> {
     let ask = async |path, timeout| {
         let member = members_now(state, context, timeout).await?.into_iter().find(|it| it.id == id);
-        let removed = || Problem::unavailable("member_unreachable", "it was removed meanwhile");
+        let removed =
+            || Problem::unavailable(ErrorCode::MemberUnreachable, "it was removed meanwhile");
         member.ok_or_else(removed)?.ask(MemberCall::new(&Method::POST, path)).await
     };
     // A member that hangs would otherwise hold the others up for an hour.

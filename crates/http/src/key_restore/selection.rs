@@ -5,7 +5,7 @@ use base64::{
     engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD},
 };
 use bytes::Bytes;
-use mainstay_api::KeyRestoreRequest;
+use mainstay_api::{ErrorCode, KeyRestoreRequest};
 use mainstay_kv::{KeyRange, QueryError, RangeQuery, text};
 use mainstay_service::{Consistency, PageBounds, RequestContext, Service, ServiceError};
 
@@ -31,7 +31,7 @@ impl KeySelection {
         if prefixes.is_empty() {
             let detail =
                 r#"give at least one prefix, as in "prefixes_text": ["app/"]; nothing was done"#;
-            return Err(Problem::bad_request("bad_request", detail));
+            return Err(Problem::bad_request(ErrorCode::BadRequest, detail));
         }
         let store = KeyLookup { service, context, revision: request.revision };
         for (field, decoded) in [("prefixes", &request.prefixes), ("exclude", &request.exclude)] {
@@ -92,7 +92,7 @@ impl KeyLookup<'_> {
                      for plain text write \"{field}_text\": [\"{spelling}\"]; nothing was done",
                     text::quoted(decoded)
                 );
-                return Err(Problem::bad_request("bad_request", detail));
+                return Err(Problem::bad_request(ErrorCode::BadRequest, detail));
             }
         }
         Ok(())
@@ -120,7 +120,7 @@ fn one_form(name: &str, base64: &[Bytes], text: &[String]) -> Result<Vec<Bytes>,
         let detail = format!(
             "give either \"{name}\" in base64 or \"{name}_text\" as plain text, not both; nothing was done"
         );
-        return Err(Problem::bad_request("bad_request", detail));
+        return Err(Problem::bad_request(ErrorCode::BadRequest, detail));
     }
     Ok(base64.iter().cloned().chain(text.iter().cloned().map(Bytes::from)).collect())
 }

@@ -26,6 +26,7 @@ use std::{
 
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
+use mainstay_api::ErrorCode;
 use mainstay_monitoring::ConnectionCounts;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -138,7 +139,7 @@ impl Connections {
              {advice}"
         );
         let title = "Too many connections";
-        Problem::new(StatusCode::SERVICE_UNAVAILABLE, "overloaded", title, detail)
+        Problem::new(StatusCode::SERVICE_UNAVAILABLE, ErrorCode::Overloaded, title, detail)
             .retry_after(Duration::from_secs(1))
     }
 

@@ -7,6 +7,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use mainstay_api::ErrorCode;
 use mainstay_world::Listener;
 use tokio::sync::watch;
 
@@ -47,7 +48,7 @@ pub(crate) fn starting_problem(waiting: Option<String>) -> Problem {
     let detail = format!(
         "this node is starting{doing}; nothing was done, ask another node or again in a moment"
     );
-    Problem::unavailable("not_ready", detail)
+    Problem::unavailable(ErrorCode::NotReady, detail)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use mainstay_api::Drill;
+use mainstay_api::{Drill, DrillPoint};
 
 use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
@@ -18,7 +18,8 @@ impl NodeMetricsCollector {
         )])?;
         let succeeded = |drill: &&Drill| drill.error.is_none();
         let Some(success) = drills.iter().find(succeeded) else { return Ok(()) };
-        let newest = drills.iter().filter(succeeded).find(|drill| drill.point == "newest");
+        let newest =
+            drills.iter().filter(succeeded).find(|drill| drill.point() == DrillPoint::Newest);
         let newest = newest.unwrap_or(success);
         page.float_gauges(&[
             (

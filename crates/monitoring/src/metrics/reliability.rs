@@ -3,7 +3,9 @@
 
 use std::fmt;
 
-use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget};
+use mainstay_api::{
+    BudgetKind, CircuitBreaker, ErrorBudget, HealthMonitor, LatencyBudget, Urgency,
+};
 use mainstay_resilience::Counts;
 
 use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
@@ -59,9 +61,9 @@ fn error_budgets(page: &mut MetricsEncoder<'_>, budgets: &[ErrorBudget]) -> fmt:
     page.labelled_gauge(
         ("mainstay_error_budget_burning", "Whether the burn rates call for a page or a ticket"),
         budgets.iter().flat_map(|budget| {
-            ["page", "ticket"].map(|urgency| {
-                let burns = budget.alert.as_deref() == Some(urgency);
-                ([label(budget), ("urgency", urgency.to_owned())], burns.into())
+            [Urgency::Page, Urgency::Ticket].map(|urgency| {
+                let burns = budget.alert().as_ref() == Some(&urgency);
+                ([label(budget), ("urgency", urgency.to_string())], burns.into())
             })
         }),
     )
@@ -69,12 +71,15 @@ fn error_budgets(page: &mut MetricsEncoder<'_>, budgets: &[ErrorBudget]) -> fmt:
 
 /// The shipped alert and the dashboard use these, so that they agree with the budgets on what a failed
 /// request is.
-fn counted_requests(page: &mut MetricsEncoder<'_>, budgets: &[(&str, Counts)]) -> fmt::Result {
+fn counted_requests(
+    page: &mut MetricsEncoder<'_>,
+    budgets: &[(BudgetKind, Counts)],
+) -> fmt::Result {
     page.labelled_counter(
         ("mainstay_error_budget_requests", "Requests that a budget has counted as good or bad"),
-        budgets.iter().flat_map(|&(budget, counts)| {
+        budgets.iter().flat_map(|(budget, counts)| {
             [("good", counts.good), ("bad", counts.bad)].map(|(result, count)| {
-                ([("budget", budget.to_owned()), ("result", result.to_owned())], count)
+                ([("budget", budget.to_string()), ("result", result.to_owned())], count)
             })
         }),
     )

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use mainstay_api::CircuitBreaker;
+use mainstay_api::{BreakerState, CircuitBreaker};
 use mainstay_resilience::{
     Breaker, Bulkhead,
     breaker::{BreakerSettings, Permit, State},
@@ -160,16 +160,16 @@ impl Dependency {
     pub fn report(&self) -> CircuitBreaker {
         let record = self.record.lock();
         let state = match self.breaker.state() {
-            State::Closed => "closed",
-            State::Open => "open",
-            State::HalfOpen => "half_open",
-            State::ForcedOpen => "forced_open",
-            State::ForcedClosed => "forced_closed",
+            State::Closed => BreakerState::Closed,
+            State::Open => BreakerState::Open,
+            State::HalfOpen => BreakerState::HalfOpen,
+            State::ForcedOpen => BreakerState::ForcedOpen,
+            State::ForcedClosed => BreakerState::ForcedClosed,
         };
         let open_for = record.open_since.map(|since| since.elapsed().as_millis());
         CircuitBreaker {
             name: self.name.clone(),
-            state: state.to_owned(),
+            state: state.to_string(),
             open_for_ms: open_for.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX)),
             running: self.bulkhead.used(),
             ..record.report.clone()
@@ -276,7 +276,7 @@ mod tests {
         let slow = dependency.wait_to_enter().await;
         let _next = dependency.wait_to_enter().await;
         slow.finish(CallOutcome::Succeeded);
-        assert_eq!(dependency.report().state, "closed");
+        assert_eq!(dependency.report().state(), BreakerState::Closed);
     }
 
     #[tokio::test(start_paused = true)]
@@ -289,7 +289,7 @@ mod tests {
         advance(ABANDONED_AFTER).await;
         drop(hanging);
         let report = dependency.report();
-        assert_eq!((report.state.as_str(), report.running), ("open", 0));
+        assert_eq!((report.state(), report.running), (BreakerState::Open, 0));
     }
 
     #[tokio::test(start_paused = true)]
@@ -303,9 +303,9 @@ mod tests {
         );
         dependency.switch(BreakerCommand::ForceClosed);
         fail(&dependency);
-        assert_eq!(dependency.report().state, "forced_closed");
+        assert_eq!(dependency.report().state(), BreakerState::ForcedClosed);
         dependency.switch(BreakerCommand::Reset);
         fail(&dependency);
-        assert_eq!(dependency.report().state, "open");
+        assert_eq!(dependency.report().state(), BreakerState::Open);
     }
 }

@@ -89,6 +89,7 @@ impl ObjectStore for GuardedStore {
 
 #[cfg(test)]
 mod tests {
+    use mainstay_api::BreakerState;
     use mainstay_world::MemoryObjectStore;
 
     use super::*;
@@ -110,7 +111,7 @@ mod tests {
         );
         assert_eq!(kind(store.get("a", 1).await), Some(ObjectErrorKind::Refused));
         let report = dependency.report();
-        assert_eq!((report.state.as_str(), report.succeeded, report.failed), ("closed", 3, 1));
+        assert_eq!((report.state(), report.succeeded, report.failed), (BreakerState::Closed, 3, 1));
     }
 
     #[tokio::test(start_paused = true)]
@@ -128,6 +129,6 @@ mod tests {
         assert_eq!(kind(store.create("a", "one".into()).await), Some(ObjectErrorKind::Temporary));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(kind(store.get("a", 9).await), Some(ObjectErrorKind::NotFound));
-        assert_eq!(dependency.report().state, "closed");
+        assert_eq!(dependency.report().state(), BreakerState::Closed);
     }
 }

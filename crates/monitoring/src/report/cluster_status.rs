@@ -1,6 +1,6 @@
 //! The cluster as this node knows it, in the forms of the API.
 
-use mainstay_api::{AllSettings, CertificateReport, Cluster, Member, NodeState};
+use mainstay_api::{AllSettings, CertificateReport, Cluster, Member, MemberRole, NodeState};
 use mainstay_consensus::{MemberStatus, Role, Status};
 
 use crate::MonitoredNode;
@@ -39,7 +39,7 @@ pub fn member(member: &MemberStatus, status: &Status) -> Member {
     Member {
         id: member.id,
         name: record.name,
-        role: role(member, status).to_owned(),
+        role: role(member, status).to_string(),
         voter: member.voter,
         peer_address: record.peer_address,
         client_urls: record.client_urls,
@@ -51,14 +51,14 @@ pub fn member(member: &MemberStatus, status: &Status) -> Member {
 }
 
 /// The role of a member; of other members, a node only knows who leads and who votes.
-fn role(member: &MemberStatus, status: &Status) -> &'static str {
+fn role(member: &MemberStatus, status: &Status) -> MemberRole {
     if status.leader == Some(member.id) {
-        return "leader";
+        return MemberRole::Leader;
     }
     match status.role {
-        Role::Candidate if member.id == status.node_id => "candidate",
-        _ if member.voter => "follower",
-        _ if member.record.is_unclaimed() => "reserved",
-        _ => "learner",
+        Role::Candidate if member.id == status.node_id => MemberRole::Candidate,
+        _ if member.voter => MemberRole::Follower,
+        _ if member.record.is_unclaimed() => MemberRole::Reserved,
+        _ => MemberRole::Learner,
     }
 }

@@ -1,6 +1,8 @@
 //! This node's view of its peers and the last elections, in the forms of the API.
 
-use mainstay_api::{FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading, RoundTrip, Times};
+use mainstay_api::{
+    FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading, RoundTrip, ScoreReason, Times,
+};
 use mainstay_consensus::{Consensus, DetectorStatus, Status};
 use mainstay_failure_detector::{IgnoredCounts, Reading, Reason};
 use mainstay_peer::{
@@ -42,7 +44,7 @@ fn own_reading(detection: &DetectorStatus, status: &Status, names: &MemberNames)
         leader: status.leader,
         leader_name: names.owned(status.leader),
         score: own.adaptation.score,
-        reason: reason_word(own.adaptation.reason).to_owned(),
+        reason: score_reason(own.adaptation.reason).to_string(),
         scheduling_lag_ms: milliseconds(own_health.scheduling_lag),
         oldest_sync_ms: milliseconds(own_health.oldest_sync_age),
         stall_budget_ms: milliseconds(*stall_budget),
@@ -62,7 +64,7 @@ fn peer_reading(peer: &Reading, names: &MemberNames) -> PeerReading {
         suspect_threshold: peer.suspect_threshold,
         failed_threshold: peer.failed_threshold,
         score: peer.adaptation.score,
-        reason: reason_word(peer.adaptation.reason).to_owned(),
+        reason: score_reason(peer.adaptation.reason).to_string(),
         mean_ms: milliseconds(peer.mean),
         deviation_ms: milliseconds(peer.deviation),
         acceptable_pause_ms: milliseconds(peer.acceptable_pause),
@@ -114,11 +116,11 @@ fn numbers(cause: &ElectionCause) -> Vec<(&'static str, f64)> {
     }
 }
 
-const fn reason_word(reason: Reason) -> &'static str {
+const fn score_reason(reason: Reason) -> ScoreReason {
     match reason {
-        Reason::Well => "well",
-        Reason::SchedulingLag => "scheduling_lag",
-        Reason::SyncAge => "sync_age",
-        Reason::Alone => "alone",
+        Reason::Well => ScoreReason::Well,
+        Reason::SchedulingLag => ScoreReason::SchedulingLag,
+        Reason::SyncAge => ScoreReason::SyncAge,
+        Reason::Alone => ScoreReason::Alone,
     }
 }

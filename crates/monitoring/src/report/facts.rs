@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use mainstay_api::{CertificateReport, CircuitBreaker, Drill, ErrorBudget, Fact};
+use mainstay_api::{
+    BreakerState, CertificateReport, CircuitBreaker, Drill, DrillPoint, ErrorBudget, Fact, Urgency,
+};
 use mainstay_consensus::{Consensus, Status};
 use mainstay_diagnosis::{FactKind, NodeHealth, text::duration, thresholds::CERTIFICATE_ALERT_MS};
 use mainstay_disaster_recovery::Sites;
@@ -172,14 +174,15 @@ fn of_task(report: &TaskReport) -> Option<Fact> {
 
 /// A drill restores the newest point, and then a random one if there is one.
 fn of_drills(newest_first: &[Drill]) -> Option<Fact> {
-    let latest = newest_first.split_inclusive(|drill| drill.point == "newest").next()?;
+    let latest =
+        newest_first.split_inclusive(|drill| drill.point() == DrillPoint::Newest).next()?;
     let error = latest.iter().find_map(|drill| drill.error.as_ref())?;
     let summary = format!("the latest restore drill failed: {error}; see mainstay backup drills");
     Some(FactKind::DrillFailed.fact(summary))
 }
 
 fn of_budget(budget: &ErrorBudget) -> Option<Fact> {
-    (budget.alert.as_deref() == Some("page")).then(|| {
+    (budget.alert() == Some(Urgency::Page)).then(|| {
         let ErrorBudget { name, objective_percent, .. } = budget;
         let summary = format!(
             "the {name} objective of {objective_percent} % is being missed at a rate that spends \
@@ -191,7 +194,8 @@ fn of_budget(budget: &ErrorBudget) -> Option<Fact> {
 
 fn of_breaker(breaker: &CircuitBreaker) -> Option<Fact> {
     breaker.open_for_ms?;
-    let error = breaker.last_error.as_deref().filter(|_error| breaker.state != "forced_open");
+    let error =
+        breaker.last_error.as_deref().filter(|_error| breaker.state() != BreakerState::ForcedOpen);
     let why = error.unwrap_or("an operator holds the circuit breaker open");
     let summary = format!("calls to {} are suspended: {why}", breaker.target);
     Some(FactKind::BreakerOpen.fact(summary).about(&breaker.name))

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_api::{Fact, OtherSite, SiteHistoryEvent, SiteStatus};
+use mainstay_api::{Fact, FailoverState, OtherSite, SiteHistoryEvent, SiteRole, SiteStatus};
 use mainstay_diagnosis::{FactKind, alarms};
 use mainstay_disaster_recovery::{Phase, SiteObservations, Sites, unmet_protections};
 use mainstay_kv::{FailoverMode, SiteEvent, SiteEventKind, Store};
@@ -32,18 +32,20 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
     let is_primary = gate.rules().is_primary(&site);
     let role = match sites.phase() {
         // A restored cluster with `standby_of` keeps its data, like a fenced one.
-        Phase::Joining if consensus.read(Store::revision) > 1 => "fenced",
-        Phase::Fenced if findings.fenced_by.is_some() => "fenced",
-        Phase::Fenced | Phase::Primary => "primary",
-        Phase::Draining(_) | Phase::HandingOver(_) | Phase::Deposed => "closed",
-        Phase::TakingOver(_) | Phase::Replacing => "taking_over",
-        Phase::Standby => "standby",
-        Phase::Joining | Phase::Filling { .. } => "filling",
+        Phase::Joining if consensus.read(Store::revision) > 1 => SiteRole::Fenced,
+        Phase::Fenced if findings.fenced_by.is_some() => SiteRole::Fenced,
+        Phase::Fenced | Phase::Primary => SiteRole::Primary,
+        Phase::Draining(_) | Phase::HandingOver(_) | Phase::Deposed => SiteRole::Closed,
+        Phase::TakingOver(_) | Phase::Replacing => SiteRole::TakingOver,
+        Phase::Standby => SiteRole::Standby,
+        Phase::Joining | Phase::Filling { .. } => SiteRole::Filling,
     };
     let rules = &gate.pair().rules;
     let failover = match rules.failover_in_force() {
-        FailoverMode::On if findings.witness.paused_until_ms.is_some() => "paused",
-        mode => mode.as_str(),
+        FailoverMode::On if findings.witness.paused_until_ms.is_some() => FailoverState::Paused,
+        FailoverMode::On => FailoverState::On,
+        FailoverMode::Observe => FailoverState::Observe,
+        FailoverMode::Off => FailoverState::Off,
     };
     let until = gate.facts(site.chain.epoch).permit_until;
     let permit = until.map_or(Duration::ZERO, |until| until.since(Instant::now()));
@@ -54,13 +56,13 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
     let mut status = SiteStatus {
         site: sites.name(),
         cluster_id: own.cluster_id,
-        role: role.to_owned(),
+        role: role.to_string(),
         // Both sites count the epochs of their chains, whatever those of their clusters are.
         epoch: if site.chain.id == 0 { own.epoch } else { site.chain.epoch },
         revision: consensus.read(Store::revision),
         open: consensus.is_site_open(),
         leads: own.leader == Some(own.node_id),
-        failover: failover.to_owned(),
+        failover: failover.to_string(),
         permit_ms: (is_primary && gate.rules().has_witness).then(|| whole_ms(permit)),
         lag_ms: consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms),
         loss_ms_max: sites.loss_ms_max(),
@@ -76,17 +78,17 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
     };
     // A fork or a fence explains every other alarm.
     let is_forked = is_primary && gate.facts(site.chain.epoch).is_forked;
-    let facts = match (role, sites.archiver().status().alarm) {
-        ("fenced", _) => {
+    let facts = match (&role, sites.archiver().status().alarm) {
+        (SiteRole::Fenced, _) => {
             findings.error.into_iter().map(|it| FactKind::SiteError.fact(it)).collect()
         }
         (_role, Some(fork)) if is_forked => vec![FactKind::Forked.fact(fork)],
         (_role, archive) => {
             let mut facts = alarms(&status, findings, is_primary);
-            if role == "standby" && sites.lacks_report() {
+            if role == SiteRole::Standby && sites.lacks_report() {
                 facts.push(FactKind::PrimaryUnreported.fact(alarms::PRIMARY_UNREPORTED));
             }
-            if role == "standby" && rules.has_left {
+            if role == SiteRole::Standby && rules.has_left {
                 facts.push(FactKind::Unprotected.fact(PAIR_LEFT));
             }
             if is_primary && gate.stored_pair().is_some() {

@@ -10,7 +10,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_api::{BurnRate, MonitorCheck, Uptime};
+use mainstay_api::{BudgetKind, BurnRate, MonitorCheck, Uptime, Urgency};
 use mainstay_resilience::{
     CheckHistory, Counts, ErrorBudget,
     check_history::Check,
@@ -161,8 +161,11 @@ impl SloLedger {
     }
 
     /// The requests that each budget has counted since the start of the node.
-    pub(crate) const fn recorded(&self) -> [(&'static str, Counts); 2] {
-        [("availability", self.recorded.availability), ("latency", self.recorded.latency)]
+    pub(crate) const fn recorded(&self) -> [(BudgetKind, Counts); 2] {
+        [
+            (BudgetKind::Availability, self.recorded.availability),
+            (BudgetKind::Latency, self.recorded.latency),
+        ]
     }
 
     /// The last checks, newest first. A downtime appears as one.
@@ -201,8 +204,8 @@ impl SloLedger {
     ) -> Vec<mainstay_api::ErrorBudget> {
         let SloTotals { since, .. } = self.sums;
         let availability =
-            report("availability", &self.sums.availability, availability, since, now);
-        let latency = report("latency", &self.sums.latency, latency, since, now);
+            report(BudgetKind::Availability, &self.sums.availability, availability, since, now);
+        let latency = report(BudgetKind::Latency, &self.sums.latency, latency, since, now);
         availability.into_iter().chain(latency).collect()
     }
 }
@@ -252,7 +255,7 @@ fn newest<T: DeserializeOwned>(
 }
 
 fn report(
-    name: &str,
+    kind: BudgetKind,
     budget: &ErrorBudget,
     percent: Percent,
     since: Duration,
@@ -264,15 +267,15 @@ fn report(
         rate: budget.burn_rate(objective, Duration::from_mins(minutes), now),
     };
     let alert = budget.alert(objective, now).map(|rule| match rule.severity {
-        Severity::Page => "page".to_owned(),
-        Severity::Ticket => "ticket".to_owned(),
+        Severity::Page => Urgency::Page.to_string(),
+        Severity::Ticket => Urgency::Ticket.to_string(),
     });
     // The budget is that of a whole period. Until one has passed, the requests so far stand for
     // only a part of it; otherwise one failure among the first thousand would spend all of it.
     let observed = now.saturating_sub(since).clamp(Duration::from_secs(1), PERIOD);
     let spent = (1.0 - budget.remaining(objective, now)) * observed.div_duration_f64(PERIOD);
     Some(mainstay_api::ErrorBudget {
-        name: name.to_owned(),
+        name: kind.to_string(),
         objective_percent: percent.as_f64(),
         remaining_percent: 100.0 * (1.0 - spent),
         burn_rates: BURN_WINDOWS.map(burn_rate).into(),

@@ -8,6 +8,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use mainstay_api::ErrorCode;
 use mainstay_client::{CallError, Endpoint, Failure};
 use mainstay_monitoring::VERSION;
 use mainstay_peer::probe::{PeerProbe, probe_peer};
@@ -36,14 +37,14 @@ impl JoinAttemptError {
     pub(super) fn of_member(error: &CallError, version: &str) -> Self {
         match &error.failure {
             // The cluster's own advice is meant for clients.
-            Failure::Refused(problem) if problem.code == "no_user" => Self::Refused(
+            Failure::Refused(problem) if problem.code() == ErrorCode::NoUser => Self::Refused(
                 "this cluster needs a user; set join_user_file to a file with NAME:PASSWORD of one \
                  who has the role root"
                     .to_owned(),
             ),
             Failure::Refused(problem) => {
                 let is_temporary =
-                    problem.retry_after_ms.is_some() || problem.code == "unreachable";
+                    problem.retry_after_ms.is_some() || problem.code() == ErrorCode::Unreachable;
                 if (400..500).contains(&problem.status) && !is_temporary {
                     Self::Refused(with_causes(&error.failure))
                 } else {

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc};
 
-use mainstay_api::Drill;
+use mainstay_api::{BudgetKind, Drill};
 use mainstay_disaster_recovery::{DrillMonitor, RestoreDrills, Sites, run_switchover_drills};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_monitoring::{DrillLog, Reliability, process::resident_bytes};
@@ -37,7 +37,7 @@ pub(crate) async fn run_switchovers(
     let Some(sites) = sites else { return std::future::pending().await };
     let budget_left = || {
         let budgets = reliability.error_budgets();
-        let availability = budgets.iter().find(|budget| budget.name == "availability");
+        let availability = budgets.iter().find(|budget| budget.name() == BudgetKind::Availability);
         availability.map_or(100.0, |budget| budget.remaining_percent)
     };
     run_switchover_drills(sites, config.sites.drills.as_deref(), budget_left).await

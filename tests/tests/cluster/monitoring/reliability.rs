@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mainstay_api::Reliability;
+use mainstay_api::{BreakerState, Reliability};
 use mainstay_tests::{
     Client, Cluster, CommandLine, CommandOutput, Signal, base64, free_port, until,
 };
@@ -127,7 +127,7 @@ async fn a_failing_webhook_is_notified_later_and_does_not_delay_the_others() {
     let client = cluster[0].client();
     client.configure(r#"{"read_only":true}"#).await;
     notified(&working, "alert.firing", "read_only").await;
-    reported(client, "an open breaker", |it| it.breakers[0].state == "open").await;
+    reported(client, "an open breaker", |it| it.breakers[0].state() == BreakerState::Open).await;
     let shown = run(&cluster, "reliability").await;
     let is_alert = |line: &str| line.starts_with("alert\t") && line.contains("\tread_only\t");
     assert!(shown.expect_exit(1).stdout.lines().any(is_alert), "{}", shown.stdout);

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use clap::{Args, Subcommand};
-use mainstay_client::{AuthChange, AuthChanged, Client};
+use mainstay_client::{AuthChange, AuthChanged, CallError, Client, ErrorCode};
 
 use crate::{
     exit::Exit,
@@ -80,8 +80,11 @@ pub(super) async fn add_name(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
+    let exists = |error: &CallError| {
+        error.has_code(ErrorCode::UserExists) || error.has_code(ErrorCode::RoleExists)
+    };
     match client.change_auth(add).await {
-        Err(error) if if_missing && matches!(error.code(), Some("user_exists" | "role_exists")) => {
+        Err(error) if if_missing && exists(&error) => {
             note("it exists already; nothing was changed");
             Ok(Exit::Done)
         }

@@ -5,7 +5,8 @@ use std::{fmt::Write as _, io::Write as _};
 
 use clap::Args;
 use mainstay_client::{
-    Client, Election, ElectionPhases, FailureDetector, OwnReading, PeerReading, Times,
+    Client, Election, ElectionCause, ElectionPhases, FailureDetector, OwnReading, PeerReading,
+    ScoreReason, Times,
 };
 
 use crate::{
@@ -152,11 +153,13 @@ fn headline(node: &OwnReading) -> String {
         None => write!(text, "; no leader is known"),
     }
     .expect("a string takes all that is written");
-    let health = match (node.score, node.reason.as_str()) {
+    let health = match (node.score, node.reason()) {
         (0, _) => "its own timers and disk are on time".to_owned(),
-        (score, "scheduling_lag") => format!("its own timers are late (score {score} of 8)"),
-        (score, "sync_age") => format!("its own disk is slow (score {score} of 8)"),
-        (score, "alone") => {
+        (score, ScoreReason::SchedulingLag) => {
+            format!("its own timers are late (score {score} of 8)")
+        }
+        (score, ScoreReason::SyncAge) => format!("its own disk is slow (score {score} of 8)"),
+        (score, ScoreReason::Alone) => {
             format!("it hears less than half of the others (score {score} of 8)")
         }
         (score, reason) => format!("it has a problem itself: {reason} (score {score} of 8)"),
@@ -245,11 +248,15 @@ fn elections_table(elections: &[Election], columns: usize) -> String {
 /// The cause with its measured values, short enough for a column.
 fn reason(election: &Election) -> String {
     let number = |of: &str| election.numbers.get(of).copied().map_or_else(dash, tenths);
-    match election.cause.as_str() {
-        "silence" => format!("silence: phi {} > {}", number("phi"), number("threshold")),
-        "stall" => format!("stall: {} > {} ms", number("oldest_sync_ms"), number("budget_ms")),
-        "lag" => format!("lag: {} ms", number("lag_ms")),
-        word => word.replace('_', " "),
+    match election.cause() {
+        ElectionCause::Silence => {
+            format!("silence: phi {} > {}", number("phi"), number("threshold"))
+        }
+        ElectionCause::Stall => {
+            format!("stall: {} > {} ms", number("oldest_sync_ms"), number("budget_ms"))
+        }
+        ElectionCause::Lag => format!("lag: {} ms", number("lag_ms")),
+        other => other.as_str().replace('_', " "),
     }
 }
 

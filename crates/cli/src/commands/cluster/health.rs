@@ -35,7 +35,7 @@ struct EndpointHealth {
 
 impl EndpointHealth {
     fn takes_writes(&self) -> bool {
-        self.result.as_ref().is_ok_and(|health| health.health == "true")
+        self.result.as_ref().is_ok_and(Health::takes_writes)
     }
 
     fn status(&self) -> &str {

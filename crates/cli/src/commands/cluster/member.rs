@@ -4,7 +4,9 @@ use std::{fmt::Write as _, io::Write as _};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use mainstay_client::{Client, Cluster, Endpoint, Member, MemberChange, NewMember, TookEffect};
+use mainstay_client::{
+    Client, Cluster, Endpoint, Member, MemberChange, MemberChangeKind, NewMember, TookEffect,
+};
 
 use crate::{
     exit::{Exit, MemberChangeOutcomeUnknown},
@@ -132,22 +134,26 @@ fn sentence(change: &MemberChange) -> String {
     let MemberChange { id, name, replaces, .. } = change;
     let (before, after) = (change.failures_tolerated_before, change.failures_tolerated_after);
     let mut text = if change.dry_run { "dry run: ".to_owned() } else { String::new() };
-    let told = match (change.change.as_str(), replaces) {
-        ("unchanged", _) => format!("nothing to do: {name} (node {id}) already has that role"),
-        ("added", Some(old)) => format!(
+    let told = match (change.change(), replaces) {
+        (MemberChangeKind::Unchanged, _) => {
+            format!("nothing to do: {name} (node {id}) already has that role")
+        }
+        (MemberChangeKind::Added, Some(old)) => format!(
             "{name} (node {id}) is a learner; when it has kept up for ten seconds it takes the \
              place of node {old}"
         ),
-        ("added", None) => format!(
+        (MemberChangeKind::Added, None) => format!(
             "{name} (node {id}) is a learner; it gets a vote when it has kept up for ten seconds"
         ),
-        ("promoted", _) => format!("{name} (node {id}) has a vote"),
-        ("replaced", old) => {
+        (MemberChangeKind::Promoted, _) => format!("{name} (node {id}) has a vote"),
+        (MemberChangeKind::Replaced, old) => {
             let old = old.map_or_else(String::new, |old| format!(" of node {old}"));
             format!("{name} (node {id}) has a vote, in the place{old}")
         }
-        ("removed", _) if change.dry_run => format!("{name} (node {id}) would be removed"),
-        ("removed", _) => format!("{name} (node {id}) is no member any more"),
+        (MemberChangeKind::Removed, _) if change.dry_run => {
+            format!("{name} (node {id}) would be removed")
+        }
+        (MemberChangeKind::Removed, _) => format!("{name} (node {id}) is no member any more"),
         (other, _) => format!("{name} (node {id}): {other}"),
     };
     write!(text, "{told}; failures tolerated: {before} before, {after} after")

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use clap::{Args, ValueEnum};
-use mainstay_client::Client;
+use mainstay_client::{Client, ReadOnly};
 
 use crate::{
     exit::Exit,
@@ -48,7 +48,9 @@ pub(crate) async fn run(
     // second request after the switch succeeded, the reason is omitted, because an error would
     // suggest that the switch failed.
     let other = match client.cluster().await {
-        Ok(cluster) => cluster.value.node.read_only.filter(|reason| reason != "operator"),
+        Ok(cluster) => {
+            cluster.value.node.read_only.filter(|reason| ReadOnly::of(reason) != ReadOnly::Operator)
+        }
         Err(_untold) if arguments.switch.is_some() => None,
         Err(error) => return Err(error.into()),
     };

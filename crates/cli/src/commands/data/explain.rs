@@ -6,7 +6,7 @@ mod key_usage;
 use std::io::Write;
 
 use clap::Args;
-use mainstay_client::{Client, GetRequest, KeyValue, Lease, pair_json};
+use mainstay_client::{Client, ErrorCode, GetRequest, KeyValue, Lease, pair_json};
 
 use self::key_usage::KeyUsage;
 use crate::{
@@ -105,7 +105,7 @@ async fn explain(
                 Some(version) => versions.push(version),
                 None => break,
             },
-            Err(error) if error.code() == Some("compacted") => {
+            Err(error) if error.has_code(ErrorCode::Compacted) => {
                 end = Some("earlier versions were compacted");
                 break;
             }

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use mainstay_client::{
-    CallError, Client, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteStatus, TookEffect,
+    CallError, Client, FailoverState, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteRole,
+    SiteStatus, TookEffect,
 };
 use mainstay_world::whole_ms;
 use serde_json::json;
@@ -205,7 +206,8 @@ async fn fail_over(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let sites = router.statuses();
-    if request.force && sites.len() > 1 && sites.iter().any(|site| site.role == "fenced") {
+    if request.force && sites.len() > 1 && sites.iter().any(|site| site.role() == SiteRole::Fenced)
+    {
         let why = "a fenced cluster is among the endpoints, and a forced failover to it replaces the \
                    data of the others; nothing was done. Name only the endpoints of the site that \
                    is to take over";
@@ -252,10 +254,10 @@ fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
                 "{name} is in an earlier epoch: it has been replaced, and does not know it yet."
             ));
         }
-        if site.role == "standby" {
+        if site.role() == SiteRole::Standby {
             remarks
                 .push(format!("A failover to {name} {}.", loss(site.revision, site.loss_ms_max)));
-            if site.failover != "on" {
+            if site.failover() != FailoverState::On {
                 remarks.push(format!(
                     "{name} does not take over by itself: failover = {}.",
                     site.failover

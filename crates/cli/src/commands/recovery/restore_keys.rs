@@ -15,7 +15,7 @@ use bytes::Bytes;
 use chrono::DateTime;
 use clap::Args;
 use mainstay_client::{
-    CallError, Client, Failure, JobState, KeyRestoreRequest, KeyRestoreResult, KeyValue,
+    CallError, Client, ErrorCode, JobState, KeyRestoreRequest, KeyRestoreResult, KeyValue,
     PageRequest, RangeQuery, TxnRequest,
     command::KeyRange,
     difference::{Difference, Outcome},
@@ -252,7 +252,7 @@ async fn old_pairs(
 }
 
 fn is_compacted(error: &CallError) -> bool {
-    matches!(&error.failure, Failure::Refused(problem) if problem.code == "compacted")
+    error.has_code(ErrorCode::Compacted)
 }
 
 /// The pairs of a restored state.

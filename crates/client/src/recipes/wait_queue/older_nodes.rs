@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use mainstay_api::ErrorCode;
 use mainstay_kv::{lock_key, query::KeyValue};
 use mainstay_world::timeout;
 
@@ -19,7 +20,7 @@ use crate::{
 
 /// Whether no route of an older node serves the lock.
 pub(crate) fn lacks_route(error: &CallError) -> bool {
-    error.code() == Some("unknown_route") || matches!(error.failure, Failure::Unsendable { .. })
+    error.has_code(ErrorCode::UnknownRoute) || matches!(error.failure, Failure::Unsendable { .. })
 }
 
 /// The revision at which `token` is first. If it is not, this returns `None` when the key before it

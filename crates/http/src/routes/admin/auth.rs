@@ -8,8 +8,8 @@ pub(super) mod resources;
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{
-    AuthChange, AuthChanged, AuthStatus, LoggedIn, LoginRequest, Password, Role, Roles, Understood,
-    User, Users,
+    AuthChange, AuthChanged, AuthStatus, ErrorCode, LoggedIn, LoginRequest, Password, Role, Roles,
+    Understood, User, Users,
 };
 use mainstay_kv::{
     AuthCommand,
@@ -89,7 +89,7 @@ pub(super) async fn get_user(
     let auth = state.service.auth(&context, Access::User(&name)).await?;
     match auth.user(&name) {
         Some(stored) => Ok(Json(user(&name, stored))),
-        None => Err(missing("user_not_found", "No such user", &name)),
+        None => Err(missing(ErrorCode::UserNotFound, "No such user", &name)),
     }
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn get_role(
     let auth = state.service.auth(&context, Access::Role(&name)).await?;
     match auth.role(&name) {
         Some(permissions) => Ok(Json(role(&name, permissions))),
-        None => Err(missing("role_not_found", "No such role", &name)),
+        None => Err(missing(ErrorCode::RoleNotFound, "No such role", &name)),
     }
 }
 
@@ -183,6 +183,6 @@ fn role(name: &str, permissions: &[Permission]) -> Role {
     Role { name: name.to_owned(), permissions: permissions.to_vec() }
 }
 
-fn missing(code: &'static str, title: &'static str, name: &str) -> Problem {
+fn missing(code: ErrorCode, title: &'static str, name: &str) -> Problem {
     Problem::new(StatusCode::NOT_FOUND, code, title, format!("there is no {name:?}"))
 }

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{Backup, BackupPoint, BaseList, LostWritePage};
+use mainstay_api::{Backup, BackupPoint, BaseList, ErrorCode, LostWritePage};
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::Archiver;
 use mainstay_monitoring::archive_status::{point, report};
@@ -43,7 +43,7 @@ pub(super) async fn archive_base(
     let archiver = state.archiver().ok_or_else(Problem::no_archive)?;
     let failed = |status, why: String| {
         let detail = format!("no base was archived: {why}");
-        Problem::new(status, "archive", "The archive failed", detail)
+        Problem::new(status, ErrorCode::Archive, "The archive failed", detail)
     };
     // A node that cannot read the chain may have the wrong key, or none. Its base would be
     // unreadable for the others, or in the clear. Clients do not retry a conflict.

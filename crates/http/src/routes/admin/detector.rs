@@ -3,7 +3,7 @@
 //! The response is local, so two nodes may disagree about a third one.
 
 use axum::extract::State;
-use mainstay_api::FailureDetector;
+use mainstay_api::{ErrorCode, FailureDetector};
 use mainstay_monitoring::report::detector_status;
 use mainstay_service::Access;
 
@@ -22,7 +22,7 @@ pub(super) async fn get(
     let authorized = state.service.authorize(&context, "failure_detector", Access::Status).await?;
     let report = detector_status::of(authorized.consensus(), limit.0 as usize);
     let detail = "this node is not in a cluster yet: it watches nobody";
-    report.map(Json).ok_or_else(|| Problem::unavailable("not_ready", detail))
+    report.map(Json).ok_or_else(|| Problem::unavailable(ErrorCode::NotReady, detail))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use http::{Method, StatusCode};
-use mainstay_api::{DrillStarted, Drills, MemberResults};
+use mainstay_api::{DrillStarted, Drills, ErrorCode, MemberResults};
 use mainstay_service::Access;
 use serde::Deserialize;
 
@@ -62,7 +62,7 @@ pub(super) async fn start(
         Some(started) => Ok(Json(DrillStarted { started })),
         None => Err(Problem::new(
             StatusCode::CONFLICT,
-            "no_archive",
+            ErrorCode::NoArchive,
             "There is no archive",
             "this node archives nothing, so there is nothing to restore; start it with --archive",
         )),

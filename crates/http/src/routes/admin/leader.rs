@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{LeaderChange, LeaderRequest, Member};
+use mainstay_api::{ErrorCode, LeaderChange, LeaderRequest, Member};
 use mainstay_consensus::RequestRejection;
 use mainstay_monitoring::{MemberNames, report::cluster_status};
 use mainstay_peer::message::{CompletedLeaderTransfer, HandOverError};
@@ -87,7 +87,7 @@ fn response(done: &CompletedLeaderTransfer, changed: bool, names: &MemberNames) 
 fn unknown_member(word: &str, names: &MemberNames) -> Problem {
     let detail =
         format!("there is no member {word:?}; the members are {}; the leader stays", names.all());
-    Problem::new(StatusCode::NOT_FOUND, "unknown_member", "No such member", detail)
+    Problem::new(StatusCode::NOT_FOUND, ErrorCode::UnknownMember, "No such member", detail)
 }
 
 /// The error of a transfer of the leadership.
@@ -100,33 +100,36 @@ fn transfer_problem(error: &HandOverError, names: &MemberNames) -> Problem {
     match error {
         HandOverError::NoLeader => {
             let detail = "there is no leader that could hand over; nothing was done";
-            Problem::unavailable("no_leader", detail).retry_after(Duration::from_millis(200))
+            Problem::unavailable(ErrorCode::NoLeader, detail)
+                .retry_after(Duration::from_millis(200))
         }
-        HandOverError::NotReady => {
-            Problem::unavailable("not_ready", "this node is not in a cluster yet; ask another one")
-        }
+        HandOverError::NotReady => Problem::unavailable(
+            ErrorCode::NotReady,
+            "this node is not in a cluster yet; ask another one",
+        ),
         HandOverError::ShuttingDown => Problem::shutting_down(),
         HandOverError::UnknownMember { id } => unknown_member(&id.to_string(), names),
-        HandOverError::NotAVoter { id } => {
-            stays("not_a_voter", format!("{} has no vote and cannot lead", names.display_name(*id)))
-        }
+        HandOverError::NotAVoter { id } => stays(
+            ErrorCode::NotAVoter,
+            format!("{} has no vote and cannot lead", names.display_name(*id)),
+        ),
         HandOverError::AlreadyLeads { id } => {
-            stays("already_leads", format!("{} leads already", names.display_name(*id)))
+            stays(ErrorCode::AlreadyLeads, format!("{} leads already", names.display_name(*id)))
         }
         HandOverError::NotHealthy { id, why } => {
             let why = format!("{} cannot take over now: {why}", names.display_name(*id));
-            stays("not_healthy", why).retry_after(soon)
+            stays(ErrorCode::NotHealthy, why).retry_after(soon)
         }
         HandOverError::Lagging { id, behind } => {
             let why = format!("{} is {behind} log entries behind", names.display_name(*id));
-            stays("lagging", why).retry_after(soon)
+            stays(ErrorCode::Lagging, why).retry_after(soon)
         }
         HandOverError::NoCandidate => {
             let why = "no other voter is healthy and caught up";
-            stays("no_candidate", why.to_owned()).retry_after(soon)
+            stays(ErrorCode::NoCandidate, why.to_owned()).retry_after(soon)
         }
         HandOverError::Busy => {
-            stays("busy", "another hand-over is under way".to_owned()).retry_after(soon)
+            stays(ErrorCode::Busy, "another hand-over is under way".to_owned()).retry_after(soon)
         }
         HandOverError::OutcomeUnknown => Problem::outcome_unknown(
             "the hand-over was begun, and no new leader was seen in time; GET /v1/cluster \

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{Member, Members, NewMember};
+use mainstay_api::{ErrorCode, Member, Members, NewMember};
 use mainstay_monitoring::MemberNames;
 use mainstay_peer::message::{MemberChange, MemberOperation, MemberRequest, MembershipError};
 use mainstay_service::{Access, RequestContext, ServiceError};
@@ -85,7 +85,7 @@ pub(super) async fn add(
     });
     if !is_address || peer_address.len() > ADDRESS_BYTES_MAX {
         let detail = "peer_address is written host:port, as in 127.0.0.1:2380";
-        return Err(Problem::bad_request("bad_request", detail));
+        return Err(Problem::bad_request(ErrorCode::BadRequest, detail));
     }
     change(&state, &context, query, |_names| Ok(MemberOperation::Add { peer_address, id })).await
 }
@@ -149,7 +149,7 @@ fn member(word: &str, names: &MemberNames) -> Result<u64, Problem> {
                 format!("the nodes {one} and {other}")
             };
             let detail = format!("{word} is the name of {both}; say which you mean by its id");
-            Err(Problem::bad_request("ambiguous_member", detail))
+            Err(Problem::bad_request(ErrorCode::AmbiguousMember, detail))
         }
     }
 }
@@ -172,22 +172,22 @@ fn response(change: MemberChange) -> mainstay_api::MemberChange {
 /// The error of a change of members.
 pub(super) fn membership_problem(error: &MembershipError) -> Problem {
     let detail = error.to_string();
+    let code = ErrorCode::from(error.code());
     let problem = match error {
         MembershipError::NoLeader => {
-            return Problem::unavailable(error.code(), detail)
-                .retry_after(Duration::from_millis(200));
+            return Problem::unavailable(code, detail).retry_after(Duration::from_millis(200));
         }
         MembershipError::NotReady | MembershipError::NoQuorum => {
-            return Problem::unavailable(error.code(), detail);
+            return Problem::unavailable(code, detail);
         }
         MembershipError::ShuttingDown => return Problem::shutting_down(),
         MembershipError::OutcomeUnknown => return Problem::outcome_unknown(detail),
         MembershipError::UnknownMember { .. } => {
-            Problem::new(StatusCode::NOT_FOUND, error.code(), "No such member", detail)
+            Problem::new(StatusCode::NOT_FOUND, code, "No such member", detail)
         }
         _refused => {
             let title = "The members stay as they are";
-            Problem::new(StatusCode::CONFLICT, error.code(), title, detail)
+            Problem::new(StatusCode::CONFLICT, code, title, detail)
         }
     };
     if error.is_transient() { problem.retry_after(Duration::from_secs(1)) } else { problem }
@@ -207,14 +207,14 @@ mod tests {
         for (word, id) in [("n1", 11), ("12", 12), ("99", 99), ("a b", 14)] {
             assert_eq!(member(word, &names), Ok(id), "{word}");
         }
-        assert_eq!(member("n2", &names).expect_err("two").code(), "ambiguous_member");
+        assert_eq!(member("n2", &names).expect_err("two").code(), ErrorCode::AmbiguousMember);
         for (old, new) in [(12, 13), (13, 12)] {
             let refused = member("n2", &names.clone().with_learners([new])).expect_err("two");
             let both = format!("the old node {old} and of the new node {new}");
             assert!(refused.detail().contains(&both), "{}", refused.detail());
         }
         for word in ["n3", "", "-1"] {
-            assert_eq!(member(word, &names).expect_err(word).code(), "unknown_member");
+            assert_eq!(member(word, &names).expect_err(word).code(), ErrorCode::UnknownMember);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest};
+use mainstay_api::{ErrorCode, PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest};
 use mainstay_disaster_recovery::{PairChange, PairChangeError};
 use mainstay_kv::text;
 use mainstay_monitoring::pair_status;
@@ -33,7 +33,7 @@ pub(super) async fn apply(
     Json(body): Json<SiteRequest>,
 ) -> JsonResult<PairPlan> {
     if body.force {
-        return Err(Problem::bad_request("bad_request", "this cannot be forced"));
+        return Err(Problem::bad_request(ErrorCode::BadRequest, "this cannot be forced"));
     }
     change(&state, context, PairChange::ApplyOptions).await
 }
@@ -132,7 +132,7 @@ fn describe(change: &PairChange) -> String {
 
 fn refusal(error: &PairChangeError) -> Problem {
     let title = "The rules stay as they are";
-    Problem::new(StatusCode::CONFLICT, "site_order_refused", title, error.to_string())
+    Problem::new(StatusCode::CONFLICT, ErrorCode::SiteOrderRefused, title, error.to_string())
 }
 
 pub(super) fn plan(steps: Vec<String>, dry_run: bool) -> PairPlan {

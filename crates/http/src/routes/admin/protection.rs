@@ -6,7 +6,9 @@ use std::collections::BTreeMap;
 
 use axum::extract::State;
 use http::Method;
-use mainstay_api::{LimitReport, MemberResults, Protection, ProtectionChange, TookEffect};
+use mainstay_api::{
+    ErrorCode, LimitReport, MemberResults, Protection, ProtectionChange, TookEffect,
+};
 use mainstay_service::{Access, ProtectionError, Service};
 use serde::Deserialize;
 use serde_json::Value;
@@ -60,7 +62,7 @@ pub(super) async fn put(
         }
         Err(error) => {
             entry.refused(&error);
-            Err(Problem::bad_request("bad_setting", error.to_string()))
+            Err(Problem::bad_request(ErrorCode::BadSetting, error.to_string()))
         }
     }
 }
@@ -87,7 +89,7 @@ pub(super) async fn put_all(
         state.service.authorize(&context, "change_protection", Access::Administer).await?;
     let change = body.into_change();
     apply(&state, &change, true)
-        .map_err(|why| Problem::bad_request("bad_setting", why.to_string()))?;
+        .map_err(|why| Problem::bad_request(ErrorCode::BadSetting, why.to_string()))?;
     let body = json_writer::compact(&ProtectionChange { settings: change.into_iter().collect() });
     let path = format!("/v1/protection?dry_run={}", context.dry_run);
     let call = MemberCall { body: &body, ..MemberCall::new(&Method::PUT, &path) };
@@ -104,7 +106,7 @@ pub(super) async fn put_all(
         (false, true) => TookEffect::Unknown,
         (false, false) => TookEffect::Yes,
     };
-    let problem = Problem::unavailable("member_unreachable", "").with_members(&results);
+    let problem = Problem::unavailable(ErrorCode::MemberUnreachable, "").with_members(&results);
     Err(problem.of_all_steps(took_effect, detail))
 }
 

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{CircuitBreaker, Reliability};
+use mainstay_api::{CircuitBreaker, ErrorCode, Reliability};
 use mainstay_monitoring::{BreakerCommand, Dependency};
 use mainstay_service::Access;
 use serde::Deserialize;
@@ -60,7 +60,7 @@ pub(super) async fn reset(
         let names = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
         let detail = format!("this node has no circuit breaker of that name; it has {names}");
         let title = "No such circuit breaker";
-        return Err(Problem::new(StatusCode::NOT_FOUND, "breaker_not_found", title, detail));
+        return Err(Problem::new(StatusCode::NOT_FOUND, ErrorCode::BreakerNotFound, title, detail));
     };
     let (switch, held) = match hold {
         None => (BreakerCommand::Reset, ""),

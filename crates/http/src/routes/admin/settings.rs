@@ -3,7 +3,7 @@
 use std::fmt;
 
 use axum::extract::State;
-use mainstay_api::{AllSettings, As, Decimal, SettingsChange};
+use mainstay_api::{AllSettings, As, Decimal, ErrorCode, SettingsChange};
 use mainstay_kv::Settings;
 use mainstay_service::{Access, QUOTA_BYTES_MIN, Unit};
 use serde::{
@@ -45,7 +45,7 @@ pub(super) async fn put(
     {
         let detail = "the field format cannot be changed: the cluster raises it when all members \
             are upgraded; nothing was changed";
-        return Err(Problem::bad_request("malformed_json", detail));
+        return Err(Problem::bad_request(ErrorCode::MalformedJson, detail));
     }
     // Only a new quota is checked: older versions accepted smaller ones, and the other settings
     // must remain changeable.
@@ -57,7 +57,7 @@ pub(super) async fn put(
             "the setting quota_bytes cannot be {quota_bytes}: it is at least {QUOTA_BYTES_MIN}, what \
              one full transaction takes; nothing was changed"
         );
-        return Err(Problem::bad_request("bad_setting", detail));
+        return Err(Problem::bad_request(ErrorCode::BadSetting, detail));
     }
     let written = state.service.configure(&context, change.values()).await?;
     // A follower may not have applied the change yet.

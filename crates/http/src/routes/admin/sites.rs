@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::{Extension, extract::State};
 use http::StatusCode;
-use mainstay_api::{PairPlan, PauseRequest, SitePlan, SiteRequest, SiteStatus};
+use mainstay_api::{ErrorCode, PairPlan, PauseRequest, SitePlan, SiteRequest, SiteStatus};
 use mainstay_disaster_recovery::{RoleChange, RoleChangeError, RoleChangePlan, Sites};
 use mainstay_monitoring::site_status;
 use mainstay_service::{Access, RequestContext};
@@ -53,7 +53,7 @@ pub(super) async fn order(
     _: Json<SiteRequest>,
 ) -> Result<(Repeated, Json<SitePlan>), Problem> {
     let (dry_run, force) = (context.dry_run, query.force);
-    let bad_request = |why| Err(Problem::bad_request("bad_request", why));
+    let bad_request = |why| Err(Problem::bad_request(ErrorCode::BadRequest, why));
     let to = query.to;
     let order = match (order, &to) {
         (_, None) => order,
@@ -125,7 +125,7 @@ pub(super) async fn resume(
     Json(body): Json<SiteRequest>,
 ) -> JsonResult<PairPlan> {
     if body.force {
-        return Err(Problem::bad_request("bad_request", "this cannot be forced"));
+        return Err(Problem::bad_request(ErrorCode::BadRequest, "this cannot be forced"));
     }
     set_pause(&state, context, None).await
 }
@@ -179,7 +179,12 @@ async fn administer<'a, T>(
         Err(error) => {
             entry.refused(&error);
             let title = "The roles stay as they are";
-            Err(Problem::new(StatusCode::CONFLICT, "site_order_refused", title, error.to_string()))
+            Err(Problem::new(
+                StatusCode::CONFLICT,
+                ErrorCode::SiteOrderRefused,
+                title,
+                error.to_string(),
+            ))
         }
     }
 }

@@ -13,6 +13,7 @@ use http::{
     HeaderName, Method, StatusCode,
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE},
 };
+use mainstay_api::ErrorCode;
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{SnapshotFileHead, SnapshotFileWriter};
 use mainstay_replica::values::snapshots::{MemorySnapshot, PortableSnapshot};
@@ -107,7 +108,7 @@ impl SnapshotDownload {
 
 fn failed(why: String) -> Problem {
     let title = "The snapshot cannot be read";
-    Problem::new(StatusCode::SERVICE_UNAVAILABLE, "snapshot_failed", title, why)
+    Problem::new(StatusCode::SERVICE_UNAVAILABLE, ErrorCode::SnapshotFailed, title, why)
 }
 
 /// The next part of the file.

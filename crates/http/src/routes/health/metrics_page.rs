@@ -9,6 +9,7 @@ use http::{
     HeaderMap, StatusCode,
     header::{ACCEPT, CONTENT_TYPE, VARY},
 };
+use mainstay_api::ErrorCode;
 use mainstay_service::Access;
 
 use crate::{extract::Context, problem::Problem, state::SharedState};
@@ -37,7 +38,7 @@ pub(super) async fn get(
     }
     let text = state.metrics.render().map_err(|_format_error| {
         let detail = "the metrics could not be written down";
-        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "internal", "A bug", detail)
+        Problem::new(StatusCode::INTERNAL_SERVER_ERROR, ErrorCode::Internal, "A bug", detail)
     })?;
     Ok(if prefers_open_metrics(&headers) {
         MetricsPage(OPEN_METRICS, text)

@@ -5,7 +5,7 @@
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{ImportProgress, ImportRequest, ImportState};
+use mainstay_api::{ErrorCode, ImportProgress, ImportRequest, ImportState};
 use mainstay_kv::ENVELOPE_BYTES_MAX;
 use mainstay_service::{
     Access,
@@ -60,5 +60,5 @@ pub(super) async fn post(
 
 fn too_large(excess: ListLimitError) -> Problem {
     let detail = format!("in this step of the import, {excess}; nothing was done: split it");
-    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "too_large", "Too large", detail)
+    Problem::new(StatusCode::PAYLOAD_TOO_LARGE, ErrorCode::TooLarge, "Too large", detail)
 }

@@ -2,7 +2,9 @@
 
 use axum::extract::State;
 use http::StatusCode;
-use mainstay_api::{AtRevision, Deleted, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened};
+use mainstay_api::{
+    AtRevision, Deleted, ErrorCode, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened,
+};
 use mainstay_kv::LeaseView;
 use serde::Deserialize;
 
@@ -61,7 +63,7 @@ pub(super) async fn get(
         let (detail, title) = (format!("there is no lease {id}"), "No such lease");
         return Ok((
             at,
-            Err(Problem::new(StatusCode::NOT_FOUND, "lease_not_found", title, detail)),
+            Err(Problem::new(StatusCode::NOT_FOUND, ErrorCode::LeaseNotFound, title, detail)),
         ));
     };
     let lease = Lease { id, ttl_ms, remaining_ms, keys };

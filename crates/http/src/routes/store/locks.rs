@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::{body::Body, extract::State};
 use http::StatusCode;
-use mainstay_api::{Deleted, LockGranted, LockHolder, LockList, LockStatus, TookEffect};
+use mainstay_api::{Deleted, ErrorCode, LockGranted, LockHolder, LockList, LockStatus, TookEffect};
 use mainstay_kv::{KeyRange, KeyValue, lock_key::LIMIT_MAX};
 use mainstay_service::{
     Freshness, LockError, LockGrant, LockGuard, LockLease, LockRelease, LockRequest, LockState,
@@ -99,7 +99,7 @@ pub(super) async fn acquire(
         (None, Some(ttl_ms)) => LockLease::New { ttl_ms },
         _ => {
             let detail = "a lock ends with a lease: give either lease=ID, or ttl_ms for a new one";
-            return Err(Problem::bad_request("bad_parameter", detail));
+            return Err(Problem::bad_request(ErrorCode::BadParameter, detail));
         }
     };
     let value = Some(state.read_small_body(body).await?);
@@ -201,24 +201,28 @@ impl From<LockError> for Problem {
                 Self::from(ServiceError::from(refusal)).of_all_steps(TookEffect::No, detail)
             }
             LockError::AcquisitionEnded => {
-                conflict("acquisition_ended", "The acquisition is over").repeated(true)
+                conflict(ErrorCode::AcquisitionEnded, "The acquisition is over").repeated(true)
             }
             LockError::Held(lock) => {
-                conflict("held", "The lock is held").with_members(&status(*lock))
+                conflict(ErrorCode::Held, "The lock is held").with_members(&status(*lock))
             }
             LockError::Blocked { .. } | LockError::TooManyKeys => {
-                conflict("lock_blocked", "Other keys block the lock")
+                conflict(ErrorCode::LockBlocked, "Other keys block the lock")
             }
-            LockError::LimitDiffers { .. } => conflict("limit_differs", "The limit differs"),
+            LockError::LimitDiffers { .. } => {
+                conflict(ErrorCode::LimitDiffers, "The limit differs")
+            }
             LockError::LeaseEnded { .. } => {
-                problem(StatusCode::NOT_FOUND, "lease_not_found", "No such lease")
+                problem(StatusCode::NOT_FOUND, ErrorCode::LeaseNotFound, "No such lease")
             }
             LockError::Lost { .. } => {
-                problem(StatusCode::NOT_FOUND, "lock_lost", "The key is gone")
+                problem(StatusCode::NOT_FOUND, ErrorCode::LockLost, "The key is gone")
             }
-            LockError::NotHeld { .. } => {
-                problem(StatusCode::PRECONDITION_FAILED, "lock_not_held", "The lock is not held")
-            }
+            LockError::NotHeld { .. } => problem(
+                StatusCode::PRECONDITION_FAILED,
+                ErrorCode::LockNotHeld,
+                "The lock is not held",
+            ),
         }
     }
 }

@@ -4,7 +4,7 @@
 //! `POST /v1/backup/restore-keys` has no limit, and also reads the archive.
 
 use axum::extract::State;
-use mainstay_api::{KeyRestoreRequest, KeysRestored, Understood};
+use mainstay_api::{ErrorCode, KeyRestoreRequest, KeysRestored, Understood};
 use mainstay_client::difference::{Change, Difference, Outcome};
 use mainstay_service::{Access, Consistency::Linearizable, RequestContext, Service};
 
@@ -31,17 +31,17 @@ pub(super) async fn post(
     service.authorize(context, "restore_keys", Access::Administer).await?;
     if request.time.is_some() {
         let detail = format!("this route takes no \"time\", and nothing was done; {USE_THE_JOB}");
-        return Err(Problem::bad_request("bad_request", detail));
+        return Err(Problem::bad_request(ErrorCode::BadRequest, detail));
     }
     let Some(revision) = request.revision.filter(|revision| *revision > 0) else {
         let detail = "give a \"revision\" of at least 1; nothing was done";
-        return Err(Problem::bad_request("bad_request", detail));
+        return Err(Problem::bad_request(ErrorCode::BadRequest, detail));
     };
     let keys = KeySelection::of(service, context, &request).await?;
     let compared_revision = request.compared_revision.unwrap_or_default();
     let difference = whole_difference(service, context, &keys, [revision, compared_revision]).await;
     let difference = difference.map_err(|problem| match problem.code() {
-        "compacted" => problem.with_advice(&format!("to read the archive, {USE_THE_JOB}")),
+        ErrorCode::Compacted => problem.with_advice(&format!("to read the archive, {USE_THE_JOB}")),
         _ => problem,
     })?;
     let mut outcome = Outcome::default();
@@ -98,7 +98,7 @@ async fn whole_difference(
                  {USE_THE_JOB}, which has no limit",
                 BYTES_MAX >> 20
             );
-            return Err(Problem::bad_request("answer_too_large", detail));
+            return Err(Problem::bad_request(ErrorCode::AnswerTooLarge, detail));
         }
     }
     Ok(whole)

@@ -2,7 +2,7 @@
 
 use axum::extract::State;
 use bytes::Bytes;
-use mainstay_api::{TxnForm, TxnResponse, Understood};
+use mainstay_api::{ErrorCode, TxnForm, TxnResponse, Understood};
 use mainstay_kv::{ENVELOPE_BYTES_MAX, KeyRange, Operation, Txn, text};
 use mainstay_service::{
     Access, Consistency, LockGuard, RequestContext, Service, TxnResult,
@@ -32,7 +32,7 @@ pub(super) async fn post(
     state.service.authorize(&context, "txn", Access::Status).await?;
     let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&state.service.settings()));
     let txn = Txn::try_from(body.read(&state, &mut context, limits, too_large).await?)
-        .map_err(|malformed| Problem::bad_request("bad_request", malformed.to_string()))?;
+        .map_err(|malformed| Problem::bad_request(ErrorCode::BadRequest, malformed.to_string()))?;
     if let Some(key) = txn.changed_twice() {
         return Err(changed_twice(key));
     }
@@ -83,7 +83,7 @@ fn describe_deletions(ranges: &[KeyRange]) -> Option<String> {
 fn too_large(excess: ListLimitError) -> Problem {
     let too_many = |what: String| {
         let detail = format!("the transaction has {what}; nothing was done: split it");
-        Problem::bad_request("too_many_operations", detail)
+        Problem::bad_request(ErrorCode::TooManyOperations, detail)
     };
     match excess {
         ListLimitError::Items(limit) => {
@@ -94,7 +94,7 @@ fn too_large(excess: ListLimitError) -> Problem {
              setting txn_operations_max allows"
         )),
         ListLimitError::Depth => {
-            Problem::bad_request("too_deep", format!("{excess}; nothing was done"))
+            Problem::bad_request(ErrorCode::TooDeep, format!("{excess}; nothing was done"))
         }
         ListLimitError::Text(limit) => Problem::too_large("a key or value in base64", limit),
     }
@@ -109,5 +109,5 @@ fn changed_twice(key: &[u8]) -> Problem {
         "the transaction changes the key {:?}{more} twice; nothing was done",
         String::from_utf8_lossy(shown)
     );
-    Problem::bad_request("duplicate_key", detail)
+    Problem::bad_request(ErrorCode::DuplicateKey, detail)
 }

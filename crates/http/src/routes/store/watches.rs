@@ -13,6 +13,7 @@ use std::time::Duration;
 use axum::{extract::State, response::AppendHeaders};
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderName, Uri};
+use mainstay_api::ErrorCode;
 use mainstay_kv::{KeyRange, RangeEnd, Store};
 use mainstay_service::{Access, Consistency, Freshness, LeaderContact, WatchRequest};
 use mainstay_world::{Instant, PollWhenWoken};
@@ -98,7 +99,7 @@ pub(super) async fn get(
     if consistency != Consistency::Stale && service.leader_contact() == LeaderContact::Lost {
         let detail = "this node has no contact to a leader, so a watch here would miss changes; ask \
                       another node, or allow that with consistency=stale";
-        return Err(Problem::unavailable("no_leader", detail));
+        return Err(Problem::unavailable(ErrorCode::NoLeader, detail));
     }
     let (from_now, previous) = (wanted.from_revision == 0, wanted.previous);
     // A watch that resumes may find changes of keys that are gone.
@@ -156,7 +157,7 @@ fn watch_request(query: WatchQuery, last_event: Option<u64>) -> Result<WatchRequ
         (None, Some(prefix), None) => KeyRange::prefix(prefix),
         _ => {
             let detail = "a watch wants key, key and range_end_base64, or prefix";
-            return Err(Problem::bad_request("bad_parameter", detail));
+            return Err(Problem::bad_request(ErrorCode::BadParameter, detail));
         }
     };
     let resumed = last_event.map(|revision| revision.saturating_add(1));

@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_client::{CallError, Client, KeyAuthor, KeyUse, KeyWatcher, command::RangeEnd};
+use mainstay_client::{
+    CallError, Client, ErrorCode, KeyAuthor, KeyUse, KeyWatcher, command::RangeEnd,
+};
 use mainstay_world::spawn;
 use serde::Serialize;
 
@@ -90,8 +92,10 @@ impl KeyUsage {
 }
 
 fn reason(error: &CallError) -> String {
-    match error.code() {
-        Some("not_permitted") => "authors and watchers are shown to the role root".to_owned(),
+    match error.error_code() {
+        Some(ErrorCode::NotPermitted) => {
+            "authors and watchers are shown to the role root".to_owned()
+        }
         _ => error.failure.to_string(),
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mainstay_client::{Cluster, Election};
+use mainstay_client::{Cluster, Election, ElectionCause};
 use mainstay_world::Instant;
 
 use crate::commands::dev::local_cluster::node_process::{NodeProcess, needs_user};
@@ -97,7 +97,9 @@ impl LeaderMonitor {
 async fn why(nodes: &[NodeProcess], term: u64) -> Option<String> {
     for node in nodes.iter().filter(|node| node.is_running()) {
         let Ok(response) = node.client().failure_detector(ELECTIONS).await else { continue };
-        let reported = |election: &&Election| election.term == term && election.cause != "untold";
+        let reported = |election: &&Election| {
+            election.term == term && election.cause() != ElectionCause::Untold
+        };
         if let Some(election) = response.value.elections.iter().find(reported) {
             return Some(election.why.clone());
         }

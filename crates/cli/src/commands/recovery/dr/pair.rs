@@ -2,7 +2,7 @@
 
 use clap::{Args, Subcommand};
 use mainstay_client::{
-    Client, Failure, PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest,
+    Client, ErrorCode, Failure, PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest,
 };
 use serde_json::{Value, json};
 
@@ -140,7 +140,7 @@ async fn check_witness_at_standby(
     request.endpoints = urls;
     let Err(error) = standby.client.check_witness(&request).await else { return Ok(None) };
     match &error.failure {
-        Failure::Refused(problem) if problem.code == "site_order_refused" => {
+        Failure::Refused(problem) if problem.code() == ErrorCode::SiteOrderRefused => {
             Err(CommandRefused(format!(
                 "the standby, {}, cannot use this witness: {}. Repair that, or name only the endpoints of the \
              primary to go on without automatic failover until then",

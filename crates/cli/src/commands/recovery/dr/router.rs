@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_client::{Client, ClientOptions, SiteStatus};
+use mainstay_client::{Client, ClientOptions, SiteRole, SiteStatus};
 
 use super::label;
 use crate::{commands::node_timeout::ask_each_endpoint, exit::CommandRefused};
@@ -80,7 +80,7 @@ impl SiteRouter {
     /// The standby of the newest epoch, if it is among the endpoints.
     pub(super) fn standby(&self) -> Option<&ProbedSite> {
         let site = &self.sites[choose(&self.statuses(), Recipient::Standby)?];
-        (site.status.role == "standby").then_some(site)
+        (site.status.role() == SiteRole::Standby).then_some(site)
     }
 
     /// Whether this cluster takes itself for the primary, although another site is in a later epoch.
@@ -126,26 +126,28 @@ impl SiteRouter {
 fn choose(sites: &[&SiteStatus], recipient: Recipient) -> Option<usize> {
     // A fenced cluster is no part of the pair, and counts its epochs by itself.
     let rank = |site: &SiteStatus| {
-        let (role, is_in_pair) = (site.role.as_str(), site.role != "fenced");
+        let role = site.role();
+        let is_in_pair = role != SiteRole::Fenced;
         let is_current = successor_of(site, sites).is_none();
-        let suitability = match (recipient, role) {
-            (Recipient::SiteInChange, "taking_over") => 3,
-            (Recipient::SiteInChange, "closed") => 2,
-            (Recipient::SiteInChange, "filling")
-            | (Recipient::Primary, "primary")
-            | (Recipient::EitherSite, "primary" | "standby") => 1,
-            (Recipient::Standby, _) => u8::from(role != "primary"),
+        let suitability = match (recipient, &role) {
+            (Recipient::SiteInChange, SiteRole::TakingOver) => 3,
+            (Recipient::SiteInChange, SiteRole::Closed) => 2,
+            (Recipient::SiteInChange, SiteRole::Filling)
+            | (Recipient::Primary, SiteRole::Primary)
+            | (Recipient::EitherSite, SiteRole::Primary | SiteRole::Standby) => 1,
+            (Recipient::Standby, _) => u8::from(role != SiteRole::Primary),
             _ => 0,
         };
-        (is_in_pair, is_current, suitability, site.epoch, role == "standby")
+        (is_in_pair, is_current, suitability, site.epoch, role == SiteRole::Standby)
     };
     (0..sites.len()).rev().max_by_key(|position| rank(sites[*position]))
 }
 
 /// The site that shows that `site` is no longer the primary that it takes itself for.
 fn successor_of<'a>(site: &SiteStatus, sites: &[&'a SiteStatus]) -> Option<&'a SiteStatus> {
-    let is_later = |other: &&SiteStatus| other.role != "fenced" && other.epoch > site.epoch;
-    sites.iter().copied().find(is_later).filter(|_other| site.role == "primary")
+    let is_later =
+        |other: &&SiteStatus| other.role() != SiteRole::Fenced && other.epoch > site.epoch;
+    sites.iter().copied().find(is_later).filter(|_other| site.role() == SiteRole::Primary)
 }
 
 #[cfg(test)]

@@ -11,12 +11,12 @@ use std::{collections::VecDeque, fmt::Display};
 
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
-use mainstay_api::{Cancelled, EventForm, StartCompacted, WatchProgress};
+use mainstay_api::{CancelReason, Cancelled, EventForm, StartCompacted, WatchProgress};
 use mainstay_consensus::Consensus;
 use mainstay_kv::{Event, QueryError};
 use mainstay_service::{
-    CancelReason, Consistency, EventEncoding, LeaderContact, Service, ServiceError, Watch,
-    WatchEventBatch, WatchMessage,
+    Consistency, EventEncoding, LeaderContact, Service, ServiceError, Watch, WatchEventBatch,
+    WatchMessage,
 };
 use mainstay_world::{Instant, PollWhenWoken, sleep_until};
 use serde::Serialize;
@@ -92,7 +92,7 @@ impl EventWriter {
 
     /// Sends only that the client's revisions are not those of this store.
     pub(super) fn end_as_replaced(&mut self) {
-        self.opening = Some(self.cancel(CancelReason::StoreReplaced.as_str(), 0));
+        self.opening = Some(self.cancel(CancelReason::StoreReplaced, 0));
     }
 
     /// The next bytes of the response; `None` at its end.
@@ -141,7 +141,7 @@ impl EventWriter {
             Err(ServiceError::Query(QueryError::Compacted { compact_revision, .. })) => {
                 self.compacted(compact_revision)
             }
-            Err(_other) => self.cancel("state_incomplete", 0),
+            Err(_other) => self.cancel(CancelReason::StateIncomplete, 0),
         }
     }
 
@@ -155,7 +155,7 @@ impl EventWriter {
         };
         match contact {
             LeaderContact::Lost if self.options.consistency != Consistency::Stale => {
-                Some(self.cancel("no_leader", self.next_revision))
+                Some(self.cancel(CancelReason::NoLeader, self.next_revision))
             }
             LeaderContact::Stale | LeaderContact::Lost if was_current => {
                 Some(message("stale", None, &self.progress(self.next_revision - 1)))
@@ -174,7 +174,7 @@ impl EventWriter {
             }
             WatchMessage::Compacted { compact_revision } => self.compacted(compact_revision),
             WatchMessage::Cancelled { reason, resume_revision } => {
-                self.cancel(reason.as_str(), resume_revision)
+                self.cancel(reason.as_str().into(), resume_revision)
             }
         }
     }
@@ -227,10 +227,9 @@ impl EventWriter {
         self.last_message("compacted", false, &StartCompacted { compact_revision })
     }
 
-    fn cancel(&mut self, reason: &str, resume_revision: u64) -> Vec<u8> {
-        let final_reasons = [CancelReason::StoreReplaced, CancelReason::TooLarge];
-        let can_resume = final_reasons.iter().all(|known| known.as_str() != reason);
-        let cancelled = Cancelled { reason: reason.to_owned(), resume_revision };
+    fn cancel(&mut self, reason: CancelReason, resume_revision: u64) -> Vec<u8> {
+        let can_resume = !matches!(reason, CancelReason::StoreReplaced | CancelReason::TooLarge);
+        let cancelled = Cancelled { reason: reason.to_string(), resume_revision };
         self.last_message("cancelled", can_resume, &cancelled)
     }
 

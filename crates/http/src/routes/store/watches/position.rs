@@ -6,6 +6,7 @@
 
 use axum::extract::FromRequestParts;
 use http::{HeaderName, request::Parts};
+use mainstay_api::ErrorCode;
 use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::history_id;
 
@@ -57,7 +58,7 @@ impl Resumption {
                       another node, or retry";
         settled_history(consensus)
             .map(|_other| true)
-            .ok_or(Problem::unavailable("not_ready", detail))
+            .ok_or(Problem::unavailable(ErrorCode::NotReady, detail))
     }
 }
 
