@@ -19,7 +19,7 @@ use mainstay_tls::authority::IssuedCertificate;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpSocket;
 
-use crate::{commands::dev::local_cluster::sites, exit::UsageError, output::format::count};
+use crate::{exit::UsageError, output::format::count};
 
 /// The default port for clients of the first node.
 const BASE_PORT: u16 = 2379;
@@ -34,6 +34,9 @@ pub(super) const DEV_JSON: &str = "dev.json";
 pub(super) const TLS_DIRECTORY: &str = "tls";
 /// The directory without `--data-dir`.
 pub(super) const DIRECTORY: &str = "./mainstay-dev";
+/// The locations: the site of the initial primary, that of the standby, and a third one for the
+/// witness.
+pub(super) const PLACES: [&str; 3] = ["a", "b", "c"];
 
 /// The nodes of a cluster and the directory with their data.
 #[derive(Debug)]
@@ -100,6 +103,18 @@ impl NodeConfig {
     }
 }
 
+/// Distributes the plans: `nodes` to each site, then one node of the witness to each location.
+fn distribute(plans: &mut [NodeConfig], nodes: usize) {
+    let (of_sites, of_witness) = plans.split_at_mut(2 * nodes);
+    for (index, plan) in of_sites.iter_mut().enumerate() {
+        plan.site = PLACES[index / nodes].to_owned();
+        plan.name = format!("{}{}", plan.site, index % nodes + 1);
+    }
+    for (plan, place) in of_witness.iter_mut().zip(PLACES) {
+        (plan.name, plan.site, plan.is_witness) = (format!("w{place}"), place.to_owned(), true);
+    }
+}
+
 /// A running node.
 #[derive(Debug)]
 pub(super) struct StartedNode {
@@ -153,7 +168,7 @@ impl DevClusterLayout {
                 let all = if has_standby { 2 * nodes + NODES } else { nodes };
                 let mut plans = plan(all, base_port.unwrap_or(BASE_PORT))?;
                 if has_standby {
-                    sites::distribute(&mut plans, nodes.into());
+                    distribute(&mut plans, nodes.into());
                 }
                 (plans, true)
             }

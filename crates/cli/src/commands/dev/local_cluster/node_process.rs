@@ -21,8 +21,7 @@ use tokio::process::{Child, Command};
 use crate::{
     commands::dev::local_cluster::{
         faults,
-        layout::{DevClusterLayout, NodeConfig},
-        sites,
+        layout::{DevClusterLayout, NodeConfig, PLACES},
     },
     flags::tls::CertificateArguments,
 };
@@ -262,7 +261,7 @@ fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<String> {
     }
     words.extend(hidden.map(|_address| format!("--advertise-client-urls={}", layout.url(plan))));
     if !plan.site.is_empty() {
-        words.extend(sites::arguments(plan, layout));
+        words.extend(site_arguments(plan, layout));
     } else if let Some(archive) = &layout.archive {
         words.extend(["--archive".to_owned(), archive.clone()]);
     }
@@ -283,6 +282,27 @@ fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<String> {
     // A client needs only the CA certificate. If it presents a certificate, that identifies its
     // user.
     words.push("--client-cert-auth=optional".to_owned());
+    words
+}
+
+/// The arguments of `serve` that make a node a part of its site.
+fn site_arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<String> {
+    let mut words = vec!["--site".to_owned(), plan.site.clone()];
+    if !plan.is_witness {
+        let directory = layout.directory.join("archive");
+        let directory = std::path::absolute(&directory).unwrap_or(directory).display().to_string();
+        let witness = layout.nodes.iter().filter(|plan| plan.is_witness);
+        words.extend([
+            if plan.site == PLACES[0] { "--archive" } else { "--standby-of" }.to_owned(),
+            layout.archive.clone().unwrap_or(directory),
+            "--witness".to_owned(),
+            witness.map(|plan| layout.url(plan)).collect::<Vec<_>>().join(","),
+        ]);
+        let is_unset = std::env::var_os("MAINSTAY_FAILOVER").is_none_or(|mode| mode.is_empty());
+        if is_unset && layout.options.is_none() {
+            words.push("--failover=on".to_owned());
+        }
+    }
     words
 }
 

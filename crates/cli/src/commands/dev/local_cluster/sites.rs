@@ -1,50 +1,13 @@
-//! `mainstay dev --sites 2`: a primary, a standby and a witness, with the chain in the directory.
+//! What `mainstay dev --sites 2` prints about its primary and its standby.
 
 use std::collections::BTreeMap;
 
 use mainstay_client::SiteStatus;
 
 use crate::commands::dev::local_cluster::{
-    layout::{DevClusterLayout, NodeConfig, program},
+    layout::{DevClusterLayout, program},
     node_process::NodeProcess,
 };
-
-/// The locations: the site of the initial primary, that of the standby, and a third one for the
-/// witness.
-pub(super) const PLACES: [&str; 3] = ["a", "b", "c"];
-
-/// Distributes the plans: `nodes` to each site, then one node of the witness to each location.
-pub(super) fn distribute(plans: &mut [NodeConfig], nodes: usize) {
-    let (of_sites, of_witness) = plans.split_at_mut(2 * nodes);
-    for (index, plan) in of_sites.iter_mut().enumerate() {
-        plan.site = PLACES[index / nodes].to_owned();
-        plan.name = format!("{}{}", plan.site, index % nodes + 1);
-    }
-    for (plan, place) in of_witness.iter_mut().zip(PLACES) {
-        (plan.name, plan.site, plan.is_witness) = (format!("w{place}"), place.to_owned(), true);
-    }
-}
-
-/// The arguments of `serve` that make a node a part of its site.
-pub(super) fn arguments(plan: &NodeConfig, layout: &DevClusterLayout) -> Vec<String> {
-    let mut words = vec!["--site".to_owned(), plan.site.clone()];
-    if !plan.is_witness {
-        let directory = layout.directory.join("archive");
-        let directory = std::path::absolute(&directory).unwrap_or(directory).display().to_string();
-        let witness = layout.nodes.iter().filter(|plan| plan.is_witness);
-        words.extend([
-            if plan.site == PLACES[0] { "--archive" } else { "--standby-of" }.to_owned(),
-            layout.archive.clone().unwrap_or(directory),
-            "--witness".to_owned(),
-            witness.map(|plan| layout.url(plan)).collect::<Vec<_>>().join(","),
-        ]);
-        let is_unset = std::env::var_os("MAINSTAY_FAILOVER").is_none_or(|mode| mode.is_empty());
-        if is_unset && layout.options.is_none() {
-            words.push("--failover=on".to_owned());
-        }
-    }
-    words
-}
 
 /// Instructions for killing the primary, once the standby would take over; `None` until then.
 pub(super) async fn invitation(nodes: &[NodeProcess], layout: &DevClusterLayout) -> Option<String> {
