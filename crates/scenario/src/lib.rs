@@ -33,7 +33,7 @@ pub use measure::{
     CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, longest_pause_us, measure,
 };
 pub use options::NodeOptions;
-pub use player::{Action, ClusterView, Injection, MissedStep, Player};
+pub use player::{Action, ClusterView, Injection, MissedStep, Player, STEP_WAIT_MS_MAX};
 pub use simulation::{SUPPORTED_MS_MAX, Simulation};
 pub use step::{RandomFaults, Start, Step, Target};
 pub use topology::{Place, Topology, WITNESS};

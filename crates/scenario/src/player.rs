@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// For how long a step waits for a leader, and after its time for its writes, in milliseconds.
-const WAIT_MS_MAX: u64 = 30_000;
+pub const STEP_WAIT_MS_MAX: u64 = 30_000;
 
 /// For how long a run goes on that has no step, or a fault without an end, in milliseconds.
 const OPEN_END_MS: u64 = 20_000;
@@ -224,7 +224,8 @@ impl<'a> Player<'a> {
     /// The next time at which an action may be due; `None` after the last one.
     pub(crate) fn next_due_ms(&self, now_ms: u64) -> Option<u64> {
         let ends_ms = self.active.iter().filter_map(|step| step.until_ms);
-        let times_ms = ends_ms.chain(self.due_ms).flat_map(|ms| [ms, ms + 1, ms + WAIT_MS_MAX]);
+        let times_ms =
+            ends_ms.chain(self.due_ms).flat_map(|ms| [ms, ms + 1, ms + STEP_WAIT_MS_MAX]);
         times_ms.chain(self.end_ms).filter(|ms| *ms > now_ms).min()
     }
 
@@ -254,9 +255,9 @@ impl<'a> Player<'a> {
                 }
                 return Some(self.active.remove(at).injection.map(Action::End));
             }
-            if now_ms >= until_ms + WAIT_MS_MAX {
+            if now_ms >= until_ms + STEP_WAIT_MS_MAX {
                 step.until_acknowledged = 0;
-                let (line, seconds) = (step.line.unwrap_or(0), WAIT_MS_MAX / 1_000);
+                let (line, seconds) = (step.line.unwrap_or(0), STEP_WAIT_MS_MAX / 1_000);
                 let what =
                     format!("the step in line {line} lacks {missing} writes after {seconds} s");
                 return Some(Some(Action::NoWrites(what)));
@@ -291,7 +292,7 @@ impl<'a> Player<'a> {
         let needs_leader =
             [Target::Leader, Target::ZoneOfLeader].iter().any(|it| step.on.contains(it));
         let lacks_leader = || needs_leader && view.leader().is_none();
-        if now_ms < due_ms || lacks_leader() && now_ms < due_ms + WAIT_MS_MAX {
+        if now_ms < due_ms || lacks_leader() && now_ms < due_ms + STEP_WAIT_MS_MAX {
             return None;
         }
         self.waiting.pop_front();

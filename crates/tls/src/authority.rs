@@ -125,7 +125,13 @@ impl Authority {
     /// The file with the certificate of the authority, which the other end needs.
     #[must_use]
     pub fn certificate(&self) -> PathBuf {
-        issued(&self.directory, AUTHORITY).certificate
+        Self::certificate_in(&self.directory)
+    }
+
+    /// The certificate file of the authority in `directory`, without opening or creating it.
+    #[must_use]
+    pub fn certificate_in(directory: &Path) -> PathBuf {
+        issued(directory, AUTHORITY).certificate
     }
 
     /// Signs a certificate for both ends of a connection, and writes `FILE.crt` and `FILE.key`. Its

@@ -15,7 +15,8 @@ use std::{
 use anyhow::{Context as _, bail};
 use mainstay_client::{CallError, Credentials};
 use mainstay_process::{Signal, send_signal};
-use mainstay_scenario::Fault;
+use mainstay_scenario::{Fault, STEP_WAIT_MS_MAX};
+use mainstay_tls::authority::Authority;
 use mainstay_world::{DataDirError, DataDirLock, Instant, sleep};
 use serde::Deserialize;
 
@@ -35,7 +36,7 @@ const RESTART: Signal = Signal::User1;
 /// How long `dev` may take to notice a death, or to start its nodes.
 const WAIT_MAX: Duration = Duration::from_secs(45);
 /// As long as a step of a scenario waits for a leader.
-const LEADER_WAIT_MAX: Duration = Duration::from_secs(30);
+const LEADER_WAIT_MAX: Duration = Duration::from_millis(STEP_WAIT_MS_MAX);
 const POLL: Duration = Duration::from_millis(20);
 
 /// The unit in which the log is written; the first sector of a segment is its header.
@@ -110,7 +111,7 @@ impl RunningCluster {
             let cacert = node
                 .client_url
                 .starts_with("https")
-                .then(|| self.directory.join(TLS_DIRECTORY).join("ca.crt"));
+                .then(|| Authority::certificate_in(&self.directory.join(TLS_DIRECTORY)));
             let client = node_process::client(&node.client_url, cacert, BTreeMap::new())?;
             clients.push((node, client.with_credentials(self.credentials.clone())));
         }
