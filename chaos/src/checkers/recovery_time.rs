@@ -143,8 +143,7 @@ impl RecoveryTimeDistribution {
     /// times.
     #[must_use]
     pub fn percentile_us(&self, percent: usize) -> Option<u64> {
-        let rank = (self.0.len() * percent).div_ceil(100).max(1);
-        self.0.get(rank - 1).copied()
+        mainstay_scenario::percentile(self.0.clone(), percent)
     }
 
     /// The maximum; `None` without any times.

@@ -31,6 +31,7 @@ pub use fault::{Fault, LinkEnd};
 pub use file::ScenarioFile;
 pub use measure::{
     CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, longest_pause_us, measure,
+    percentile,
 };
 pub use options::NodeOptions;
 pub use player::{Action, ClusterView, Injection, MissedStep, Player, STEP_WAIT_MS_MAX};

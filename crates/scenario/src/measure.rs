@@ -143,9 +143,11 @@ fn pauses(calls: &[ObservedCall]) -> Vec<Pause> {
     pauses
 }
 
-fn percentile(mut values: Vec<u64>, percent: usize) -> Option<u64> {
+/// The percentile by the nearest-rank method; `None` without any values.
+#[must_use]
+pub fn percentile(mut values: Vec<u64>, percent: usize) -> Option<u64> {
     values.sort_unstable();
-    values.get((values.len() * percent).div_ceil(100).checked_sub(1)?).copied()
+    values.get((values.len() * percent).div_ceil(100).saturating_sub(1)).copied()
 }
 
 /// The beginning and the end of the longest pause of writes, and whether another site has ended it.
