@@ -6,6 +6,8 @@
 
 use std::fmt::{self, Write as _};
 
+use mainstay_client::diagnosis::text::count;
+
 use super::{
     Event, EventKind, NodeNames, Role, SecondsDisplay, Timeline, Voter, lanes::TimelineLanes,
 };
@@ -198,10 +200,6 @@ fn voters(voters: &[Voter]) -> String {
     };
     let shown: Vec<_> = voters.iter().map(show).collect();
     shown.join(", ")
-}
-
-fn count(number: u64, noun: &str) -> String {
-    if number == 1 { format!("1 {noun}") } else { format!("{number} {noun}s") }
 }
 
 /// Wraps a text into lines of at most `room` characters. Longer words are split.

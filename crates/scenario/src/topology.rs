@@ -2,6 +2,7 @@
 
 use std::{cmp::Reverse, fmt, ops::RangeInclusive};
 
+use mainstay_client::diagnosis::text::count;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -246,8 +247,7 @@ impl Topology {
         let groups =
             places.chunk_by(|one, next| (one.cluster, &one.zone) == (next.cluster, &next.zone));
         let groups: Vec<_> = groups.map(describe).collect();
-        let plural = if places.len() == 1 { "" } else { "s" };
-        format!("{} node{plural}: {}", places.len(), groups.join("; "))
+        format!("{}: {}", count(places.len(), "node"), groups.join("; "))
     }
 
     /// What the distance adds to a message between two places, in milliseconds.

@@ -160,8 +160,8 @@ pub(crate) fn show_time(ms: u64) -> String {
     time.map_or_else(|| format!("{ms} ms"), |time| time.format("%Y-%m-%d %H:%M:%S").to_string())
 }
 
-/// A number with the singular or the plural of its noun.
-pub(crate) fn count(number: u64, one: &str, many: &str) -> String {
+/// A number with words whose plural is not formed with an `s`.
+pub(crate) fn count_irregular(number: u64, one: &str, many: &str) -> String {
     format!("{number} {}", if number == 1 { one } else { many })
 }
 

@@ -8,6 +8,7 @@ use clap::Args;
 use mainstay_client::{
     Client, DeleteRequest, Deleted, TxnRequest,
     command::{Delete, KeyRange, Operation, Txn},
+    diagnosis::text::count,
     outcome::OperationOutcome,
 };
 
@@ -71,12 +72,8 @@ pub(crate) async fn run(
     let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
-            let plural = if deleted.deleted == 1 { "" } else { "s" };
-            writeln!(
-                screen,
-                "deleted {} key{plural}, revision {}",
-                deleted.deleted, deleted.revision
-            )?;
+            let keys = count(deleted.deleted, "key");
+            writeln!(screen, "deleted {keys}, revision {}", deleted.revision)?;
         }
         Output::Table => {
             let mut table = Table::new(&["DELETED", "REVISION"]);

@@ -6,7 +6,9 @@ mod key_usage;
 use std::io::Write;
 
 use clap::Args;
-use mainstay_client::{Client, ErrorCode, GetRequest, KeyValue, Lease, pair_json};
+use mainstay_client::{
+    Client, ErrorCode, GetRequest, KeyValue, Lease, diagnosis::text::count, pair_json,
+};
 
 use self::key_usage::KeyUsage;
 use crate::{
@@ -14,7 +16,7 @@ use crate::{
     exit::Exit,
     output::{
         Output,
-        format::{Encoding, count, show_ms},
+        format::{Encoding, show_ms},
         stdio::BufferedStdout,
         table::cut,
     },
@@ -130,7 +132,7 @@ fn text(explanation: &KeyExplanation, encoding: Encoding) -> String {
             "{id}: it ends in {} of {} unless it is renewed, with {}",
             show_ms(lease.remaining_ms),
             show_ms(lease.ttl_ms),
-            count(lease.keys.len() as u64, "key", "keys")
+            count(lease.keys.len(), "key")
         ),
     };
     let mut text = format!(

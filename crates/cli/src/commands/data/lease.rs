@@ -3,7 +3,7 @@
 use std::{io::Write, time::Duration};
 
 use clap::{Args, Subcommand};
-use mainstay_client::{Client, Lease, LeaseGranted};
+use mainstay_client::{Client, Lease, LeaseGranted, diagnosis::text::count};
 use mainstay_world::{sleep, whole_ms};
 
 use crate::{
@@ -96,12 +96,8 @@ pub(crate) async fn run(
             let mut screen = BufferedStdout::new();
             match output {
                 Output::Simple => {
-                    let plural = if revoked.deleted == 1 { "" } else { "s" };
-                    writeln!(
-                        screen,
-                        "lease {id} revoked, deleted {} key{plural}",
-                        revoked.deleted
-                    )?;
+                    let keys = count(revoked.deleted, "key");
+                    writeln!(screen, "lease {id} revoked, deleted {keys}")?;
                 }
                 Output::Table => {
                     let mut table = Table::new(&["LEASE", "DELETED", "REVISION"]);

@@ -40,7 +40,7 @@ use crate::{
     exit::Exit,
     output::{
         Output,
-        format::parse_duration,
+        format::{count_irregular, parse_duration},
         stdio::{StdStream, line, note, write_in_background},
     },
 };
@@ -288,8 +288,7 @@ fn welcome(
     start: Instant,
 ) -> anyhow::Result<()> {
     let nodes: Vec<_> = nodes.iter().filter(|node| node.is_member).map(NodeProcess::plan).collect();
-    let whole =
-        format!("{} node{} up", nodes.len(), if nodes.len() == 1 { " is" } else { "s are" });
+    let whole = count_irregular(nodes.len() as u64, "node is up", "nodes are up");
     let took = start.elapsed().as_millis();
     let leads = leaders.first().and_then(Option::as_ref).map_or_else(
         || "but no leader was elected yet".to_owned(),

@@ -12,6 +12,7 @@ mod pause;
 use std::{env, ffi::OsString, time::Duration};
 
 use clap::Args;
+use mainstay_client::diagnosis::text::count;
 use mainstay_etcd_migration::data_dir::{
     fence,
     survey::{Survey, SurveyError},
@@ -28,7 +29,7 @@ use crate::{
     etcd_flags::{self, Request},
     exit::{Exit, UsageError},
     flags::cluster::ClusterArguments,
-    output::{Output, format::count, stdio},
+    output::{Output, stdio},
 };
 
 /// The checks that need the data, and those that need the flags.
@@ -127,7 +128,7 @@ async fn start(config: &Config) -> Finding {
 }
 
 fn data(config: &Config, survey: &Survey) -> Vec<Finding> {
-    let versions = count(survey.versions, "version", "versions");
+    let versions = count(survey.versions, "version");
     let found = format!(
         "log and database are sound, and {versions} of keys with {} fit the limits",
         size(survey.data_bytes)

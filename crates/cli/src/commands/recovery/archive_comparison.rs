@@ -1,13 +1,14 @@
 //! Compares the state that `recover` or `restore` is about to use with the cluster's archive, and says
 //! what the archive has more, and which stored rules the new cluster keeps.
 
+use mainstay_client::diagnosis::text::count;
 use mainstay_disaster_recovery::{ArchiveFindings, HistoryEnd, OriginalArchive};
 use mainstay_world::with_causes;
 use serde_json::{Value, json};
 
 use crate::{
     commands::recovery::original_node::OriginalNode,
-    output::format::{count, legible_line, show_time},
+    output::format::{legible_line, show_time},
 };
 
 /// What is known of the archive.
@@ -124,7 +125,7 @@ impl ArchiveComparison {
         let Self::Read { options, findings } = self else { return Vec::new() };
         let written_ms = findings.own.map_or(0, |end| end.wall_ms).max(state.wall_ms);
         let Some(end) = findings.other_written_after(written_ms) else { return Vec::new() };
-        let others = count(findings.others.len() as u64, "other cluster", "other clusters");
+        let others = count(findings.others.len(), "other cluster");
         vec![
             format!(
                 "The archive also has {others}. Cluster {} was written to later, at {} UTC.",

@@ -24,7 +24,7 @@ use crate::{
     output::{
         Output,
         error_report::note,
-        format::{count, show_ms, show_time},
+        format::{count_irregular, show_ms, show_time},
         stdio::{BufferedStdout, line},
         table::Table,
     },
@@ -272,7 +272,10 @@ fn drills_table(drills: &[Drill], output: Output) -> String {
             drill.revision.to_string(),
             show_ms(drill.restore_ms),
             show_ms(drill.lost_ms),
-            drill.error.clone().unwrap_or_else(|| count(drill.hashes_compared, "hash", "hashes")),
+            drill
+                .error
+                .clone()
+                .unwrap_or_else(|| count_irregular(drill.hashes_compared, "hash", "hashes")),
         ]);
     }
     table.show(output)

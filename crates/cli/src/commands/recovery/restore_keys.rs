@@ -34,7 +34,7 @@ use crate::{
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
-    output::{Output, error_report::note, format::count, stdio::line},
+    output::{Output, error_report::note, format::count_irregular, stdio::line},
 };
 
 #[derive(Debug, Args)]
@@ -191,7 +191,7 @@ async fn put_back(
         let written = outcome.written;
         let text = format!(
             "{} put back before this error; repeat the command",
-            count(written as u64, "key was", "keys were")
+            count_irregular(written as u64, "key was", "keys were")
         );
         note(&text, output);
         return Err(error);

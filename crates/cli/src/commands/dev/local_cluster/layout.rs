@@ -14,12 +14,13 @@ use std::{
 };
 
 use anyhow::{Context, bail};
+use mainstay_client::diagnosis::text::count;
 use mainstay_scenario::NodeOptions;
 use mainstay_tls::authority::IssuedCertificate;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpSocket;
 
-use crate::{exit::UsageError, output::format::count};
+use crate::exit::UsageError;
 
 /// The default port for clients of the first node.
 const BASE_PORT: u16 = 2379;
@@ -412,7 +413,7 @@ fn check_unchanged(
         bail!(UsageError(format!(
             "{directory} has a cluster of {}, not {nodes}; leave --nodes out to continue it, or \
              choose another --data-dir",
-            count(plans.len() as u64, "node", "nodes")
+            count(plans.len(), "node")
         )));
     }
     let first = plans.first().map_or("", |plan| port(&plan.client_addr));

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use mainstay_client::diagnosis::text::{count, duration};
 use mainstay_disaster_recovery::{
     Destination, NewCluster, OriginalArchive,
     quorum_loss::{DirectoryReport, MemberReport, RecoveryReport},
@@ -13,7 +14,7 @@ use serde_json::{Value, json};
 
 use crate::{
     commands::recovery::archive_comparison::{ArchiveComparison, ChosenState},
-    output::{format::count, table::Table},
+    output::{format::count_irregular, table::Table},
 };
 
 /// The information on which the user decides.
@@ -128,12 +129,13 @@ fn losses(findings: &RecoveryReport) -> String {
         ));
     }
     if !findings.lost_keys.is_empty() {
-        let keys = count(findings.lost_keys.len() as u64, "key", "keys");
+        let keys = count(findings.lost_keys.len(), "key");
         say(format!("Given up with values that cannot be read, {keys}:"));
         findings.lost_keys.iter().for_each(|key| say(format!("  {}", key.escape_ascii())));
     }
     if findings.wall_ms > 0 {
-        say(format!("The last write there is {} old.", age(findings.wall_ms)));
+        let age_ms = mainstay_world::wall_clock_ms().saturating_sub(findings.wall_ms);
+        say(format!("The last write there is {} old.", duration(age_ms)));
     }
     if best.torn {
         say(format!(
@@ -145,7 +147,7 @@ fn losses(findings: &RecoveryReport) -> String {
         say(format!(
             "What is decided about the last {} of the log, which may not be committed:\n\
              they count from now on, whether they were acknowledged or not.",
-            count(findings.undecided, "entry", "entries"),
+            count_irregular(findings.undecided, "entry", "entries"),
         ));
     }
     text
@@ -169,7 +171,7 @@ fn new_cluster(findings: &RecoveryReport, destination: &Destination) -> String {
         "The new cluster: {} as of revision {}, in epoch {}, with a new id and one node, in\n  {}\n\
          It begins at revision {} or above; everything below reads as compacted, leases get\n\
          their whole time to live, and sessions and idempotency keys stay.{source}\n",
-        count(findings.keys, "key", "keys"),
+        count(findings.keys, "key"),
         findings.revision,
         findings.epoch_new,
         destination.path().display(),
@@ -279,17 +281,6 @@ pub(crate) fn new_cluster_json(new: &NewCluster) -> Value {
 fn missing(findings: &RecoveryReport) -> String {
     let missing = findings.members.iter().filter(|member| member.voter && !member.is_given);
     missing.map(|member| member.record.name.as_str()).collect::<Vec<_>>().join(" and ")
-}
-
-/// The approximate time since `wall_ms`.
-fn age(wall_ms: u64) -> String {
-    let seconds = mainstay_world::wall_clock_ms().saturating_sub(wall_ms) / 1_000;
-    match seconds {
-        0..120 => format!("{seconds} s"),
-        120..7_200 => format!("{} min", seconds / 60),
-        7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
-    }
 }
 
 fn place(position: Option<LogPosition>) -> String {

@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use mainstay_client::diagnosis::text::count;
 use mainstay_disaster_recovery::{
     Destination, NewCluster, OriginalArchive, RestoreSourceKind, RestoreSummary, SavedFileKind,
 };
@@ -13,7 +14,7 @@ use crate::{
         archive_comparison::{ArchiveComparison, ChosenState},
         recover,
     },
-    output::format::{count, legible_line, show_time},
+    output::format::{count_irregular, legible_line, show_time},
 };
 
 /// The information on which the user decides.
@@ -71,17 +72,13 @@ fn source(restored: &RestoreSummary) -> String {
         id => format!("From {}, cluster {id} in epoch {}:", restored.from, restored.epoch),
     });
     say(format!("  the state at {}", point(restored)));
-    say(format!(
-        "  {} and {}",
-        count(restored.keys, "key", "keys"),
-        count(restored.leases, "lease", "leases")
-    ));
+    say(format!("  {} and {}", count(restored.keys, "key"), count(restored.leases, "lease")));
     match restored.kind {
         RestoreSourceKind::Archive { newest_revision, newest_wall_ms, entries, comparisons } => {
             say(format!(
                 "  {} applied on top of a base; the state hash was the cluster's at {}",
-                count(entries, "entry", "entries"),
-                count(comparisons, "point", "points"),
+                count_irregular(entries, "entry", "entries"),
+                count(comparisons, "point"),
             ));
             if newest_revision > restored.revision {
                 say(format!(
@@ -137,7 +134,7 @@ fn users(restored: &RestoreSummary) -> String {
     format!(
         "  {}, with the passwords, roles and tokens of that point: users that were deleted and\n  \
          tokens that were revoked since are valid again; authentication is {}",
-        count(restored.users, "user", "users"),
+        count(restored.users, "user"),
         if restored.has_authentication { "enabled" } else { "disabled" },
     )
 }

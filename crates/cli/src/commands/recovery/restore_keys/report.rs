@@ -1,13 +1,13 @@
 //! Prints what `restore-keys` would change, and what it has changed.
 
-use mainstay_client::KeyRestoreResult;
+use mainstay_client::{KeyRestoreResult, diagnosis::text::count};
 use serde_json::json;
 
 use super::RestoreKeysArguments;
 use crate::output::{
     Output,
     error_report::note,
-    format::{count, escaped},
+    format::{count_irregular, escaped},
     stdio::{BufferedStdout, line},
 };
 
@@ -37,7 +37,7 @@ pub(super) fn plan(found: &KeyRestoreResult, arguments: &RestoreKeysArguments) -
     if *leased > 0 {
         text.push_str(&format!(
             "left alone, because their programs write them: {} with a lease\n",
-            count(*leased, "key", "keys")
+            count(*leased, "key")
         ));
     }
     text
@@ -68,12 +68,12 @@ pub(super) fn outcome(
         return Ok(());
     }
     let named: String = skipped.iter().map(|key| format!("  skipped\t{key}\n")).collect();
-    line(&format!("{named}{} put back", count(result.done, "key was", "keys were")))?;
+    line(&format!("{named}{} put back", count_irregular(result.done, "key was", "keys were")))?;
     if result.overtaken > 0 {
         let text = format!(
             "{} written meanwhile and skipped: repeat the command, or leave keys that programs \
              keep writing out with --exclude",
-            count(result.overtaken, "key was", "keys were"),
+            count_irregular(result.overtaken, "key was", "keys were"),
         );
         note(&text, output);
     }

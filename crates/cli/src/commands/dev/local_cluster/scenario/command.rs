@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use mainstay_client::diagnosis::text::count;
 use mainstay_world::{Instant, timeout, whole_ms};
 
 use super::{
@@ -18,11 +19,7 @@ use super::{
 use crate::{
     commands::dev::local_cluster::layout::DevClusterLayout,
     exit::UsageError,
-    output::{
-        Output,
-        format::{count, show_ms},
-        stdio::note,
-    },
+    output::{Output, format::show_ms, stdio::note},
     process_tree::ProcessTree,
 };
 
@@ -114,7 +111,7 @@ impl UserCommand {
             failed => format!(
                 "The handshake failed on {}; use the URLs in MAINSTAY_ENDPOINTS as they are, and with --tls \
                  trust the certificate in MAINSTAY_CACERT",
-                count(failed, "connection", "connections")
+                count(failed, "connection")
             ),
         };
         format!("the command has made no call {when}, so no step has begun. {advice}")
@@ -122,7 +119,7 @@ impl UserCommand {
 
     /// Prints how many calls have met each fault. Returns the failure of the run if none has.
     pub(super) fn report_calls(&self, faults: &[PlayedFault]) -> Option<String> {
-        note(&format!("the command has made {}", count(self.calls.total(), "call", "calls")));
+        note(&format!("the command has made {}", count(self.calls.total(), "call")));
         let mut met = 0;
         for PlayedFault { injection, description, at, began, ended } in faults {
             let is_affected =
