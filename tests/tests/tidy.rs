@@ -9,6 +9,7 @@ mod builds;
 mod imports;
 mod packages;
 mod public_items;
+mod typed_states;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
