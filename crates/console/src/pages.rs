@@ -12,6 +12,7 @@ pub(super) mod runbook;
 pub(super) mod users;
 
 use http::StatusCode;
+use mainstay_api::ErrorCode;
 use mainstay_http::Problem;
 use mainstay_service::{Denied, ServiceError};
 
@@ -21,5 +22,5 @@ fn needing(error: ServiceError, right: &str) -> Problem {
         return error.into();
     };
     let detail = format!("This page needs {right}, which the user {user} does not have");
-    Problem::new(StatusCode::FORBIDDEN, "permission_denied", "Not permitted", detail)
+    Problem::new(StatusCode::FORBIDDEN, ErrorCode::PermissionDenied, "Not permitted", detail)
 }

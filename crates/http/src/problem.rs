@@ -54,7 +54,7 @@ impl Problem {
     /// An error without an effect.
     pub fn new(
         status: StatusCode,
-        code: impl Into<ErrorCode>,
+        code: ErrorCode,
         title: &'static str,
         detail: impl Into<String>,
     ) -> Self {
@@ -67,7 +67,7 @@ impl Problem {
             title: title.to_owned(),
             status: status.as_u16(),
             detail,
-            code: code.into().as_str().to_owned(),
+            code: code.as_str().to_owned(),
             took_effect: TookEffect::No,
             retry_after_ms: None,
             reason: None,
@@ -82,7 +82,7 @@ impl Problem {
     }
 
     /// A malformed request.
-    pub fn bad_request(code: impl Into<ErrorCode>, detail: impl Into<String>) -> Self {
+    pub fn bad_request(code: ErrorCode, detail: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, code, "The request cannot be understood", detail)
     }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use http::{Method, StatusCode};
+use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
 use mainstay_consensus::MemberStatus;
 use mainstay_http::{Context, Problem, Query};
@@ -40,7 +41,12 @@ pub(crate) async fn page(
     if is_confirmed && !console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \
             the node with --console-access administer";
-        return Err(Problem::new(StatusCode::FORBIDDEN, "not_permitted", "Not permitted", detail));
+        return Err(Problem::new(
+            StatusCode::FORBIDDEN,
+            ErrorCode::NotPermitted,
+            "Not permitted",
+            detail,
+        ));
     }
     let outcome = match query.command()? {
         Some(command) if is_confirmed => match command.run(node, &authorized, &context).await {

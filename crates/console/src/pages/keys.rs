@@ -14,6 +14,7 @@ use http::{
     StatusCode,
     header::{CONTENT_DISPOSITION, X_CONTENT_TYPE_OPTIONS},
 };
+use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
 use mainstay_http::{Context, Problem, Query};
 use mainstay_kv::{EventKind, KeyRange, PartlyReadRevision, RangeQuery, Store};
@@ -118,7 +119,12 @@ pub(crate) async fn download(
     let (service, context) = (&console.node.service, context.with_priority(Priority::Read));
     let read = service.get(&context, Consistency::Stale, key.unwrap_or_default(), revision).await?;
     let missing = || {
-        Problem::new(StatusCode::NOT_FOUND, "not_found", "No such key", "the key does not exist")
+        Problem::new(
+            StatusCode::NOT_FOUND,
+            ErrorCode::NotFound,
+            "No such key",
+            "the key does not exist",
+        )
     };
     let headers = [(CONTENT_DISPOSITION, "attachment"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
     Ok(frame::respond("application/octet-stream", (headers, read.value.ok_or_else(missing)?.value)))

@@ -5,7 +5,7 @@
 
 use std::{error::Error, time::Duration};
 
-use mainstay_api::{Job, JobState, SettingsChange};
+use mainstay_api::{ErrorCode, Job, JobState, SettingsChange};
 use mainstay_http::{
     Problem, SharedState,
     jobs::{self, JobRequest, Reach},
@@ -69,7 +69,10 @@ impl CommandQuery {
         let mut named = named.into_iter().flatten();
         match (named.next(), named.next()) {
             (command, None) => Ok(command),
-            _ => Err(Problem::bad_request("bad_parameter", "name one command; nothing was done")),
+            _ => Err(Problem::bad_request(
+                ErrorCode::BadParameter,
+                "name one command; nothing was done",
+            )),
         }
     }
 }
