@@ -2,7 +2,7 @@
 
 use std::error::Error;
 
-use mainstay_client::{CallError, Failure};
+use mainstay_client::{CallError, ErrorCode, Failure};
 use tonic::Code;
 
 use crate::import::etcd_client::EtcdError;
@@ -60,9 +60,9 @@ impl ImportError {
         move |source| Self::Failed { what: what.into(), source: source.into() }
     }
 
-    /// The error code, if the destination refused a step.
-    pub(super) fn code(&self) -> Option<&str> {
-        if let Self::Call(error) = self { error.code() } else { None }
+    /// Whether the destination refused a step with this error code.
+    pub(super) fn has_code(&self, code: ErrorCode) -> bool {
+        matches!(self, Self::Call(error) if error.has_code(code))
     }
 
     /// Whether the same work may succeed later.

@@ -16,7 +16,7 @@ mod watch;
 
 use std::time::Duration;
 
-use mainstay_client::FOLLOW_FORMAT;
+use mainstay_client::{ErrorCode, FOLLOW_FORMAT};
 use mainstay_world::{self as world, Instant};
 
 pub use self::{lag::FollowLag, switch::SwitchOutcome};
@@ -143,14 +143,14 @@ impl<'a> Follower<'a> {
             return Err(ImportError::Ended);
         }
         let has_moved = self.importer.destination.revision() != revision;
-        if error.code() == Some("import_out_of_place") && self.phase == Phase::Follow {
+        if error.has_code(ErrorCode::ImportOutOfPlace) && self.phase == Phase::Follow {
             return Ok(());
         }
         self.watch = None;
         match error {
             ImportError::Gap(why) => self.recover_from_gap(&why, has_moved),
             // Another follower may have removed a lease whose id was then granted again.
-            error if error.code() == Some("bad_import") && !self.was_refused => {
+            error if error.has_code(ErrorCode::BadImport) && !self.was_refused => {
                 (self.was_refused, self.leases) = (true, LeaseMirror::default());
                 Ok(())
             }

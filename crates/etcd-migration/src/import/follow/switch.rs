@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mainstay_client::TookEffect;
+use mainstay_client::{ErrorCode, TookEffect};
 use mainstay_world::{self as world, Instant};
 
 use super::{Follower, LeaseMirror, Phase};
@@ -138,14 +138,14 @@ impl Follower<'_> {
     ) -> Result<SwitchOutcome, (ImportError, bool)> {
         let existing_users = Box::pin(self.write_the_rest()).await.map_err(|error| {
             let has_ended =
-                matches!(error, ImportError::Ended) || error.code() == Some("no_import");
+                matches!(error, ImportError::Ended) || error.has_code(ErrorCode::NoImport);
             (error, has_ended)
         })?;
         // The history since the copy stays, for watches that are behind.
         let ended = self.importer.destination.end(0).await.map_err(|error| {
             let had_no_effect =
                 matches!(&error, ImportError::Call(call) if call.took_effect == TookEffect::No);
-            let may_have_ended = !had_no_effect || error.code() == Some("no_import");
+            let may_have_ended = !had_no_effect || error.has_code(ErrorCode::NoImport);
             (error, may_have_ended)
         })?;
         Ok(SwitchOutcome {
