@@ -34,7 +34,7 @@ use std::{
 };
 
 use mainstay_client::diagnosis::NodeView;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::LocalNode;
 use mainstay_kv::{
     command::KeyRange,
     query::{KeyValue, RangeQuery},
@@ -276,7 +276,7 @@ impl Cluster {
     }
 
     /// The consensus of the node, while its process is running.
-    pub(crate) fn consensus(&self, node: u32) -> Option<Consensus> {
+    pub(crate) fn consensus(&self, node: u32) -> Option<LocalNode> {
         self.hosts[at(node)].consensus()
     }
 
@@ -317,7 +317,7 @@ impl Cluster {
     /// running.
     #[must_use]
     pub fn newest_election(&self, node: u32) -> Option<Election> {
-        self.hosts[at(node)].consensus()?.elections(1).pop()
+        self.hosts[at(node)].consensus()?.cluster.elections(1).pop()
     }
 
     /// Advances the simulation by one step, and returns whether each of the nodes says in it that it knows
@@ -334,7 +334,7 @@ impl Cluster {
     /// The number of voters according to the leader; `None` without a leader.
     #[must_use]
     pub fn voters(&self) -> Option<usize> {
-        let status = self.hosts[at(self.leader()?)].consensus()?.status();
+        let status = self.hosts[at(self.leader()?)].consensus()?.cluster.status();
         Some(status.members.values().filter(|member| member.voter).count())
     }
 
@@ -347,7 +347,7 @@ impl Cluster {
     #[must_use]
     pub fn format(&self, node: u32) -> Option<u64> {
         let consensus = self.hosts[at(node)].consensus()?;
-        consensus.read(|store| (store.sequence() > 0).then(|| store.settings().format))
+        consensus.replica.read(|store| (store.sequence() > 0).then(|| store.settings().format))
     }
 
     /// Why the node's process ended by itself; `None` if it did not.
@@ -360,7 +360,7 @@ impl Cluster {
     #[must_use]
     pub fn storage_failed(&self, node: u32) -> bool {
         let consensus = self.hosts[at(node)].consensus();
-        consensus.is_some_and(|consensus| consensus.storage_failure().borrow().is_some())
+        consensus.is_some_and(|consensus| consensus.log.storage_failure().borrow().is_some())
     }
 
     /// The sizes of the node's log and of its store in bytes; `None` while its process is not
@@ -368,8 +368,8 @@ impl Cluster {
     #[must_use]
     pub fn log_and_state_bytes(&self, node: u32) -> Option<(u64, u64)> {
         let consensus = self.hosts[at(node)].consensus()?;
-        let log = consensus.storage()?.log_bytes();
-        Some((log, consensus.read(|store| store.space().bytes)))
+        let log = consensus.log.storage()?.log_bytes();
+        Some((log, consensus.replica.read(|store| store.space().bytes)))
     }
 
     /// The counters of the node's disk.
@@ -526,7 +526,7 @@ impl Cluster {
     #[must_use]
     pub fn replica(&self, node: u32) -> Option<FinalReplicaContent> {
         let consensus = self.hosts[at(node)].consensus()?;
-        consensus.read(|store| {
+        consensus.replica.read(|store| {
             let pairs = store.stored_range(&RangeQuery::new(KeyRange::all())).ok()?.pairs;
             let pairs = self.complete_from_disk(node, pairs);
             let found =

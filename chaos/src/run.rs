@@ -289,7 +289,7 @@ fn has_every_site_all_writes(driver: &ScenarioDriver) -> bool {
         topology.serves_clients(*node) && topology.cluster_of(*node) != driver.primary()
     };
     let mut nodes = driver.nodes().filter(at_standby).filter_map(|node| driver.consensus(node));
-    nodes.all(|node| node.read(Store::revision) >= driver.newest_revision())
+    nodes.all(|node| node.replica.read(Store::revision) >= driver.newest_revision())
 }
 
 /// Adds to each violation the episode in which it was found, if any.

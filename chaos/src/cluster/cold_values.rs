@@ -35,6 +35,7 @@ impl Cluster {
     pub fn newest_cold_value(&self, node: u32) -> Option<FilePlace> {
         let mut all = ValueBatch::default();
         self.consensus(node)?
+            .replica
             .read(|store| while store.collect_cold(&mut all, usize::MAX, |_| true) {});
         let newest = *all.values().last()?.as_cold()?.reference();
         Some(FilePlace { file: value_file_name(newest.file), offset: newest.offset.into() })

@@ -3,7 +3,7 @@
 use mainstay_client::diagnosis::{
     Deployment, NodeHealth, NodeView, Severity, State, Unanswered, alert_conditions, diagnose,
 };
-use mainstay_consensus::Consensus;
+use mainstay_consensus::LocalNode;
 use mainstay_world::NodeEvent;
 
 use crate::{
@@ -102,8 +102,8 @@ impl Cluster {
     }
 
     /// A member that has run and now has no process, if the node of `consensus` is a member itself.
-    fn lost_member(&self, consensus: &Consensus) -> Option<u64> {
-        let status = consensus.status();
+    fn lost_member(&self, consensus: &LocalNode) -> Option<u64> {
+        let status = consensus.cluster.status();
         status.members.get(&status.node_id)?;
         // A copy of its directory may run on another host.
         let runs = |id| self.all_hosts().any(|it| self.up[at(it)] && self.identity(it) == Some(id));

@@ -8,7 +8,7 @@ use std::sync::{
     atomic::{AtomicU32, AtomicU64, Ordering},
 };
 
-use mainstay_consensus::{BootstrapMode, Consensus, Status};
+use mainstay_consensus::{BootstrapMode, LocalNode, Status};
 use mainstay_node::{Config, Listeners, RunError, StartedNode, StorageOptions, run_observed};
 use mainstay_repair::Repairs;
 use mainstay_replica::versions::Versions;
@@ -147,7 +147,7 @@ impl Host {
                 Some(order) = waiting.recv() => match order {
                     HostCommand::SetRate { per_mille } => clock.set_rate(per_mille_to_rate(per_mille)),
                     HostCommand::ReadStatus(response) => {
-                        let status = async { self.consensus().map(|consensus| consensus.status()) };
+                        let status = async { self.consensus().map(|consensus| consensus.cluster.status()) };
                         let status = Scope::simulated(seed, Arc::clone(&clock)).run(status).await;
                         let _is_awaited = response.send(status);
                     }
@@ -237,7 +237,7 @@ impl Host {
     }
 
     /// The consensus of the running process.
-    pub(crate) fn consensus(&self) -> Option<Consensus> {
+    pub(crate) fn consensus(&self) -> Option<LocalNode> {
         self.state.process.lock().node.as_ref().map(|node| node.consensus.clone())
     }
 

@@ -79,7 +79,7 @@ impl Cluster {
     /// The members according to the leader; `None` without a leader.
     #[must_use]
     pub fn members(&self) -> Option<Vec<MemberStatus>> {
-        let status = self.hosts[at(self.leader()?)].consensus()?.status();
+        let status = self.hosts[at(self.leader()?)].consensus()?.cluster.status();
         Some(status.members.values().cloned().collect())
     }
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::FutureExt;
-use mainstay_consensus::{Consensus, Role as NodeRole};
+use mainstay_consensus::{LocalNode, Role as NodeRole};
 use mainstay_storage::Storage;
 use mainstay_world::{EntryMark, MemberSets, NodeEvent};
 
@@ -77,7 +77,7 @@ impl NodeObserver {
     pub(crate) fn observe(
         &mut self,
         incarnation: u32,
-        consensus: Option<&Consensus>,
+        consensus: Option<&LocalNode>,
         notes: Vec<NodeReportedEvent>,
         node_by_id: &BTreeMap<u64, u32>,
     ) -> StepObservation {
@@ -85,10 +85,12 @@ impl NodeObserver {
         self.waiting.extend(notes);
         if let Some(consensus) = consensus {
             // The id changes if the node claims a reservation, before its storage is opened.
-            let has_claimed =
-                || self.started != Some(incarnation) && consensus.status().node_id != self.identity;
+            let has_claimed = || {
+                self.started != Some(incarnation)
+                    && consensus.cluster.status().node_id != self.identity
+            };
             if self.named != Some(incarnation) || has_claimed() {
-                self.identity = consensus.status().node_id;
+                self.identity = consensus.cluster.status().node_id;
                 self.named = Some(incarnation);
                 seen.kinds.push(EventKind::Named { id: self.identity });
             }
@@ -112,11 +114,11 @@ impl NodeObserver {
     fn start(
         &mut self,
         incarnation: u32,
-        consensus: &Consensus,
+        consensus: &LocalNode,
         node_by_id: &BTreeMap<u64, u32>,
         seen: &mut StepObservation,
     ) {
-        let Some(storage) = consensus.storage() else { return };
+        let Some(storage) = consensus.log.storage() else { return };
         let Some(entries) = read_log(&storage) else { return };
         let vote = storage.vote();
         self.started = Some(incarnation);
@@ -267,8 +269,8 @@ impl NodeObserver {
         }
     }
 
-    fn read_state(&mut self, consensus: &Consensus, seen: &mut StepObservation) {
-        let standing = consensus.raft_position();
+    fn read_state(&mut self, consensus: &LocalNode, seen: &mut StepObservation) {
+        let standing = consensus.log.raft_position();
         if standing.term < self.first_term {
             return;
         }
@@ -277,7 +279,7 @@ impl NodeObserver {
         // vote is being synced, the log may still hold older entries at their indexes. Storage is told
         // of the commit only after those have been replaced, and nothing is applied before that.
         let told =
-            consensus.storage().and_then(|storage| storage.committed()).map(|last| last.index);
+            consensus.log.storage().and_then(|storage| storage.committed()).map(|last| last.index);
         let stored_commit = told.max(standing.applied).max(standing.snapshot);
         let state = ObservedRaftState {
             role: role(standing.role),
@@ -295,7 +297,7 @@ impl NodeObserver {
         if before != Some(state) {
             seen.state = Some(state);
         }
-        let failed = consensus.storage_failure().borrow().is_some();
+        let failed = consensus.log.storage_failure().borrow().is_some();
         if failed && !std::mem::replace(&mut self.storage_failed, true) {
             seen.kinds.push(EventKind::StorageFailed);
         }

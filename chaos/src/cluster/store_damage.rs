@@ -59,7 +59,7 @@ impl Cluster {
     /// The unrepaired damage that the node's running process has found.
     #[must_use]
     pub fn damage(&self, node: u32) -> Vec<Damage> {
-        self.consensus(node).map(|consensus| consensus.damage().all()).unwrap_or_default()
+        self.consensus(node).map(|consensus| consensus.replica.damage().all()).unwrap_or_default()
     }
 
     /// Whether the node still has damage that it had found before this step. What it has found in
@@ -79,7 +79,7 @@ impl Cluster {
     /// Whether the node refuses writes because no majority agrees.
     #[must_use]
     pub fn is_disputed(&self, node: u32) -> bool {
-        self.consensus(node).is_some_and(|it| it.integrity().disputed_sequence.is_some())
+        self.consensus(node).is_some_and(|it| it.cluster.integrity().disputed_sequence.is_some())
     }
 
     /// Sets what all nodes do about damage, from their next start on.

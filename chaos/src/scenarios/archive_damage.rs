@@ -59,7 +59,7 @@ fn damage(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.bucket().set_quirks(quirks);
     driver.bucket().set(BucketFaults { conflicts: 40, ..BucketFaults::default() });
     driver.begin()?;
-    let cluster_id = driver.consensus(0).map_or(0, |node| node.status().cluster_id);
+    let cluster_id = driver.consensus(0).map_or(0, |node| node.cluster.status().cluster_id);
     let archive = Archive::new(driver.bucket().for_a_command(), cluster_id)
         .with_buggify(crate::simulated::buggify_hook::buggify_with_bug(driver.spec().planted));
     wait_for_repair(driver, &archive)?;
@@ -145,7 +145,8 @@ fn set_clocks_wrong(driver: &mut ScenarioDriver, archive: &Archive) -> Result<()
     let time_ms = EPOCH_MS + driver.now_us() / 1_000;
     driver.run_ms(50);
     let applied = driver.nodes().filter_map(|node| driver.consensus(node));
-    let after = applied.map(|node| node.read(mainstay_kv::Store::revision)).max().unwrap_or(0);
+    let after =
+        applied.map(|node| node.replica.read(mainstay_kv::Store::revision)).max().unwrap_or(0);
     wait_for_repair(driver, archive)?;
     let restored = restored_revision(archive, RestoreTarget::Time(time_ms));
     let is_right = restored.as_ref().is_ok_and(|revision| (before..=after).contains(revision));

@@ -219,7 +219,7 @@ fn lose_storage_and_files(
         driver.inject_disk_fault(node, kind, "all syncs", |disk| disk.failing_syncs = u32::MAX);
     driver.wait("failure of the storage", WAIT_MS, |driver| {
         let consensus = driver.consensus(node);
-        consensus.is_some_and(|consensus| consensus.storage_failure().borrow().is_some())
+        consensus.is_some_and(|consensus| consensus.log.storage_failure().borrow().is_some())
     })?;
     holders.iter().for_each(|holder| driver.kill_process(*holder));
     let sound = driver.snapshot_disk(node);
@@ -262,7 +262,9 @@ fn put_back(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let is_kept = kept.is_some_and(|kept| kept.revision >= acknowledged);
     driver.require(is_kept, Rule::LostWrite, || format!("node {other} has lost its writes, too"));
     driver.wait("record of the loss", WAIT_MS, |driver| {
-        driver.consensus(behind).is_some_and(|it| it.read(|store| !store.losses().is_empty()))
+        driver
+            .consensus(behind)
+            .is_some_and(|it| it.replica.read(|store| !store.losses().is_empty()))
     })
 }
 

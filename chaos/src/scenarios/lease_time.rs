@@ -76,6 +76,7 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn remaining_ms(driver: &mut ScenarioDriver, lease: u64) -> Result<Option<u64>, WaitTimeout> {
     driver.wait_for_writes(3)?;
     let leader = driver.wait_for_leader()?;
-    let view = driver.consensus(leader).and_then(|node| node.read(|store| store.lease(lease)));
+    let view =
+        driver.consensus(leader).and_then(|node| node.replica.read(|store| store.lease(lease)));
     Ok(view.map(|view| view.remaining_ms))
 }

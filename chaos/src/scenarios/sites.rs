@@ -348,7 +348,7 @@ fn keep_the_roles(pair: &mut TwoSiteDriver<'_>, ms: u64) -> Result<(), WaitTimeo
         ..BucketFaults::default()
     });
     pair.run_for(ms);
-    let changes = pair.running(1).map(|node| node.site().history.len()).max();
+    let changes = pair.running(1).map(|node| node.replica.site().history.len()).max();
     pair.require(pair.primary() == 0 && changes == Some(1), Rule::NeedlessElection, || {
         "the standby began a failover without a fault".to_owned()
     });

@@ -33,7 +33,7 @@ impl SlowTakeover {
         let witness = driver.leader_in(WITNESS).and_then(|leader| driver.consensus(leader));
         let Some(witness) = witness else { return };
         let (clock_ms, deadline_ms) =
-            witness.read(|store| (store.clock_ms(), store.next_deadline_ms()));
+            witness.replica.read(|store| (store.clock_ms(), store.next_deadline_ms()));
         // The replicated time is current only at the moment when an entry has advanced it.
         if std::mem::replace(&mut self.witness_clock_ms, clock_ms) == clock_ms {
             return;

@@ -177,7 +177,7 @@ impl<'a> Steps<'a> {
 /// Until when the primary's leader counts on the permit.
 fn permit_end(driver: &ScenarioDriver) -> Option<Instant> {
     let leader = driver.consensus(driver.leader()?)?;
-    leader.gate().facts(leader.site().chain.epoch).permit_until
+    leader.replica.gate().facts(leader.replica.site().chain.epoch).permit_until
 }
 
 fn change_played(driver: &ScenarioDriver, id: u64, change: impl FnOnce(&mut PlayedStep)) {

@@ -76,7 +76,8 @@ pub(super) fn light(rng: &mut Rng) -> Workload {
 
 /// The slow voters that `node` knows of.
 fn named_by(cluster: &Cluster, node: u32) -> Vec<(Option<u32>, SlowPart)> {
-    let slow = cluster.consensus(node).map(|it| it.slow_voters()).unwrap_or_default();
+    let slow =
+        cluster.consensus(node).map(|it| it.cluster.placement().slow_voters).unwrap_or_default();
     slow.into_iter().map(|(id, found)| (cluster.host_of(id), found.part)).collect()
 }
 
@@ -166,7 +167,7 @@ fn fill_the_quota(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let fires = alerts
         .iter()
         .any(|it| it.name == "runs_out_in_an_hour" && it.subject == Resource::Quota.as_str());
-    let space = driver.consensus(node).map(|it| it.read(mainstay_kv::Store::space));
+    let space = driver.consensus(node).map(|it| it.replica.read(mainstay_kv::Store::space));
     let truth_ms = space.map_or(0, |space| {
         space.quota_bytes.saturating_sub(space.bytes) * (driver.now_us() / 1_000) / space.bytes
     });

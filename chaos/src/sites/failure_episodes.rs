@@ -192,7 +192,7 @@ pub(crate) fn interrupt_a_failover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     }
     unreliable_store(pair);
     pair.wait_until(RTO_MS, |pair| {
-        pair.running(1 - primary).any(|node| node.site().takeover.is_some())
+        pair.running(1 - primary).any(|node| node.replica.site().takeover.is_some())
     });
     kill_repeatedly(pair, &[1 - primary]);
     // The old primary returns during the failover, and is killed while it resynchronizes.
@@ -206,7 +206,9 @@ pub(super) fn order_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let node = *pair.rng().pick(&nodes);
     // The response is ignored: the episode checks the effect of the switchover.
     pair.call(node, async move |client| client.order_site(SiteCommand::Switchover, request).await);
-    pair.wait_until(10_000, |pair| pair.running(primary).any(|node| !node.site().is_primary()));
+    pair.wait_until(10_000, |pair| {
+        pair.running(primary).any(|node| !node.replica.site().is_primary())
+    });
 }
 
 fn unreliable_store(pair: &mut TwoSiteDriver<'_>) {

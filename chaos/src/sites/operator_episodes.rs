@@ -145,7 +145,8 @@ pub(crate) fn fail_a_forced_failover(pair: &mut TwoSiteDriver<'_>, primary: u32)
     nodes.iter().for_each(|node| pair.kill_process(*node));
     let order = pair.begin_forced_failover(1 - primary);
     pair.wait_until(10_000, |pair| {
-        order.is_ready() || pair.running(1 - primary).any(|node| node.site().takeover.is_some())
+        order.is_ready()
+            || pair.running(1 - primary).any(|node| node.replica.site().takeover.is_some())
     });
     if !lacks_key {
         pair.bucket().cut_off(&standby);
@@ -181,7 +182,7 @@ pub(crate) fn abandon_a_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     let ms = pair.rng().below(200);
     pair.run_for(ms);
     let is_draining =
-        pair.running(primary).all(|node| matches!(node.site().role, SiteRole::Draining(_)));
+        pair.running(primary).all(|node| matches!(node.replica.site().role, SiteRole::Draining(_)));
     let cut = if pair.rng().percent(70) { pair.site_nodes() } else { nodes.clone() };
     pair.bucket().cut_off(&cut);
     let since_us = pair.now_us();
@@ -194,7 +195,8 @@ pub(crate) fn abandon_a_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     // A put that was under way may have completed the archive; only its sender knows of END then.
     let is_decided = is_killed
         && pair.wait_until(2_000, |pair| {
-            pair.running(primary).any(|node| matches!(node.site().role, SiteRole::Closed(_)))
+            pair.running(primary)
+                .any(|node| matches!(node.replica.site().role, SiteRole::Closed(_)))
         });
     if is_draining && !is_decided && pair.sites.ack == ArchiveAck::Before && cut != nodes {
         pair.require_write(primary, since_us, 2 * RTO_MS, FaultKind::Step(Fault::StoreOutage));
@@ -238,7 +240,8 @@ pub(crate) fn change_two_settings(pair: &mut TwoSiteDriver<'_>, primary: u32) {
         pair.wait_until(5_000, |pair| sent.iter().all(|op| pair.control().outcome(*op).is_some()));
         let done = sent.map(|op| pair.control().outcome(op) == Some(AdminOutcome::Configured));
         pair.run_for(200);
-        let Some(now) = pair.consensus(pair.leader_of(primary)).map(|it| it.settings()) else {
+        let Some(now) = pair.consensus(pair.leader_of(primary)).map(|it| it.replica.settings())
+        else {
             return;
         };
         let in_force = [now.read_only == read_only, now.quota_bytes == bytes];

@@ -1,7 +1,7 @@
 //! Episodes in which operators and infrastructure break what the sites assume. Each begins with a
 //! healthy pair, and ends with the remedy that the alarms and the runbook name.
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::LocalNode;
 use mainstay_kv::ArchiveAck;
 use mainstay_scenario::Fault;
 
@@ -55,7 +55,7 @@ pub(crate) fn force_after_a_replacement(pair: &mut TwoSiteDriver<'_>, primary: u
     pair.allow_lost_objects();
     let (node, standby) = (pair.leader_of(primary), pair.sites.cluster(1 - primary));
     let chain = pair.chain(primary).id;
-    let lacking = pair.running(1 - primary).map(|node| node.site().next_segment).max();
+    let lacking = pair.running(1 - primary).map(|node| node.replica.site().next_segment).max();
     standby.iter().for_each(|node| pair.kill_process(*node));
     pair.run_for(4_000);
     pair.kill_process(node);
@@ -75,7 +75,9 @@ pub(crate) fn force_after_a_replacement(pair: &mut TwoSiteDriver<'_>, primary: u
     pair.force_failover(1 - primary);
     pair.fail_calls(0);
     pair.outlast_the_permit();
-    let is_stuck = |node: &Consensus| node.site().chain.id == chain && !node.site().is_primary();
+    let is_stuck = |node: &LocalNode| {
+        node.replica.site().chain.id == chain && !node.replica.site().is_primary()
+    };
     if pair.running(1 - primary).any(|node| is_stuck(&node)) {
         // Without a witness, nothing tells it of the new chain.
         make_the_standby(pair, 1 - primary);
@@ -266,17 +268,19 @@ pub(crate) fn strand_a_failover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     nodes.iter().for_each(|node| pair.kill_process(*node));
     pair.bucket().set(BucketFaults { latency_ms_min: 30, ..BucketFaults::default() });
     pair.wait_until(RTO_MS, |pair| {
-        pair.running(1 - primary).any(|node| node.site().takeover.is_some())
+        pair.running(1 - primary).any(|node| node.replica.site().takeover.is_some())
     });
     let ms = pair.rng().between(30..=150);
     pair.run_for(ms);
     pair.bucket().cut_off(&standby);
     nodes.iter().for_each(|node| pair.restart(*node));
-    let has_ended =
-        |pair: &TwoSiteDriver<'_>| pair.running(primary).any(|node| !node.site().is_primary());
+    let has_ended = |pair: &TwoSiteDriver<'_>| {
+        pair.running(primary).any(|node| !node.replica.site().is_primary())
+    };
     let has_permit = |pair: &TwoSiteDriver<'_>| {
-        pair.running(primary)
-            .any(|node| node.gate().facts(node.site().chain.epoch).permit_until.is_some())
+        pair.running(primary).any(|node| {
+            node.replica.gate().facts(node.replica.site().chain.epoch).permit_until.is_some()
+        })
     };
     let is_decided = pair.wait_until(RTO_MS, |pair| has_ended(pair) || has_permit(pair));
     pair.require(is_decided, Rule::RecoveryTime, || "the standby kept the permit".to_owned());

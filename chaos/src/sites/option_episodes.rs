@@ -122,7 +122,10 @@ pub(crate) fn allow_a_loss(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     pair.restart_with(&pair.sites.cluster(primary), |config| config.sites.ack = ArchiveAck::Before);
     let is_in_force = pair.wait_until(20_000, |pair| {
         pair.running(primary).any(|node| {
-            let (stored, facts) = (node.gate().pair(), node.gate().facts(node.site().chain.epoch));
+            let (stored, facts) = (
+                node.replica.gate().pair(),
+                node.replica.gate().facts(node.replica.site().chain.epoch),
+            );
             stored.rules.archive_ack == ArchiveAck::Before
                 && facts.permit_version == stored.gate_version
         })

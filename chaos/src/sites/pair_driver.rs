@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_canary::calls;
 use mainstay_client::{CallError, Client, SiteCommand, SiteRequest, SiteStatus, TookEffect};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::LocalNode;
 use mainstay_disaster_recovery::{Archive, EncryptedStore};
 use mainstay_kv::{ArchiveAck, Chain, Site, SiteEventKind, Store};
 use mainstay_node::Config;
@@ -102,13 +102,13 @@ impl<'a> TwoSiteDriver<'a> {
     }
 
     /// The running nodes of a site.
-    pub(crate) fn running(&self, site: u32) -> impl Iterator<Item = Consensus> {
+    pub(crate) fn running(&self, site: u32) -> impl Iterator<Item = LocalNode> {
         self.sites.cluster(site).into_iter().filter_map(|node| self.consensus(node))
     }
 
     /// The highest revision at a site.
     pub(crate) fn revision(&self, site: u32) -> u64 {
-        self.running(site).map(|node| node.read(Store::revision)).max().unwrap_or(0)
+        self.running(site).map(|node| node.replica.read(Store::revision)).max().unwrap_or(0)
     }
 
     /// Lets `ms` milliseconds pass.
@@ -131,7 +131,7 @@ impl<'a> TwoSiteDriver<'a> {
         while self.now_us() < end_us && !self.is_over() {
             self.run_ms(NOTICE_US / 1_000);
             for site in [0, 1] {
-                self.running(site).for_each(|node| self.note_promotion(site, &node.site()));
+                self.running(site).for_each(|node| self.note_promotion(site, &node.replica.site()));
             }
             if done(self) {
                 return true;
@@ -206,9 +206,9 @@ impl<'a> TwoSiteDriver<'a> {
 
     /// The chain that a running site writes or follows.
     pub(crate) fn chain(&self, site: u32) -> Chain {
-        let chains = self.running(site).map(|node| match node.site().chain {
+        let chains = self.running(site).map(|node| match node.replica.site().chain {
             Chain { id: 0, .. } => {
-                let id = node.status().cluster_id;
+                let id = node.cluster.status().cluster_id;
                 Chain { id, epoch: 0, home: id }
             }
             chain => chain,

@@ -6,7 +6,7 @@
 //! It is layered; a module imports only from its own layer and those below:
 //!
 //! ```text
-//! node, offline    `Consensus`, the crate's handle; the data directories of stopped nodes
+//! node, offline    the crate's handles; the data directories of stopped nodes
 //! members          membership changes and autopilot
 //! leadership       failure detection, when to campaign, slow voters, leader transfer
 //! propose, read    the paths of a write and of a linearizable read
@@ -22,9 +22,9 @@
 //! The store itself, its cold values and its damage are in `mainstay_replica`, below this crate.
 //! It repairs nothing: `mainstay_repair`, above it, gets a [`ClusterMember`] and [`RepairInput`]s.
 //!
-//! Start at [`Consensus`] in `node`. A proposal goes from [`Consensus::propose`], on a follower
-//! through `propose::forwarding`, to the leader's `propose::batcher`, and from there to openraft,
-//! `raft::log_store`, the peers' log streams and `apply`.
+//! Start at the three handles in `node`: [`Log`], [`Replica`] and [`Cluster`]. A proposal goes from
+//! [`Log::propose`], on a follower through `propose::forwarding`, to the leader's `propose::batcher`,
+//! and from there to openraft, `raft::log_store`, the peers' log streams and `apply`.
 //!
 //! The crate decides nothing about users, requests, HTTP or keys, and uses the wall clock only for
 //! what people read.
@@ -60,13 +60,17 @@ pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
 #[cfg(any(test, feature = "fuzzing"))]
 pub use network::fuzzing;
 pub use node::{
-    Consensus, StatusChanges,
-    applied_log::AppliedLogError,
+    LocalNode,
     claim::ClaimError,
-    integrity::IntegrityStatus,
+    cluster::{
+        Cluster, StatusChanges,
+        reports::{IntegrityStatus, LinkProblems, Placement},
+    },
+    log::{Log, files::AppliedLogError},
     member::ClusterMember,
     open::OpenedNode,
     options::{BootstrapMode, Options},
+    replica::Replica,
 };
 pub use offline::initial_state::NewClusterError;
 pub use offline::{

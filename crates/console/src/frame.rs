@@ -176,7 +176,7 @@ async fn viewer(console: &Console, context: Option<&RequestContext>, has_cookie:
     let Some(authorized) = authorized else {
         return Viewer { cluster, place: String::new(), login: Login::LoggedOut };
     };
-    let record = authorized.consensus().own_record();
+    let record = authorized.cluster().own_record();
     let place = match record.site.as_str() {
         "" => format!("seen from {}", record.name),
         site => format!("seen from {} in site {site}", record.name),

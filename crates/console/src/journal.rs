@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use mainstay_api::Alert;
-use mainstay_consensus::{Consensus, ReadOnlyReason};
+use mainstay_consensus::{Cluster, ReadOnlyReason};
 use mainstay_http::AppState;
 use mainstay_world::{History, wall_clock_ms};
 use parking_lot::Mutex;
@@ -71,8 +71,8 @@ impl Journal {
     }
 
     /// Takes a reading; called once a second.
-    pub(super) fn poll(&self, consensus: &Consensus, node: &AppState) {
-        let status = consensus.status();
+    pub(super) fn poll(&self, cluster: &Cluster, node: &AppState) {
+        let status = cluster.status();
         let (last, readings) = &mut *self.last.lock();
         // A node that is still joining or replaying its log sees changes of long ago.
         let is_member = status.leader.is_some() && status.members.contains_key(&status.node_id);

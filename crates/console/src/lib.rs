@@ -33,7 +33,7 @@ use axum::{
     routing::{get, post},
 };
 use http::Uri;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log};
 use mainstay_fault_injection::FaultInjector;
 use mainstay_http::{AppState, Pages, Path, Problem, SharedState, allowing};
 use mainstay_service::{Authorized, RequestContext};
@@ -88,9 +88,9 @@ impl Console {
     }
 
     /// Takes a reading for the charts and the time line; called once a second.
-    pub fn sample(&self, consensus: &Consensus) {
-        self.samples.poll(consensus, &self.node.requests);
-        self.journal.poll(consensus, &self.node);
+    pub fn sample(&self, log: &Log, cluster: &Cluster) {
+        self.samples.poll(log, cluster, &self.node.requests);
+        self.journal.poll(cluster, &self.node);
     }
 
     /// The pages, for the dispatcher of the client port.

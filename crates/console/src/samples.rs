@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, mem, sync::Arc, time::Duration};
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log};
 use mainstay_failure_detector::Level;
 use mainstay_monitoring::{RequestCounters, RequestTotals};
 use mainstay_world::{History, wall_clock_ms, whole_ms};
@@ -78,9 +78,9 @@ impl ChartSamples {
     }
 
     /// Takes a reading of the node; called once a second.
-    pub(crate) fn poll(&self, consensus: &Consensus, requests: &RequestCounters) {
+    pub(crate) fn poll(&self, log: &Log, cluster: &Cluster, requests: &RequestCounters) {
         let mut sampler = self.sampler.lock();
-        if let Some(detection) = consensus.detection() {
+        if let Some(detection) = cluster.detection() {
             // A peer that was never heard has no phi, even when it has failed.
             let phi = detection.peers.iter().filter_map(|peer| match peer.level {
                 Level::Failed => Some((peer.peer, f64::INFINITY)),
@@ -89,10 +89,10 @@ impl ChartSamples {
             sampler.observe_phi(phi);
         }
         if sampler.is_complete() {
-            let syncs = consensus.storage().map(|storage| storage.sync_stats());
+            let syncs = log.storage().map(|storage| storage.sync_stats());
             let sync_ms =
                 syncs.and_then(|syncs| syncs.recent_p99).map(mainstay_monitoring::milliseconds);
-            let writes = consensus.counters().proposals_committed;
+            let writes = cluster.counters().proposals_committed;
             let is_counted = |route: &str| ROUTES.iter().any(|start| route.starts_with(start));
             let sample = sampler.close(requests.totals(is_counted), writes, sync_ms);
             self.store(wall_clock_ms(), &sample, sampler.is_write_due(&sample));

@@ -26,7 +26,7 @@ use tokio::{
 };
 
 pub use self::child::run_archive_reader;
-use crate::{Sites, history_id, restore::shortage::restore_shortage};
+use crate::{Sites, restore::shortage::restore_shortage};
 
 /// How a node starts the child process.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -107,7 +107,7 @@ impl ArchiveReaderOptions {
     /// Why the node of `sites`, which uses `resident_bytes` of memory, should not start a reader.
     #[must_use]
     pub fn obstacle(&self, sites: &Sites, resident_bytes: Option<u64>) -> Option<String> {
-        sites.fork().or_else(|| restore_shortage(sites.consensus(), resident_bytes, &self.scratch))
+        sites.fork().or_else(|| restore_shortage(sites.replica(), resident_bytes, &self.scratch))
     }
 
     /// Starts reading the archive of `sites`. One reader at a time may run with these options.
@@ -117,7 +117,7 @@ impl ArchiveReaderOptions {
     pub async fn start(&self, sites: &Sites, task: ArchiveTask) -> io::Result<ArchiveReader> {
         let request = Request {
             options: self.clone(),
-            history_id: history_id(sites.consensus()),
+            history_id: sites.cluster().history_id(),
             current_chain: Some(sites.archiver().status().chain).filter(|chain| *chain != 0),
             task,
         };

@@ -38,7 +38,7 @@ use self::{
 };
 use crate::archive::{
     ArchiveError, base::BaseSnapshot, contents::ArchiveContents, hedging::StoreLatency,
-    lineage::history_id, survey::ArchiveSurvey,
+    survey::ArchiveSurvey,
 };
 
 /// The usual time between two segments.
@@ -68,7 +68,11 @@ impl Archiver {
     #[must_use]
     pub fn start(options: ArchiverOptions) -> Self {
         let shared = Arc::new(ArchiverShared {
-            bases: BaseSnapshotWriter::new(options.consensus.clone()),
+            bases: BaseSnapshotWriter::new(
+                options.log.clone(),
+                options.replica.clone(),
+                options.cluster.clone(),
+            ),
             options,
             state: watch::Sender::default(),
             inputs: watch::Sender::default(),
@@ -84,16 +88,16 @@ impl Archiver {
     /// What this node knows of the archive.
     #[must_use]
     pub fn status(&self) -> ArchiveStatus {
-        let consensus = &self.shared.options.consensus;
+        let replica = &self.shared.options.replica;
         let PublishedArchiverState { mut status, complete, damage, maintenance_error, .. } =
             self.shared.state.borrow().clone();
-        let site = consensus.site();
-        let facts = consensus.gate().facts(site.chain.epoch);
+        let site = replica.site();
+        let facts = replica.gate().facts(site.chain.epoch);
         let (sequence, since) = complete.unwrap_or((0, self.shared.started));
-        let is_waiting = consensus.gate().rules().is_primary(&site)
+        let is_waiting = replica.gate().rules().is_primary(&site)
             && !facts.is_fenced
             && status.end.is_none()
-            && consensus.read(Store::sequence) > sequence;
+            && replica.read(Store::sequence) > sequence;
         let lag = if is_waiting { since.elapsed() } else { Duration::ZERO };
         let failure = status.error.take().or(maintenance_error);
         let late = (lag > LAG_MAX + self.shared.interval()).then(|| {
@@ -127,7 +131,7 @@ impl Archiver {
     /// [`ArchiveError`] if the store cannot be listed.
     pub fn contents(&self) -> BoxFuture<'_, Result<ArchiveContents, ArchiveError>> {
         Box::pin(async move {
-            let home = history_id(&self.shared.options.consensus);
+            let home = self.shared.options.cluster.history_id();
             let survey = ArchiveSurvey::take(&self.shared.archive(home)).await?;
             let oldest = survey.history_of(home).and_then(|history| history.chains.first());
             let first = survey.chain(oldest.map_or(home, |chain| chain.id));
@@ -145,9 +149,9 @@ impl Archiver {
     /// The bytes of log that are not archived yet, as far as this node knows; 0 at a standby.
     #[must_use]
     pub fn unarchived_bytes(&self) -> u64 {
-        let (consensus, newest) =
-            (&self.shared.options.consensus, self.shared.state.borrow().status.newest);
-        let storage = consensus.storage().filter(|_storage| consensus.site().is_primary());
+        let ArchiverOptions { log, replica, .. } = &self.shared.options;
+        let newest = self.shared.state.borrow().status.newest;
+        let storage = log.storage().filter(|_storage| replica.site().is_primary());
         storage.map_or(0, |storage| storage.bytes_since(newest.map_or(0, |at| at.position.index)))
     }
 
@@ -163,11 +167,10 @@ impl Archiver {
     /// [`BaseWriteError`]; the archive is as it was.
     pub fn write_base(&self) -> BoxFuture<'_, Result<BaseSnapshot, BaseWriteError>> {
         Box::pin(async move {
-            let ArchiverShared { options: ArchiverOptions { consensus, .. }, state, .. } =
+            let ArchiverShared { options: ArchiverOptions { replica, cluster, .. }, state, .. } =
                 &*self.shared;
-            let identity =
-                chain_writer(consensus, &consensus.site()).ok_or(BaseWriteError::Behind)?;
-            if consensus.primary_epoch().is_err() {
+            let identity = chain_writer(cluster, &replica.site()).ok_or(BaseWriteError::Behind)?;
+            if replica.primary_epoch().is_err() {
                 return Err(BaseWriteError::NotPrimary);
             }
             let tail_of = |state: &PublishedArchiverState| {

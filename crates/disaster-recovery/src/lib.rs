@@ -53,7 +53,6 @@ pub use archive::{
     base::{BaseSnapshot, BaseSnapshotPart},
     contents::{ArchiveContents, LostWritesCursor, lost_archive_end},
     digest::Digest,
-    lineage::history_id,
     log_copy::ArchivedLogCopy,
     object_frame::InvalidObject,
     object_names::BaseSnapshotName,

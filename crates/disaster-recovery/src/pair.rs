@@ -18,7 +18,7 @@ mod updater;
 
 use std::time::Duration;
 
-use mainstay_consensus::{Consensus, ProposeError};
+use mainstay_consensus::{Cluster, Log, ProposeError, Replica};
 use mainstay_kv::{Command, Pair, PairRules, Proposal, SiteCommand, Store};
 use mainstay_world::{self as world, Instant};
 
@@ -34,7 +34,9 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A node's handle to the rules; cheap to clone.
 #[derive(Clone)]
 pub struct PairHandle {
-    consensus: Consensus,
+    log: Log,
+    replica: Replica,
+    cluster: Cluster,
     /// `None` on a node without an archive.
     sites: Option<Sites>,
 }
@@ -42,8 +44,8 @@ pub struct PairHandle {
 impl PairHandle {
     /// Starts the task. Call inside the node's [`world::Scope`].
     #[must_use]
-    pub fn start(consensus: Consensus, sites: Option<Sites>) -> Self {
-        let pair = Self { consensus, sites };
+    pub fn start(log: Log, replica: Replica, cluster: Cluster, sites: Option<Sites>) -> Self {
+        let pair = Self { log, replica, cluster, sites };
         let for_task = pair.clone();
         world::spawn_restarted("pair", move || updater::run(for_task.clone()));
         pair
@@ -58,14 +60,14 @@ impl PairHandle {
         let replaces = stored.map_or(0, |pair| pair.version);
         let command = Command::Site(Box::new(SiteCommand::ChangePair { replaces, rules }));
         let deadline = Instant::now() + CHANGE_TIMEOUT;
-        Ok(self.consensus.propose(&Proposal::by_system(command), deadline).await?.result.is_ok())
+        Ok(self.log.propose(&Proposal::by_system(command), deadline).await?.result.is_ok())
     }
 
     /// Whether the archive has everything that was applied so far, if writes ever wait for it.
     async fn is_archived(&self) -> bool {
-        let Ok(epoch) = self.consensus.primary_epoch() else { return false };
-        let (gate, sequence) = (self.consensus.gate(), self.consensus.read(Store::sequence));
-        if self.consensus.barrier(epoch, Instant::now() + CHANGE_TIMEOUT).await.is_err() {
+        let Ok(epoch) = self.replica.primary_epoch() else { return false };
+        let (gate, sequence) = (self.replica.gate(), self.replica.read(Store::sequence));
+        if self.log.barrier(epoch, Instant::now() + CHANGE_TIMEOUT).await.is_err() {
             return false;
         }
         // A barrier also passes while the standby is ineligible, so the chain itself has to show it.

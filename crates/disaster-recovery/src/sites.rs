@@ -48,7 +48,7 @@ mod witness_client;
 use std::{sync::Arc, time::Duration};
 
 use mainstay_client::Credentials;
-use mainstay_consensus::{AppliedLogError, Consensus, ProposeError, Role};
+use mainstay_consensus::{AppliedLogError, Cluster, Log, ProposeError, Replica, Role};
 use mainstay_kv::{
     Chain, Command, Pair, Proposal, Refusal, RestoreError, Site, SiteChange, SiteCommand,
     SiteEvent, SiteEventKind, Store,
@@ -78,8 +78,6 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The dependencies and settings of a site's tasks.
 pub struct SitesOptions {
-    /// The node's consensus handle.
-    pub consensus: Consensus,
     /// The archive that both sites use.
     pub archiver: Archiver,
     /// The network on which the witness is called.
@@ -192,9 +190,9 @@ impl Sites {
         };
         // A new cluster takes no writes until it has checked that no other one holds its site name.
         // One without a pair or a site name does not wait for that check.
-        let consensus = sites.consensus();
         sites.set_fenced(
-            consensus.gate().rules().is_paired || !consensus.own_record().site.is_empty(),
+            sites.replica().gate().rules().is_paired
+                || !sites.cluster().own_record().site.is_empty(),
         );
         let for_task = sites.clone();
         world::spawn_restarted("site", move || reconciler::run(for_task.clone()));
@@ -206,13 +204,25 @@ impl Sites {
     /// The name of this site; may be empty.
     #[must_use]
     pub fn name(&self) -> String {
-        self.options.archiver.shared.site_name(self.consensus().status().cluster_id)
+        self.options.archiver.shared.site_name(self.cluster().status().cluster_id)
     }
 
-    /// The node's consensus handle.
+    /// The replicated log.
     #[must_use]
-    pub fn consensus(&self) -> &Consensus {
-        &self.options.consensus
+    pub fn log(&self) -> &Log {
+        &self.options.archiver.shared.options.log
+    }
+
+    /// This node's store.
+    #[must_use]
+    pub fn replica(&self) -> &Replica {
+        &self.options.archiver.shared.options.replica
+    }
+
+    /// The members and the leader.
+    #[must_use]
+    pub fn cluster(&self) -> &Cluster {
+        &self.options.archiver.shared.options.cluster
     }
 
     /// The archive that both sites use.
@@ -229,7 +239,7 @@ impl Sites {
             wall_ms: world::wall_clock_ms(),
             kind,
             epoch: self.view().map_or(0, |view| view.chain.epoch),
-            revision: self.consensus().read(Store::revision),
+            revision: self.replica().read(Store::revision),
             rto_ms: None,
             rpo_ms: None,
             detail,
@@ -244,14 +254,14 @@ impl Sites {
     /// The phase of this site.
     #[must_use]
     pub fn phase(&self) -> Phase {
-        self.phase_of(&self.consensus().site())
+        self.phase_of(&self.replica().site())
     }
 
     /// The phase of `site`. A cluster whose role has never changed stores none: it is joining if it was
     /// started as a standby, and otherwise fenced until its site name has been found to be free.
     fn phase_of(&self, site: &Site) -> Phase {
         let is_admitted = self.options.archiver.shared.inputs.borrow().is_admitted;
-        let when_new = if !self.consensus().gate().rules().is_primary(site) {
+        let when_new = if !self.replica().gate().rules().is_primary(site) {
             Phase::Joining
         } else if is_admitted {
             Phase::Primary
@@ -264,12 +274,12 @@ impl Sites {
     /// A snapshot of what this node knows about itself and its site; `None` before the node is in a
     /// cluster.
     fn view(&self) -> Option<SiteView> {
-        let identity = identity(self.consensus())?;
-        let raft = self.consensus().raft_position();
-        let is_caught_up = self.consensus().has_applied_term(raft.term);
-        let site = self.consensus().site();
+        let identity = identity(self.cluster())?;
+        let raft = self.log().raft_position();
+        let is_caught_up = self.replica().has_applied_term(raft.term);
+        let site = self.replica().site();
         let phase = self.phase_of(&site);
-        let mut pair = self.consensus().gate().pair();
+        let mut pair = self.replica().gate().pair();
         // A fenced cluster has no stored rules (version 0). It uses the witness that the pair which
         // holds its name has recorded in the archive.
         if pair.version == 0
@@ -302,7 +312,7 @@ impl Sites {
     /// Waits until this node has applied all that is committed (a Raft read index); returns whether
     /// that has succeeded in time.
     async fn catch_up(&self) -> bool {
-        self.consensus().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok()
+        self.log().read_index(Instant::now() + PROPOSAL_TIMEOUT).await.is_ok()
     }
 
     /// The shared client of the witness at `endpoints`. It is replaced when the endpoints change.
@@ -314,8 +324,14 @@ impl Sites {
 
     /// A client of the witness at `endpoints`, which need not be that of the rules.
     pub(crate) fn witness_at(&self, endpoints: &[String]) -> WitnessClient {
-        let SitesOptions { net, witness_user, consensus, .. } = &*self.options;
-        WitnessClient::new(Arc::clone(net), endpoints, witness_user.clone(), consensus.clone())
+        let SitesOptions { net, witness_user, .. } = &*self.options;
+        WitnessClient::new(
+            Arc::clone(net),
+            endpoints,
+            witness_user.clone(),
+            self.replica().clone(),
+            self.cluster().clone(),
+        )
     }
 
     /// A time limit for work that makes `calls` calls to the object store: `fast`, which suffices if
@@ -332,11 +348,11 @@ impl Sites {
         pause: Duration,
         woken: impl Future<Output = ()>,
     ) {
-        let mut leader = self.consensus().status_changes();
-        let mut site = self.consensus().site_changes();
+        let mut leader = self.cluster().status_changes();
+        let mut site = self.replica().site_changes();
         let has_changed =
             |site: &Arc<Site>| since.is_some_and(|was| was.site.changes != site.changes);
-        let mut rules = self.consensus().gate().rule_changes();
+        let mut rules = self.replica().gate().rule_changes();
         let has_other_rules =
             |rules: &RulesInForce| since.is_some_and(|was| was.pair.version != rules.pair.version);
         tokio::select! {
@@ -352,8 +368,7 @@ impl Sites {
     /// An error message if the archive has forked, that is, holds entries that this cluster lacks. A
     /// restore would then not yield this cluster's state.
     pub(crate) fn fork(&self) -> Option<String> {
-        let consensus = self.consensus();
-        consensus.gate().facts(consensus.site().chain.epoch).is_forked.then(|| {
+        self.replica().gate().facts(self.replica().site().chain.epoch).is_forked.then(|| {
             "the archive holds another history than this cluster's; see mainstay backup status"
                 .to_owned()
         })
@@ -387,15 +402,15 @@ impl Sites {
     /// Proposes a command to this cluster's Raft log, and waits until it is applied. Fails also if
     /// the state machine rejects it.
     async fn propose(&self, command: Command) -> Result<(), SiteStepError> {
-        let deadline = Instant::now() + PROPOSAL_TIMEOUT + self.consensus().commit_time();
-        self.consensus().propose(&Proposal::by_system(command), deadline).await?.result?;
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT + self.log().commit_time();
+        self.log().propose(&Proposal::by_system(command), deadline).await?.result?;
         Ok(())
     }
 
     /// The part of this site's report to the witness that is the same for a primary and a standby.
     fn basic_report(&self, view: &SiteView) -> SiteReport {
-        let reached = self.consensus().read(Store::high_water_marks);
-        let member = self.consensus().own_record();
+        let reached = self.replica().read(Store::high_water_marks);
+        let member = self.cluster().own_record();
         SiteReport {
             cluster_id: view.identity.cluster_id,
             site: self.name(),

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_diagnosis::{Fact, FactKind};
 use mainstay_etcd_protocol::{
     convert::{ALARM_LEASE_PREFIX, ALARM_PREFIX_SHIFT},
@@ -54,24 +54,24 @@ pub(crate) fn lease_of(alarm: &AlarmMember) -> u64 {
 }
 
 /// The alarms that clients have raised.
-fn raised_by_clients(consensus: &Consensus) -> Vec<AlarmMember> {
-    let members = consensus.status().members;
+fn raised_by_clients(replica: &Replica, cluster: &Cluster) -> Vec<AlarmMember> {
+    let members = cluster.status().members;
     let members = members.keys().copied().chain([NO_MEMBER]);
     let alarms = members
         .flat_map(|member_id| KINDS.map(|kind| AlarmMember { member_id, alarm: kind.into() }));
-    consensus.read(|store| alarms.filter(|alarm| store.lease(lease_of(alarm)).is_some()).collect())
+    replica.read(|store| alarms.filter(|alarm| store.lease(lease_of(alarm)).is_some()).collect())
 }
 
 /// All alarms, of clients, of the store and of members.
-pub(crate) fn all(consensus: &Consensus) -> Vec<AlarmMember> {
+pub(crate) fn all(replica: &Replica, cluster: &Cluster) -> Vec<AlarmMember> {
     // The quota is reached on all members at once, so this member's id represents all.
     let full =
-        AlarmMember { member_id: consensus.status().node_id, alarm: AlarmType::Nospace.into() };
-    let mut alarms = raised_by_clients(consensus);
-    if consensus.read(Store::space).full && !alarms.contains(&full) {
+        AlarmMember { member_id: cluster.status().node_id, alarm: AlarmType::Nospace.into() };
+    let mut alarms = raised_by_clients(replica, cluster);
+    if replica.read(Store::space).full && !alarms.contains(&full) {
         alarms.push(full);
     }
-    for (member_id, member) in consensus.integrity().members {
+    for (member_id, member) in cluster.integrity().members {
         let corrupt = AlarmMember { member_id, alarm: AlarmType::Corrupt.into() };
         if (member.is_store_damaged || member.is_disputed) && !alarms.contains(&corrupt) {
             alarms.push(corrupt);
@@ -83,14 +83,22 @@ pub(crate) fn all(consensus: &Consensus) -> Vec<AlarmMember> {
 /// The kinds of alarms that clients have raised, as last read by this node. It reads the store for
 /// the node itself, and shows handlers only whether a write is blocked.
 pub(crate) struct AlarmGate {
-    consensus: Consensus,
+    log: Log,
+    replica: Replica,
+    cluster: Cluster,
     no_space: AtomicBool,
     corrupt: AtomicBool,
 }
 
 impl AlarmGate {
-    pub(crate) const fn new(consensus: Consensus) -> Self {
-        Self { consensus, no_space: AtomicBool::new(false), corrupt: AtomicBool::new(false) }
+    pub(crate) const fn new(log: Log, replica: Replica, cluster: Cluster) -> Self {
+        Self {
+            log,
+            replica,
+            cluster,
+            no_space: AtomicBool::new(false),
+            corrupt: AtomicBool::new(false),
+        }
     }
 
     /// Refuses a write according to the alarms last read.
@@ -116,12 +124,12 @@ impl AlarmGate {
     /// applied the write itself.
     pub(crate) async fn catch_up(&self, deadline: Instant) {
         // If this node cannot catch up now, the next periodic read gets them.
-        let _caught_up = self.consensus.read_index(deadline).await;
+        let _caught_up = self.log.read_index(deadline).await;
         self.refresh();
     }
 
     fn refresh(&self) {
-        let alarms = raised_by_clients(&self.consensus);
+        let alarms = raised_by_clients(&self.replica, &self.cluster);
         let is_raised = |kind| alarms.iter().any(|alarm| alarm.alarm() == kind);
         self.no_space.store(is_raised(AlarmType::Nospace), Ordering::Relaxed);
         self.corrupt.store(is_raised(AlarmType::Corrupt), Ordering::Relaxed);
@@ -131,7 +139,7 @@ impl AlarmGate {
 /// Keeps the gate up to date for as long as it exists.
 pub(crate) async fn refresh_periodically(gate: Weak<AlarmGate>) {
     while let Some(gate) = gate.upgrade() {
-        let mut applied = gate.consensus.applied();
+        let mut applied = gate.replica.applied();
         applied.mark_unchanged();
         gate.refresh();
         drop(gate);

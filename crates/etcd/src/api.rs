@@ -6,7 +6,7 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
 use http_body::Body as HttpBody;
 use http_body_util::Full;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_service::Service;
 use mainstay_world::BoxFuture;
 use tonic::{Status, body::Body};
@@ -58,12 +58,14 @@ impl EtcdApi {
     #[must_use]
     pub fn new(
         service: Service,
-        consensus: Consensus,
+        log: Log,
+        replica: Replica,
+        cluster: Cluster,
         progress_interval: Duration,
         peer_scheme: &'static str,
         request_bytes_max: Option<u64>,
     ) -> Self {
-        let gate = Arc::new(AlarmGate::new(consensus));
+        let gate = Arc::new(AlarmGate::new(log, replica, cluster));
         let weak = Arc::downgrade(&gate);
         mainstay_world::spawn_restarted("etcd-alarms", move || refresh_periodically(weak.clone()));
         let state = Arc::new(ApiState::new(

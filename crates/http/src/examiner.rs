@@ -73,7 +73,7 @@ impl Examiner {
             return Arc::clone(examined);
         }
         // TCP, TLS and the call take up to four round trips.
-        let times = authorized.consensus().measured_times();
+        let times = authorized.cluster().measured_times();
         let round_trip = times.and_then(|times| times.round_trips.into_values().max());
         let timeout = NODE_TIMEOUT + 4 * round_trip.unwrap_or_default();
         let options =
@@ -89,7 +89,7 @@ impl Examiner {
         if before.is_none() && all != endpoints {
             examination = examine(&client, all).await;
         }
-        let cluster_id = authorized.consensus().status().cluster_id;
+        let cluster_id = authorized.cluster().status().cluster_id;
         let mut sites = examination.deployment.sites.iter();
         let other = sites.find(|site| site.cluster_id != cluster_id && site.responded());
         let last_other = other.or_else(|| before?.last_other.as_ref()).cloned();
@@ -108,7 +108,7 @@ impl Examiner {
 
     /// This node, its members, and the nodes of the other site in the `known` deployment.
     fn endpoints(&self, authorized: &Authorized<'_>, known: Option<&Deployment>) -> Vec<Endpoint> {
-        let status = authorized.consensus().status();
+        let status = authorized.cluster().status();
         let own = status.members.values().filter_map(|member| member.record.client_urls.first());
         let sites = known.into_iter().flat_map(|deployment| &deployment.sites);
         let others = sites.filter(|site| site.cluster_id != status.cluster_id).flat_map(|site| {

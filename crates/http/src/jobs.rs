@@ -154,7 +154,7 @@ pub async fn list(
     list.jobs = state.port.jobs.list();
     if reach == Reach::Cluster {
         let mut others = members::all(state, &authorized, members::patience(context))?;
-        others.retain(|member| member.id != authorized.consensus().status().node_id);
+        others.retain(|member| member.id != authorized.cluster().status().node_id);
         let call = MemberCall::new(&Method::GET, "/v1/jobs?local=true");
         let results = members::ask_all::<JobList>(&others, call).await;
         list.jobs.extend(results.nodes.into_values().flat_map(|theirs| theirs.jobs));
@@ -195,7 +195,7 @@ impl Work {
 }
 
 fn new_job(authorized: &Authorized<'_>, context: &RequestContext, understood: String) -> Job {
-    let status = authorized.consensus().status();
+    let status = authorized.cluster().status();
     let mut job = Job::default();
     job.id = format!("{:x}-{:08x}", status.node_id, random_u64() >> 32);
     job.node = MemberNames::of(&status).display_name(status.node_id);
@@ -261,7 +261,7 @@ fn owner(
     let node_id =
         id.split_once('-').and_then(|(node, own)| hexadecimal(own).and(hexadecimal(node)));
     let is_elsewhere =
-        reach == Reach::Cluster && node_id != Some(authorized.consensus().status().node_id);
+        reach == Reach::Cluster && node_id != Some(authorized.cluster().status().node_id);
     let all = if is_elsewhere { members::all(state, authorized, patience)? } else { Vec::new() };
     all.into_iter().find(|member| Some(member.id) == node_id).ok_or_else(|| {
         let detail = "there is no such job; a node forgets its jobs when it restarts, and a job that \

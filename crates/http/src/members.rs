@@ -48,7 +48,7 @@ pub(crate) fn all(
     timeout: Duration,
 ) -> Result<Vec<Member>, Problem> {
     let (client, status) =
-        (state.examiner.client_for(authorized, timeout), authorized.consensus().status());
+        (state.examiner.client_for(authorized, timeout), authorized.cluster().status());
     if status.members.is_empty() {
         let detail = "this node is not in a cluster yet; ask another one";
         return Err(Problem::unavailable(ErrorCode::NotReady, detail));

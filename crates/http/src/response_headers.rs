@@ -9,7 +9,7 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::DATE};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Replica};
 use mainstay_kv::Site;
 use mainstay_replica::shared_store::AppliedPosition;
 use mainstay_service::Freshness;
@@ -30,7 +30,7 @@ const ROOM: usize = 13;
 
 /// Creates the common headers.
 pub(crate) struct ResponseHeaders {
-    consensus: Consensus,
+    cluster: Cluster,
     applied: watch::Receiver<AppliedPosition>,
     formatted: Mutex<CachedHeaders>,
 }
@@ -48,11 +48,11 @@ struct CachedHeaders {
 }
 
 impl ResponseHeaders {
-    pub(crate) fn new(consensus: Consensus) -> Self {
-        let site = consensus.site_changes();
+    pub(crate) fn new(replica: &Replica, cluster: Cluster) -> Self {
+        let site = replica.site_changes();
         let formatted =
             CachedHeaders { site, term: None, identity: Vec::new(), revision: None, date: None };
-        Self { applied: consensus.applied(), consensus, formatted: Mutex::new(formatted) }
+        Self { applied: replica.applied(), cluster, formatted: Mutex::new(formatted) }
     }
 
     /// The headers of a response at `revision`, with capacity for a few more.
@@ -101,14 +101,14 @@ impl ResponseHeaders {
 
     /// Updates the cached headers to the present term and epoch.
     fn current<'a>(&self, formatted: &'a mut CachedHeaders) -> &'a mut CachedHeaders {
-        let term = self.consensus.term();
+        let term = self.cluster.term();
         if formatted.term != Some(term) || formatted.site.has_changed().unwrap_or(false) {
             formatted.site.mark_unchanged();
-            let status = self.consensus.status();
+            let status = self.cluster.status();
             formatted.identity = vec![
                 (CLUSTER_ID, HeaderValue::from(status.cluster_id)),
                 (MEMBER_ID, HeaderValue::from(status.node_id)),
-                (EPOCH, HeaderValue::from(self.consensus.site_epoch())),
+                (EPOCH, HeaderValue::from(self.cluster.site_epoch())),
                 (TERM, HeaderValue::from(term)),
             ];
             // The id of the cluster can be assigned at any time until it exists.

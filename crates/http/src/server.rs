@@ -16,7 +16,7 @@ pub(crate) mod starting;
 
 use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Replica;
 use mainstay_tls::certified_client;
 use mainstay_world::{Instant, Listener, PollWhenWoken, Stream};
 use tokio::sync::{Notify, watch};
@@ -69,11 +69,11 @@ impl Server {
         listener: Box<dyn Listener>,
         dispatcher: Arc<Dispatcher>,
         connections: Arc<Connections>,
-        consensus: Consensus,
+        replica: Replica,
     ) -> Self {
         let state = Arc::clone(&dispatcher.state);
         let (stage, stages) = watch::channel(ShutdownStage::Serving);
-        let accepting = run(dispatcher, Arc::clone(&connections), listener, stages, consensus);
+        let accepting = run(dispatcher, Arc::clone(&connections), listener, stages, replica);
         mainstay_world::spawn_critical("client-listener", accepting);
         Self { state, connections, stage }
     }
@@ -101,13 +101,13 @@ async fn run(
     connections: Arc<Connections>,
     listener: Box<dyn Listener>,
     stages: watch::Receiver<ShutdownStage>,
-    consensus: Consensus,
+    replica: Replica,
 ) {
     tokio::select! {
         biased;
         () = reached(stages.clone(), ShutdownStage::Closing) => {}
         () = connections.close_idle() => {}
-        () = dispatcher.state.port.site_drain.follow(&consensus) => {}
+        () = dispatcher.state.port.site_drain.follow(&replica) => {}
         () = accept(&dispatcher, &connections, listener, stages) => {}
     }
 }

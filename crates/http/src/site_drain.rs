@@ -16,7 +16,7 @@ use std::{
 };
 
 use http::{Response, StatusCode};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Replica;
 use mainstay_kv::SiteRole;
 use mainstay_world::{Instant, timeout};
 use tokio::sync::watch;
@@ -85,10 +85,10 @@ struct DrainSchedule {
 
 impl SiteDrain {
     /// Follows the role of the site; never returns.
-    pub(crate) async fn follow(&self, consensus: &Consensus) {
-        let (mut changes, mut schedule) = (consensus.site_changes(), DrainSchedule::default());
+    pub(crate) async fn follow(&self, replica: &Replica) {
+        let (mut changes, mut schedule) = (replica.site_changes(), DrainSchedule::default());
         loop {
-            let state = SiteState::of(consensus);
+            let state = SiteState::of(replica);
             let is_due = schedule.is_due(state, Instant::now());
             self.is_active.store(!schedule.was_primary, Ordering::Relaxed);
             if is_due && self.drain_all.send(()).is_ok() {
@@ -136,13 +136,13 @@ impl DrainRule {
 }
 
 impl SiteState {
-    fn of(consensus: &Consensus) -> Self {
-        let site = consensus.site();
+    fn of(replica: &Replica) -> Self {
+        let site = replica.site();
         if site.role == SiteRole::Standby {
             Self::Standby
-        } else if !consensus.gate().rules().is_primary(&site) {
+        } else if !replica.gate().rules().is_primary(&site) {
             Self::Closed
-        } else if consensus.is_site_paired() && !consensus.is_site_open() {
+        } else if replica.is_site_paired() && !replica.is_site_open() {
             Self::GateClosed
         } else {
             Self::Primary

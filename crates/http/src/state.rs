@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_disaster_recovery::{ArchiveReaderOptions, Archiver, PairHandle, Sites};
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::{Metrics, MonitoredNode, Reliability, RequestCounters};
@@ -77,9 +77,9 @@ pub struct ClientPortState {
 impl ClientPortState {
     /// The state before the first request.
     #[must_use]
-    pub fn new(consensus: Consensus, body_budget: BodyBudget) -> Self {
+    pub fn new(replica: &Replica, cluster: Cluster, body_budget: BodyBudget) -> Self {
         Self {
-            headers: ResponseHeaders::new(consensus),
+            headers: ResponseHeaders::new(replica, cluster),
             bodies: BodyReader::new(body_budget),
             site_drain: SiteDrain::default(),
             jobs: JobTable::default(),
@@ -92,17 +92,29 @@ impl ClientPortState {
 
 impl AppState {
     /// The parts that the monitor reads.
-    pub fn observed<'a>(&'a self, consensus: &'a Consensus) -> MonitoredNode<'a> {
+    pub fn observed<'a>(
+        &'a self,
+        log: &'a Log,
+        replica: &'a Replica,
+        cluster: &'a Cluster,
+    ) -> MonitoredNode<'a> {
         let Self { reliability, service, repairs, requests, etcd, sites, .. } = self;
         MonitoredNode {
             reliability,
             service,
-            consensus,
+            log,
+            replica,
+            cluster,
             repairs,
             requests,
             etcd,
             sites: sites.as_ref(),
         }
+    }
+
+    /// The same parts, for a request that may see them.
+    pub fn observed_by<'a>(&'a self, authorized: &Authorized<'a>) -> MonitoredNode<'a> {
+        self.observed(authorized.log(), authorized.replica(), authorized.cluster())
     }
 
     /// Admits every user to the state of the deployment.
@@ -137,7 +149,7 @@ impl AppState {
         if let Some(archive) = &self.archive {
             backup.url = Some(archive.url.clone());
             backup.keys.clone_from(&archive.key_names);
-            let pair = self.sites.as_ref().map(|sites| sites.consensus().gate().pair());
+            let pair = self.sites.as_ref().map(|sites| sites.replica().gate().pair());
             if let Some(pair) = &pair
                 && let Some(in_use) = pair.rules.key_overriding_clear(&backup.keys)
             {

@@ -50,7 +50,9 @@ impl Metrics {
     ) -> Self {
         let sources = Arc::new(NodeMetricsCollector {
             service: node.service.clone(),
-            consensus: node.consensus.clone(),
+            log: node.log.clone(),
+            replica: node.replica.clone(),
+            cluster: node.cluster.clone(),
             repairs: node.repairs.clone(),
             etcd: node.etcd.clone(),
             sites: node.sites.cloned(),

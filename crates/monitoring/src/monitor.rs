@@ -38,7 +38,7 @@ pub async fn run(node: MonitoredNode<'_>, metrics: &Metrics) {
     node.service.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
         node.service.trace_writes(Some(reliability.config.trace_sample.millionths()));
-        restarted("traces", move || exporter.send(&reliability.node, node.consensus))
+        restarted("traces", move || exporter.send(&reliability.node, node.cluster))
     });
     let firing = move || {
         let alerts = reliability.state().alerts.firing();
@@ -64,7 +64,7 @@ pub fn finish(node: MonitoredNode<'_>) {
 /// Lets failed requests count once the node has found its cluster.
 async fn await_start(node: MonitoredNode<'_>) {
     let began = Instant::now();
-    while node.consensus.is_starting() && began.elapsed() < START_MAX {
+    while node.cluster.is_starting() && began.elapsed() < START_MAX {
         sleep_aligned(START_POLL_INTERVAL).await;
     }
     let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.service);
@@ -86,7 +86,7 @@ async fn check(node: MonitoredNode<'_>) -> Infallible {
 /// Why a client would not be served now. The read index proves a leader, its quorum, and that this
 /// node applies what is committed.
 async fn failure(node: MonitoredNode<'_>, deadline: Instant) -> Option<String> {
-    if let Err(error) = node.consensus.read_index(deadline).await {
+    if let Err(error) = node.log.read_index(deadline).await {
         return Some(format!("a linearizable read failed: {error}"));
     }
     let facts = node.service.facts();
@@ -102,12 +102,11 @@ fn record(node: MonitoredNode<'_>, event: SloEvent) {
     let outcomes = RequestOutcomes::of(node.requests, node.etcd, node.service);
     let mut state = node.reliability.state();
     let mut availability = state.intervals.end(outcomes);
-    let consensus = node.consensus;
     let began = wall_clock().saturating_sub(node.reliability.config.check_interval + CHECK_MAX);
-    let has_opened = consensus.site().opened_at.is_some_and(|at| {
+    let has_opened = node.replica.site().opened_at.is_some_and(|at| {
         Duration::from_millis(at.wall_ms) > began && at.wall_ms <= wall_clock_ms()
     });
-    if has_opened || consensus.primary_epoch().is_err() {
+    if has_opened || node.replica.primary_epoch().is_err() {
         // The site was a standby in this interval, and so was meant to refuse requests.
         availability.bad = 0;
     }
@@ -119,7 +118,7 @@ async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> Infallible {
     let mut sample_at = Instant::now();
     loop {
         sleep_aligned(COLLECT_INTERVAL).await;
-        let (writes, commit_time) = (node.service.take_timings(), node.consensus.commit_time());
+        let (writes, commit_time) = (node.service.take_timings(), node.log.commit_time());
         node.reliability.state().latency.record(&writes, commit_time);
         if let Some(exporter) = &node.reliability.exporter {
             exporter.queue(node.service.take_spans());
@@ -155,6 +154,6 @@ fn announce(node: MonitoredNode<'_>, certificates: Vec<CertificateReport>) {
 }
 
 fn notification(node: MonitoredNode<'_>, alert: Alert, fires: bool) -> Notification {
-    let cluster_id = node.consensus.status().cluster_id;
+    let cluster_id = node.cluster.status().cluster_id;
     Notification::new(alert, fires, cluster_id, &node.reliability.node)
 }

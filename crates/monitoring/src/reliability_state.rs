@@ -14,7 +14,7 @@ use std::{
 };
 
 use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, Warnings};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
 use mainstay_repair::Repairs;
@@ -61,8 +61,12 @@ pub struct MonitoredNode<'a> {
     pub reliability: &'a Arc<Reliability>,
     /// The service, for its load and its write mode.
     pub service: &'a Service,
-    /// Consensus and the store, which the node reads for itself without authorization.
-    pub consensus: &'a Consensus,
+    /// The replicated log.
+    pub log: &'a Log,
+    /// This node's store.
+    pub replica: &'a Replica,
+    /// The members and the leader.
+    pub cluster: &'a Cluster,
     /// The repair of the node.
     pub repairs: &'a Repairs,
     /// The counters of the native API.
@@ -157,9 +161,9 @@ impl Reliability {
     }
 
     /// The slow voters, the resources of this node that run out, and its preferred zone.
-    pub fn warnings(&self, consensus: &Consensus) -> Warnings {
+    pub fn warnings(&self, replica: &Replica, cluster: &Cluster) -> Warnings {
         let forecasts = self.state().forecaster.forecasts();
-        warnings::report(consensus, forecasts)
+        warnings::report(replica, cluster, forecasts)
     }
 
     /// The systems that this node calls.

@@ -27,7 +27,7 @@ pub fn of(
     free_bytes: Option<u64>,
 ) -> Report<AllSettings> {
     let mut report = present_state(node, certificates, free_bytes);
-    report.detector = detector_status::of(node.consensus, ELECTIONS_MAX);
+    report.detector = detector_status::of(node.cluster, ELECTIONS_MAX);
     report.repairs = repairs::repairs_report(node.repairs, REPAIR_EVENTS_MAX);
     report
 }
@@ -38,16 +38,15 @@ pub fn present_state(
     certificates: Vec<CertificateReport>,
     free_bytes: Option<u64>,
 ) -> Report<AllSettings> {
-    let consensus = node.consensus;
     let (site, alarms) = node.sites.map(site_status::with_alarms).unzip();
     let facts = facts::all(node, alarms.unwrap_or_default(), &certificates);
     let cluster = cluster_status::of(node, &certificates);
-    let mut report = Report::new(cluster, measurements::of(consensus, certificates, free_bytes));
+    let mut report = Report::new(cluster, measurements::of(node, certificates, free_bytes));
     (report.facts, report.site) = (facts, site);
-    report.backup = archive_status::report(node.sites.map(Sites::archiver), consensus);
-    report.warnings = node.reliability.warnings(consensus);
-    report.times = detector_status::times(consensus);
-    report.integrity = integrity_status::of(consensus, node.repairs);
+    report.backup = archive_status::report(node.sites.map(Sites::archiver), node.cluster);
+    report.warnings = node.reliability.warnings(node.replica, node.cluster);
+    report.times = detector_status::times(node.cluster);
+    report.integrity = integrity_status::of(node.cluster, node.repairs);
     report.repairs = repairs::repairs_report(node.repairs, 0);
     report
 }

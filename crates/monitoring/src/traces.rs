@@ -7,7 +7,7 @@ mod otlp;
 use std::{convert::Infallible, time::Duration};
 
 use http::HeaderMap;
-use mainstay_consensus::{Consensus, TraceSpan};
+use mainstay_consensus::{Cluster, TraceSpan};
 use mainstay_world::Instant;
 
 use self::otlp::SpanSource;
@@ -42,10 +42,10 @@ impl TraceExporter {
     }
 
     /// Sends what is queued, as the spans of `node`. Never returns.
-    pub(crate) async fn send(&self, node: &str, consensus: &Consensus) -> Infallible {
+    pub(crate) async fn send(&self, node: &str, cluster: &Cluster) -> Infallible {
         loop {
             let spans = self.waiting.take(BATCH_MAX).await;
-            let status = consensus.status();
+            let status = cluster.status();
             let names = MemberNames::of(&status);
             let members = status.members.keys().map(|id| (*id, names.display_name(*id))).collect();
             let body =

@@ -9,7 +9,7 @@ mod trend;
 use std::time::Duration;
 
 use mainstay_api::{Forecast, Resource, SlowVoter, Warnings};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Replica};
 use mainstay_world::{Instant, whole_ms};
 
 use self::trend::Trend;
@@ -69,8 +69,9 @@ impl Forecaster {
 }
 
 /// The warnings of a node with these forecasts.
-pub(crate) fn report(consensus: &Consensus, forecasts: Vec<Forecast>) -> Warnings {
-    let slow = consensus.slow_voters().into_iter().map(|(id, found)| {
+pub(crate) fn report(replica: &Replica, cluster: &Cluster, forecasts: Vec<Forecast>) -> Warnings {
+    let placement = cluster.placement();
+    let slow = placement.slow_voters.into_iter().map(|(id, found)| {
         let mut slow = SlowVoter::default();
         (slow.id, slow.part) = (id, found.part.as_str().to_owned());
         [slow.recent_ms, slow.usual_ms, slow.peers_ms] =
@@ -78,13 +79,13 @@ pub(crate) fn report(consensus: &Consensus, forecasts: Vec<Forecast>) -> Warning
                 .map(|us| milliseconds(Duration::from_micros(us)));
         slow
     });
-    let others = consensus.voters_with_other_preference().into_iter();
+    let others = placement.voters_with_other_preference.into_iter();
     let mut warnings = Warnings::default();
     warnings.slow = slow.collect();
     warnings.forecasts = forecasts;
-    warnings.options = option_differences::of(consensus);
-    warnings.preferred_zone = consensus.preferred_zone().map(str::to_owned);
+    warnings.options = option_differences::of(replica, cluster);
+    warnings.preferred_zone = placement.preferred_zone;
     warnings.other_preference =
-        others.filter_map(|id| MemberNames::of(&consensus.status()).owned(id)).collect();
+        others.filter_map(|id| MemberNames::of(&cluster.status()).owned(id)).collect();
     warnings
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_world::{Instant, sleep};
 use tracing::info;
 
@@ -15,22 +15,24 @@ const PAUSE: Duration = Duration::from_millis(50);
 const FORMAT_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Logs the lines once a linearizable read succeeds: etcd, too, is silent without a quorum.
-pub(crate) async fn log_when_ready(consensus: &Consensus, config: &Config) {
+pub(crate) async fn log_when_ready(
+    log: &Log,
+    replica: &Replica,
+    cluster: &Cluster,
+    config: &Config,
+) {
     if !config.logs_etcd_readiness {
         return;
     }
     // Without a leader no read is tried, because failed ones count in the metrics.
-    while consensus.status().leader.is_none()
-        || consensus
-            .read_index(Instant::now() + ATTEMPT_MAX + consensus.commit_time())
-            .await
-            .is_err()
+    while cluster.status().leader.is_none()
+        || log.read_index(Instant::now() + ATTEMPT_MAX + log.commit_time()).await.is_err()
     {
         sleep(PAUSE).await;
     }
-    let (began, newest) = (Instant::now(), consensus.versions().formats.1);
-    while consensus.settings().format < newest
-        && began.elapsed() < FORMAT_WAIT_MAX + 2 * consensus.commit_time()
+    let (began, newest) = (Instant::now(), cluster.versions().formats.1);
+    while replica.settings().format < newest
+        && began.elapsed() < FORMAT_WAIT_MAX + 2 * log.commit_time()
     {
         sleep(PAUSE).await;
     }

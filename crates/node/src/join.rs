@@ -19,7 +19,7 @@ use std::{
 use mainstay_client::{
     Client, ClientOptions, Credentials, Endpoint, EndpointError, MemberChange, NewMember,
 };
-use mainstay_consensus::Consensus;
+use mainstay_consensus::LocalNode;
 use mainstay_world::{self as world, Instant, Net};
 use tracing::info;
 
@@ -107,7 +107,7 @@ pub enum JoinError {
 /// directory. Temporary errors are retried for `timeout`. `user_file` names the user that may add
 /// this node.
 pub(crate) async fn join(
-    consensus: &Consensus,
+    node: &LocalNode,
     net: Arc<dyn Net>,
     urls: &[String],
     timeout: Duration,
@@ -120,12 +120,12 @@ pub(crate) async fn join(
         Client::new(Arc::clone(&net), options).with_credentials(credentials.clone())
     };
     let url = urls.join(",");
-    let directory = consensus.status().cluster_id;
+    let directory = node.cluster.status().cluster_id;
     if directory != 0 {
         return check_same_cluster(directory, &client_of(endpoints), &url).await;
     }
-    consensus.set_unavailable_reason(&format!("this node is joining the cluster of {url}"));
-    let record = consensus.own_record();
+    node.set_unavailable_reason(&format!("this node is joining the cluster of {url}"));
+    let record = node.cluster.own_record();
     let member = NewMember { peer_address: record.peer_address, id: Some(record.directory_id) };
     let joiner = |endpoint: Endpoint| Joiner {
         net: Arc::clone(&net),
@@ -141,7 +141,7 @@ pub(crate) async fn join(
     loop {
         let why = match attempt_each(&mut joiners).await {
             Ok(change) => {
-                let entered = consensus.enter_cluster(change.cluster_id, change.epoch).await;
+                let entered = node.enter_cluster(change.cluster_id, change.epoch).await;
                 entered.map_err(|why| JoinError::Enter { why: why.to_string() })?;
                 info!(cluster = %format_args!("{:016x}", change.cluster_id),
                     replaces = change.replaces, "this node is a learner of the cluster");
@@ -168,7 +168,7 @@ pub(crate) async fn join(
         if should_log {
             // Rounded up to whole seconds.
             let left_s = left.as_millis().div_ceil(1000);
-            consensus.set_unavailable_reason(&format!(
+            node.set_unavailable_reason(&format!(
                 "this node could not join yet: {why}; it goes on trying for {left_s} s"
             ));
             last_logged = Some((why, now));

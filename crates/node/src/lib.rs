@@ -52,8 +52,12 @@ pub use config::{
 };
 pub use join::JoinError;
 #[expect(deprecated, reason = "programs may still use it")]
-pub use lifecycle::Life;
-pub use lifecycle::{ExitReason, NodeFuture, StartedNode, run, run_in, run_observed, runtime};
+pub use lifecycle::entry::Life;
+pub use lifecycle::{
+    entry::{NodeFuture, run, run_in, run_observed, runtime},
+    exit::ExitReason,
+    start::StartedNode,
+};
 pub use listeners::Listeners;
 pub use mainstay_client::doctor;
 pub use mainstay_monitoring::{ReceiverError, WebhookFormat};

@@ -3,7 +3,7 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log};
 use mainstay_console::Console;
 use mainstay_http::AppState;
 use tracing::{info, warn};
@@ -11,7 +11,12 @@ use tracing::{info, warn};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A period of read-only mode that begins and ends between two ticks is not logged.
-pub(crate) async fn run(node: &AppState, consensus: &Consensus, console: &Console) -> Infallible {
+pub(crate) async fn run(
+    node: &AppState,
+    log: &Log,
+    cluster: &Cluster,
+    console: &Console,
+) -> Infallible {
     let mut logged = None;
     loop {
         mainstay_world::sleep_aligned(SECOND).await;
@@ -27,6 +32,6 @@ pub(crate) async fn run(node: &AppState, consensus: &Consensus, console: &Consol
                 None => info!("this node takes writes again"),
             }
         }
-        console.sample(consensus);
+        console.sample(log, cluster);
     }
 }

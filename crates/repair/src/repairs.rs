@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{Consensus, RepairInput};
+use mainstay_consensus::{LocalNode, RepairInput};
 use mainstay_world::{self as world, BoxFuture, World};
 use tokio::sync::mpsc;
 
@@ -35,7 +35,7 @@ impl Repairs {
     /// data directory, another task joins the cluster again.
     pub fn start(
         start: StartRepair,
-        consensus: &Consensus,
+        node: &LocalNode,
         inputs: mpsc::Receiver<RepairInput>,
         scrub_options: ScrubOptions,
     ) -> Self {
@@ -46,15 +46,15 @@ impl Repairs {
         if let Some(Pending::Rejoin(former)) = &start.record.pending {
             let state = Arc::clone(&repairs.state);
             let rejoining =
-                rebuild::rejoin(consensus.clone(), start.world.clone(), state, former.clone());
+                rebuild::rejoin(node.clone(), start.world.clone(), state, former.clone());
             world::spawn_critical_job("rejoin", rejoining);
         }
         let Self { mode, state, scrub } = repairs.clone();
-        let consensus = consensus.clone();
+        let node = node.clone();
         let disk = Arc::clone(disk);
         let buggify = buggify.clone();
         world::spawn_critical_job("repair-start", async move {
-            let member = consensus.member().await;
+            let member = node.member().await;
             let node = RunningNode {
                 storage: member.storage.clone(),
                 store: member.store.clone(),

@@ -7,7 +7,7 @@
 use std::{error::Error, hint::black_box, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{ArchiveFloor, BootstrapMode, Consensus, Options};
+use mainstay_consensus::{ArchiveFloor, BootstrapMode, LocalNode, Options};
 use mainstay_kv::{
     AUTH_FORMAT, AuthCommand, KeyRange, Settings,
     auth::{KeyAccess, Permission, Secret},
@@ -135,13 +135,13 @@ async fn open(directory: &Path) -> Outcome<Service> {
         archive: None,
         buggify: Buggify::none(),
     };
-    let consensus = Consensus::start(options, world.clone(), listener).await?;
+    let LocalNode { log, replica, cluster } =
+        LocalNode::start(options, world.clone(), listener).await?;
     let has_users = async {
-        while consensus.read(|store| store.sequence() == 0 || store.settings().format < AUTH_FORMAT)
-        {
+        while replica.read(|store| store.sequence() == 0 || store.settings().format < AUTH_FORMAT) {
             sleep(Duration::from_millis(50)).await;
         }
     };
     timeout(TIMEOUT, has_users).await?;
-    Ok(Service::start(consensus, &world, InFlightLimits::default()))
+    Ok(Service::start(log, replica, cluster, &world, InFlightLimits::default()))
 }

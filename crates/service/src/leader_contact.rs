@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::{Consensus, LogFault, ReadOnlyReason, Role};
+use mainstay_consensus::{Log, LogFault, ReadOnlyReason, Replica, Role};
 use mainstay_kv::SiteRole;
 use mainstay_world::sleep_aligned;
 use tokio::sync::watch;
@@ -34,14 +34,15 @@ pub enum LeaderContact {
 
 /// Publishes the [`LeaderContact`] of a node.
 pub(crate) struct ContactMonitor {
-    consensus: Consensus,
+    log: Log,
+    replica: Replica,
     contact: watch::Sender<LeaderContact>,
 }
 
 impl ContactMonitor {
-    pub(crate) fn start(consensus: Consensus) -> Arc<Self> {
+    pub(crate) fn start(log: Log, replica: Replica) -> Arc<Self> {
         let contact = watch::Sender::new(LeaderContact::Current);
-        let monitor = Arc::new(Self { consensus, contact });
+        let monitor = Arc::new(Self { log, replica, contact });
         let weak = Arc::downgrade(&monitor);
         mainstay_world::spawn_restarted("leader-contact", move || check(weak.clone()));
         monitor
@@ -76,16 +77,16 @@ impl ContactMonitor {
     }
 
     fn has_leader(&self) -> bool {
-        let consensus = &self.consensus;
-        let is_site_current = !consensus.is_site_paired()
-            || consensus.is_site_open()
-            || consensus.site().role == SiteRole::Standby;
+        let Self { log, replica, .. } = self;
+        let is_site_current = !replica.is_site_paired()
+            || replica.is_site_open()
+            || replica.site().role == SiteRole::Standby;
         is_site_current
-            && consensus.raft_position().role != Role::Outsider
-            && consensus.read_only_reason() != Some(ReadOnlyReason::NoQuorum)
-            && !matches!(consensus.log_fault(), Some(LogFault::NoAppends | LogFault::Stuck))
-            && consensus.storage_failure().borrow().is_none()
-            && consensus.check_store().is_ok()
+            && log.raft_position().role != Role::Outsider
+            && log.read_only_reason() != Some(ReadOnlyReason::NoQuorum)
+            && !matches!(log.log_fault(), Some(LogFault::NoAppends | LogFault::Stuck))
+            && log.storage_failure().borrow().is_none()
+            && replica.check_store().is_ok()
     }
 }
 

@@ -18,7 +18,7 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Log, Replica};
 use mainstay_kv::Command;
 use mainstay_world::{History, World};
 
@@ -43,7 +43,8 @@ pub(crate) struct Pipeline {
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) admission: AdmissionController,
     pub(crate) in_flight: Arc<InFlightCounters>,
-    pub(crate) consensus: Consensus,
+    pub(crate) log: Log,
+    pub(crate) replica: Replica,
     pub(crate) sampler: WriteSampler,
     pub(crate) fallback: StaleFallback,
     pub(crate) history: Arc<dyn History>,
@@ -54,16 +55,22 @@ pub(crate) struct Pipeline {
 
 impl Pipeline {
     pub(crate) fn new(
-        consensus: Consensus,
+        log: Log,
+        replica: Replica,
         world: &World,
         in_flight: Arc<InFlightCounters>,
     ) -> Self {
         Self {
-            authorizer: Arc::new(Authorizer::new(consensus.clone(), world.buggify.clone())),
+            authorizer: Arc::new(Authorizer::new(
+                log.clone(),
+                replica.clone(),
+                world.buggify.clone(),
+            )),
             admission: AdmissionController::new(Arc::clone(&in_flight), world.buggify.clone()),
             in_flight,
-            sampler: WriteSampler::new(Arc::clone(consensus.recorder())),
-            consensus,
+            sampler: WriteSampler::new(Arc::clone(log.recorder())),
+            log,
+            replica,
             fallback: StaleFallback::default(),
             history: Arc::clone(&world.history),
             refusals: RefusalLog::new(),

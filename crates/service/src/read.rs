@@ -15,7 +15,7 @@ pub(crate) mod txn_plan;
 pub(crate) mod validation;
 pub(crate) mod values;
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Replica;
 use mainstay_kv::{KeyRange, QueryError, RangeEnd, RangeOutcome, RangeQuery, Store, StoredRange};
 use mainstay_world::Instant;
 
@@ -40,7 +40,7 @@ pub(crate) trait StoreReader: Sync {
     fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T;
 }
 
-impl StoreReader for Consensus {
+impl StoreReader for Replica {
     fn read<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
         Self::read(self, read)
     }

@@ -15,7 +15,7 @@ mod watch;
 
 use std::sync::Arc;
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_replica::shared_store::AppliedPosition;
 use mainstay_world::{Buggify, World};
 use tokio::sync::watch::Receiver;
@@ -42,6 +42,7 @@ use crate::{
 pub struct Service(Arc<ServiceState>);
 
 struct ServiceState {
+    cluster: Cluster,
     pipeline: Arc<Pipeline>,
     keep_alives: KeepAliveBatcher,
     hub: Arc<WatchHub>,
@@ -53,24 +54,30 @@ struct ServiceState {
 }
 
 impl Service {
-    /// Starts the tasks of the service; they end with `consensus` or with the service.
+    /// Starts the tasks of the service; they end with the node or with the service.
     #[must_use]
-    pub fn start(consensus: Consensus, world: &World, limits: InFlightLimits) -> Self {
+    pub fn start(
+        log: Log,
+        replica: Replica,
+        cluster: Cluster,
+        world: &World,
+        limits: InFlightLimits,
+    ) -> Self {
         let in_flight = Arc::new(InFlightCounters::new(limits));
-        let source = Box::new(consensus.clone());
+        let source = Box::new(replica.clone());
         let (slices, run_slices) = SliceQueue::new();
         mainstay_world::spawn_critical_job("watch-slices", run_slices);
         let buggify = world.buggify.clone();
         let hub = Arc::new(WatchHub::new(source, Arc::clone(&in_flight), slices, buggify));
         // Not restarted: watches could miss the changes that it was dispatching.
         mainstay_world::spawn_critical_job("watch-hub", Arc::clone(&hub).run());
-        let pipeline = Arc::new(Pipeline::new(consensus, world, in_flight));
-        let (weak, changes) = (Arc::downgrade(&hub), pipeline.consensus.auth_changes());
+        let pipeline = Arc::new(Pipeline::new(log, replica, world, in_flight));
+        let (weak, changes) = (Arc::downgrade(&hub), pipeline.replica.auth_changes());
         mainstay_world::spawn_restarted("watch-permissions", move || {
             wake_watches(weak.clone(), changes.clone())
         });
         let (weak, changes) =
-            (Arc::downgrade(&pipeline.authorizer), pipeline.consensus.auth_changes());
+            (Arc::downgrade(&pipeline.authorizer), pipeline.replica.auth_changes());
         mainstay_world::spawn_restarted("permissions", move || {
             detect_cut_off(weak.clone(), changes.clone())
         });
@@ -78,11 +85,12 @@ impl Service {
         let weak = Arc::downgrade(&pipeline);
         mainstay_world::spawn_restarted("admission", move || sample_load(weak.clone()));
         Self(Arc::new(ServiceState {
-            applied: pipeline.consensus.applied(),
-            contact: ContactMonitor::start(pipeline.consensus.clone()),
-            locks: SharedQueues::new(pipeline.consensus.clone(), Arc::clone(&hub)),
-            body_budget: BodyBudget::new(pipeline.consensus.memory_limit()),
+            applied: pipeline.replica.applied(),
+            contact: ContactMonitor::start(pipeline.log.clone(), pipeline.replica.clone()),
+            locks: SharedQueues::new(pipeline.replica.clone(), Arc::clone(&hub)),
+            body_budget: BodyBudget::new(pipeline.replica.memory_limit()),
             lock_waits: WaitDurations::default(),
+            cluster,
             pipeline,
             keep_alives,
             hub,
@@ -102,7 +110,7 @@ impl Service {
         access: Access<'_>,
     ) -> Result<Authorized<'a>, ServiceError> {
         if !matches!(access, Access::Status | Access::Administer) {
-            self.consensus().check_local_read()?;
+            self.replica().check_local_read()?;
         }
         let caller = self.0.pipeline.authorize(context, operation, access).await?;
         Ok(Authorized { service: self, caller })
@@ -135,7 +143,15 @@ impl Service {
     }
 
     /// Must stay private: other crates reach it through [`Authorized`].
-    fn consensus(&self) -> &Consensus {
-        &self.0.pipeline.consensus
+    fn log(&self) -> &Log {
+        &self.0.pipeline.log
+    }
+
+    fn replica(&self) -> &Replica {
+        &self.0.pipeline.replica
+    }
+
+    fn cluster(&self) -> &Cluster {
+        &self.0.cluster
     }
 }

@@ -107,7 +107,7 @@ fn listing(tree: &Path) -> BTreeSet<String> {
         });
         lines.extend(exported.map(|line| format!("kv: {line}")));
     }
-    let node = lines_of(&read(&tree.join("crates/node/src/lifecycle.rs")));
+    let node = lines_of(&read(&tree.join("crates/node/src/lifecycle/entry.rs")));
     lines
         .extend(node.iter().filter(|it| it.starts_with("fn run(")).map(|it| format!("node: {it}")));
     lines

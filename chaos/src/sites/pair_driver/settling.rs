@@ -1,7 +1,7 @@
 //! The end of an episode: all faults end, and the sites must become a healthy pair again.
 
 use mainstay_client::{Client, SiteStatus};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::LocalNode;
 use mainstay_disaster_recovery::RestoreTarget;
 use mainstay_kv::{ArchiveAck, Chain, SiteEventKind, SiteRole};
 
@@ -60,7 +60,8 @@ impl TwoSiteDriver<'_> {
         }
         if !self.is_over() {
             let [one, other] = [0, 1].map(|site| {
-                let role = self.running(site).next().map(|node| format!("{:?}", node.site().role));
+                let role =
+                    self.running(site).next().map(|node| format!("{:?}", node.replica.site().role));
                 let alarms =
                     self.status(site).map_or("no status".to_owned(), |it| it.alarms.join(", "));
                 format!("site {site} is {} ({alarms})", role.as_deref().unwrap_or("down"))
@@ -125,9 +126,9 @@ impl TwoSiteDriver<'_> {
     /// Whether all nodes vote, all of one site are the primary, and all of the other its standby.
     fn has_roles(&self) -> bool {
         let count = |site, role| {
-            let has_role = |node: &Consensus| {
-                let site = node.site();
-                let facts = node.gate().facts(site.chain.epoch);
+            let has_role = |node: &LocalNode| {
+                let site = node.replica.site();
+                let facts = node.replica.gate().facts(site.chain.epoch);
                 let has_permit = facts.permit_until.is_some() && facts.unbounded_in.is_none();
                 let needs_permit = site.is_primary() && self.sites.has_witness;
                 site.role == role && site.takeover.is_none() && (has_permit || !needs_permit)
@@ -147,7 +148,7 @@ impl TwoSiteDriver<'_> {
         self.settle()?;
         let standby = 1 - self.primary();
         let has_lost_objects = self.has_lost_objects;
-        for site in self.running(0).chain(self.running(1)).map(|node| node.site()) {
+        for site in self.running(0).chain(self.running(1)).map(|node| node.replica.site()) {
             let is_needless = |detail: &str| !has_lost_objects || detail.contains("hash");
             let mut fills =
                 site.history.iter().skip(1).filter(|event| event.kind == SiteEventKind::Fill);

@@ -17,7 +17,7 @@ use mainstay_peer::{
 use mainstay_replica::versions::CLAIMS_SINCE;
 use mainstay_world::{BoxFuture, Instant};
 
-use crate::node::{Consensus, state::NodeState};
+use crate::node::{LocalNode, cluster::Cluster, state::NodeState};
 
 /// How long a member looks for a leader that takes the claim, in addition to the time of a change.
 const LEADER_DEADLINE: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ pub enum ClaimError {
     Enter(String),
 }
 
-impl Consensus {
+impl LocalNode {
     /// Claims the id that is reserved for this node's peer address, through the member at the peer
     /// address `through`, and enters its cluster. Does nothing if the node is in a cluster.
     ///
@@ -47,19 +47,20 @@ impl Consensus {
         through: &'a str,
     ) -> BoxFuture<'a, Result<(), ClaimError>> {
         Box::pin(async move {
-            if self.core.is_in_cluster() {
+            let core = &self.cluster.core;
+            if core.is_in_cluster() {
                 return Ok(());
             }
-            let MemberChange { id, cluster_id, epoch, .. } = request(&self.core, through).await?;
+            let MemberChange { id, cluster_id, epoch, .. } = request(core, through).await?;
             let notice = ClusterAssignment { cluster_id, epoch, founders: BTreeMap::new() };
-            self.core
-                .enter_as(Some(id), &notice)
+            core.enter_as(Some(id), &notice)
                 .await
                 .map_err(|error| ClaimError::Enter(error.to_string()))
         })
     }
 }
 
+/// Asks the member at the peer address `through` for the id that is reserved for this node.
 async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimError> {
     let temporary = |why: &str| ClaimError::Temporary(format!("{through}: {why}"));
     let failed = |failure: RpcFailure| temporary(&failure.to_string());
@@ -98,10 +99,10 @@ pub(super) async fn serve(
     peer_address: String,
     directory: u64,
 ) -> PeerResponse {
-    let consensus = Consensus { core: Arc::clone(core), counters: Arc::default() };
+    let cluster = Cluster { core: Arc::clone(core) };
     let operation = MemberOperation::Claim { peer_address, directory };
     let request = MemberRequest { operation, force: false, dry_run: false };
-    let deadline = Instant::now() + LEADER_DEADLINE + consensus.commit_time();
-    let outcome = consensus.change_members(&request, deadline).await;
+    let deadline = Instant::now() + LEADER_DEADLINE + core.commit_time();
+    let outcome = cluster.change_members(&request, deadline).await;
     PeerResponse::MembersChanged(Box::new(outcome))
 }

@@ -12,7 +12,7 @@ use crate::{
     append_guard::AppendGuard,
     error::ReadIndexError,
     log::archive_floor::ArchiveFloor,
-    node::{Consensus, raft_node::RaftNode},
+    node::{LocalNode, raft_node::RaftNode},
 };
 
 /// The parts of a node on which Raft runs; cheap to clone.
@@ -37,11 +37,11 @@ pub struct ClusterMember {
     running: Arc<RaftNode>,
 }
 
-impl Consensus {
-    /// Returns when Raft runs on this node; at once if it is in a cluster.
+impl LocalNode {
+    /// Waits until Raft runs on this node, and returns the parts that its repair works on.
     pub fn member(&self) -> BoxFuture<'_, ClusterMember> {
         Box::pin(async move {
-            let core = &self.core;
+            let core = &self.cluster.core;
             let running = core.wait_until_running().await;
             ClusterMember {
                 storage: running.storage.clone(),

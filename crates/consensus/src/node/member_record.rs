@@ -11,7 +11,7 @@ use mainstay_replica::versions::RESERVATIONS_FORMAT;
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
-use crate::node::Consensus;
+use crate::node::cluster::Cluster;
 
 /// The time limit of one attempt.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -20,21 +20,24 @@ const DEADLINE: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// Sends requests for as long as the node runs.
-pub(crate) async fn keep_current(consensus: Consensus) {
-    let peer_urls = &consensus.core.options().peer_urls;
-    let mut membership = consensus.core.signals.membership.subscribe();
-    let mut stopping = consensus.core.signals.stopping.subscribe();
-    let (mut pause, mut was_overridden) = (PAUSE, false);
+/// Asks the leader to update this node's member record whenever it differs from the node's options.
+/// Returns when the node stops.
+pub(crate) async fn keep_current(cluster: Cluster) {
+    let peer_urls = &cluster.core.options().peer_urls;
+    let mut membership = cluster.core.signals.membership.subscribe();
+    let mut stopping = cluster.core.signals.stopping.subscribe();
+    let mut pause = PAUSE;
+    let mut was_overridden = false;
     loop {
         let members = Arc::clone(&membership.borrow_and_update());
         // Read anew, since the id changes when the node claims a reservation.
-        let mut record = consensus.own_record();
-        if consensus.core.store.format().now() >= RESERVATIONS_FORMAT {
+        let mut record = cluster.own_record();
+        if cluster.core.store.format().now() >= RESERVATIONS_FORMAT {
             record.peer_urls.clone_from(peer_urls);
         }
         let awaits_format = record.peer_urls != *peer_urls;
         let recorded = members.record(record.directory_id);
+        // An operator has recorded a new address, and this node still advertises the former one.
         let overriding = recorded.filter(|recorded| recorded.former_address == record.peer_address);
         if let Some(recorded) = overriding.filter(|_recorded| !was_overridden) {
             warn!(
@@ -49,9 +52,9 @@ pub(crate) async fn keep_current(consensus: Consensus) {
         if is_current {
             pause = PAUSE;
         } else {
-            let wish = MemberOperation::Describe(record.clone());
-            let request = MemberRequest { operation: wish, force: false, dry_run: false };
-            match consensus.change_members(&request, Instant::now() + DEADLINE).await {
+            let operation = MemberOperation::Describe(record.clone());
+            let request = MemberRequest { operation, force: false, dry_run: false };
+            match cluster.change_members(&request, Instant::now() + DEADLINE).await {
                 Ok(_changed) => {
                     info!(
                         peer_address = record.peer_address,

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::{
     error::StartError,
     members::relocation,
-    node::{Consensus, bootstrap, member_record, options::Options, peer_server, state::NodeState},
+    node::{LocalNode, bootstrap, member_record, options::Options, peer_server, state::NodeState},
     repair_queue::{RepairInput, RepairQueue},
 };
 
@@ -70,13 +70,13 @@ impl OpenedNode {
         self,
         mut peer_listener: Box<dyn Listener>,
         store: Option<Box<Store>>,
-    ) -> BoxFuture<'static, Result<(Consensus, mpsc::Receiver<RepairInput>), StartError>> {
+    ) -> BoxFuture<'static, Result<(LocalNode, mpsc::Receiver<RepairInput>), StartError>> {
         let Self { core, repair_inputs, storage, .. } = self;
         Box::pin(async move {
             assert_eq!(
                 storage.is_some(),
                 core.is_in_cluster(),
-                "exactly the members have a storage"
+                "a node has a storage exactly if it is in a cluster"
             );
             core.store.preload(store);
             if let Some(storage) = storage
@@ -96,12 +96,30 @@ impl OpenedNode {
                 let founding = bootstrap::run(Arc::clone(&core), mode.founders().to_vec());
                 world::spawn_critical_job("bootstrap", founding);
             }
-            let consensus = Consensus { core, counters: Arc::default() };
+            let node = LocalNode::new(core);
             world::spawn_critical_job(
                 "member-record",
-                member_record::keep_current(consensus.clone()),
+                member_record::keep_current(node.cluster.clone()),
             );
-            Ok((consensus, repair_inputs))
+            Ok((node, repair_inputs))
+        })
+    }
+}
+
+impl LocalNode {
+    /// Opens the data directory and starts a node that repairs nothing.
+    ///
+    /// # Errors
+    /// As [`OpenedNode::open`] and [`OpenedNode::start`].
+    pub fn start(
+        options: Options,
+        world: World,
+        peer_listener: Box<dyn Listener>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let opened = OpenedNode::open(options, world).await?;
+            let (node, _repair_inputs) = opened.start(peer_listener, None).await?;
+            Ok(node)
         })
     }
 }

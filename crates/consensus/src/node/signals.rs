@@ -1,11 +1,18 @@
 //! State that the tasks of a node share, as values that can be awaited.
 
-use std::sync::{Arc, atomic::AtomicBool};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 
 use mainstay_peer::{membership::StoredMembership, message::BootstrapPeer};
+use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 
 use crate::{leader::KnownLeader, repair_queue::RepairQueue, write_trace::WriteRecorder};
+
+/// The pause before a request without a leader is tried again, unless the leader changes sooner.
+pub(super) const PAUSE: Duration = Duration::from_millis(25);
 
 /// What prevents a node from taking part in a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,5 +61,20 @@ impl NodeWatchSenders {
             recorder: Arc::default(),
             repair,
         }
+    }
+}
+
+/// Waits for a change of leadership, or for a short pause; `false` if the deadline is reached.
+pub(super) async fn wait_for_change(
+    leadership: &mut watch::Receiver<KnownLeader>,
+    deadline: Instant,
+) -> bool {
+    let left = deadline.since(Instant::now());
+    if left.is_zero() {
+        return false;
+    }
+    tokio::select! {
+        changed = leadership.changed() => changed.is_ok(),
+        () = world::sleep(PAUSE.min(left)) => true,
     }
 }

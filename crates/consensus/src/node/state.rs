@@ -5,7 +5,7 @@
 //! wait or are refused.
 
 use std::{
-    sync::{Arc, OnceLock},
+    sync::{Arc, OnceLock, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -50,6 +50,16 @@ pub(crate) struct NodeState {
     pub(crate) signals: NodeWatchSenders,
     pub(crate) in_flight: Arc<InFlightRequests>,
     pub(crate) log_throttle: LogThrottle,
+    pub(super) counters: RequestCounters,
+}
+
+/// Counts the proposals and read indexes that this node was asked for.
+#[derive(Default)]
+pub(super) struct RequestCounters {
+    pub(super) pending: AtomicU64,
+    pub(super) failed: AtomicU64,
+    pub(super) committed: AtomicU64,
+    pub(super) read_indexes_failed: AtomicU64,
 }
 
 impl NodeState {
@@ -86,6 +96,7 @@ impl NodeState {
             signals: NodeWatchSenders::new(repair),
             in_flight: Arc::default(),
             log_throttle: LogThrottle::default(),
+            counters: RequestCounters::default(),
         }))
     }
 

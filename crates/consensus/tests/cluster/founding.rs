@@ -7,10 +7,10 @@ use crate::node::{Cluster, Node, stale, wait_for};
 #[test]
 fn three_nodes_with_the_same_list_become_one_cluster() {
     let cluster = Cluster::three();
-    let first = cluster.node(0).status();
+    let first = cluster.node(0).cluster.status();
     assert_ne!(first.cluster_id, 0);
     for node in cluster.running() {
-        let status = node.status();
+        let status = node.cluster.status();
         assert_eq!((status.cluster_id, status.epoch), (first.cluster_id, 1));
         let names: Vec<_> =
             status.members.values().map(|member| member.record.name.as_str()).collect();
@@ -18,7 +18,7 @@ fn three_nodes_with_the_same_list_become_one_cluster() {
         assert!(status.members.values().all(|member| member.voter));
     }
     wait_for("one failure to be tolerated", || {
-        (cluster.node(0).status().failures_tolerated == 1).then_some(())
+        (cluster.node(0).cluster.status().failures_tolerated == 1).then_some(())
     });
 }
 
@@ -32,16 +32,16 @@ fn a_wiped_node_reports_its_empty_directory_and_changes_nothing() {
     cluster.directories[wiped] = mainstay_test_support::temporary_directory();
     cluster.start(wiped);
     wait_for("the wiped node to say that its directory is new", || {
-        let trouble = cluster.node(wiped).status().unavailable_reason?;
+        let trouble = cluster.node(wiped).cluster.status().unavailable_reason?;
         trouble.contains("is new").then_some(())
     });
-    let status = cluster.node(wiped).status();
+    let status = cluster.node(wiped).cluster.status();
     assert_eq!((status.cluster_id, status.role), (0, Role::Outsider));
     let leader = cluster.leader_other_than(wiped);
     cluster.put(leader, "k", "after").expect("the other two go on");
     assert_eq!(stale(cluster.node(wiped), "k"), None);
     assert_eq!(cluster.get(leader, "k").as_deref(), Some("after"));
-    let members = &cluster.node(leader).status().members;
+    let members = &cluster.node(leader).cluster.status().members;
     assert!(!members.contains_key(&status.node_id), "the wiped node was let in");
 }
 

@@ -61,10 +61,10 @@ fn a_node_whose_disk_alone_is_full_reports_it_and_forwards_writes() {
         cluster.put(at, "k", "v").expect("two nodes have room, and the third passes writes on");
     }
     wait_for("a node that is short of room and takes writes", || {
-        let status = cluster.node(old).status();
+        let status = cluster.node(old).cluster.status();
         (status.disk_nearly_full && status.read_only.is_none()).then_some(())
     });
-    assert!(!cluster.node(new).status().disk_nearly_full);
+    assert!(!cluster.node(new).cluster.status().disk_nearly_full);
 }
 
 #[test]
@@ -79,11 +79,11 @@ fn on_full_disks_deletes_are_accepted_and_puts_are_refused_until_there_is_space(
     for at in [leader, follower] {
         let node = cluster.node(at);
         wait_for("a put that is refused for want of room", || {
-            let outcome = block_on(node.propose(&put("k", "v"), soon()));
+            let outcome = block_on(node.log.propose(&put("k", "v"), soon()));
             is_refused_for_space(&outcome).then_some(())
         });
         wait_for("a node that says so", || {
-            (node.status().read_only == Some(ReadOnlyReason::DiskReserve)).then_some(())
+            (node.cluster.status().read_only == Some(ReadOnlyReason::DiskReserve)).then_some(())
         });
     }
     let remedy = ReadOnlyReason::DiskReserve.remedy();
@@ -96,7 +96,7 @@ fn on_full_disks_deletes_are_accepted_and_puts_are_refused_until_there_is_space(
     ] {
         for at in [leader, follower] {
             let proposal = Proposal::unattributed(command.clone());
-            let outcome = block_on(cluster.node(at).propose(&proposal, deadline()));
+            let outcome = block_on(cluster.node(at).log.propose(&proposal, deadline()));
             outcome.expect("what gives room back, or keeps alive, is taken from the reserve");
         }
     }
@@ -105,6 +105,6 @@ fn on_full_disks_deletes_are_accepted_and_puts_are_refused_until_there_is_space(
         cluster.process(at).filling.set(false);
     }
     wait_for("puts that are taken again", || {
-        block_on(cluster.node(follower).propose(&put("k", "v"), soon())).ok()
+        block_on(cluster.node(follower).log.propose(&put("k", "v"), soon())).ok()
     });
 }

@@ -20,7 +20,7 @@ fn change(
 ) -> Result<MemberChange, MembershipError> {
     wait_for("a change that nothing else delays", || {
         let request = MemberRequest { operation: wish.clone(), force: false, dry_run: false };
-        match block_on(cluster.node(at).change_members(&request, deadline())) {
+        match block_on(cluster.node(at).cluster.change_members(&request, deadline())) {
             Err(MembershipError::Busy) => None,
             outcome => Some(outcome),
         }
@@ -31,7 +31,7 @@ fn change(
 fn promote_at_once(cluster: &Cluster, at: usize) {
     let settings = Settings { learner_stable_ms: 1, ..wan_settings() };
     let configure = Proposal::unattributed(Command::Configure(settings));
-    let applied = block_on(cluster.node(at).propose(&configure, deadline()));
+    let applied = block_on(cluster.node(at).log.propose(&configure, deadline()));
     applied.expect("is taken").result.expect("is valid");
 }
 
@@ -42,7 +42,7 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
     promote_at_once(&cluster, leader);
     cluster.put(leader, "before", "v").expect("is written");
     let fourth = cluster.start_waiting("n4");
-    let id = cluster.node(fourth).own_record().directory_id;
+    let id = cluster.node(fourth).cluster.own_record().directory_id;
     let peer_address = cluster.list[fourth].peer_address.clone();
     let through = (leader + 1) % 3;
     let other = MemberOperation::Add { peer_address: peer_address.clone(), id: Some(id ^ 1) };
@@ -54,7 +54,7 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
     let again = change(&cluster, through, &wish).expect("it is so already");
     assert_ne!(again.kind, MemberChangeKind::Added);
     wait_for("the fourth node to get a vote", || {
-        cluster.node(leader).status().members.get(&id)?.voter.then_some(())
+        cluster.node(leader).cluster.status().members.get(&id)?.voter.then_some(())
     });
     assert_eq!(cluster.get(fourth, "before").as_deref(), Some("v"));
 
@@ -70,7 +70,7 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
 
     // The removed nodes are recorded in the snapshots, and in the log after them.
     for at in 0..3 {
-        block_on(cluster.node(at).take_snapshot()).expect("a snapshot is taken");
+        block_on(cluster.node(at).log.take_snapshot()).expect("a snapshot is taken");
     }
     for at in 0..3 {
         cluster.kill(at);
@@ -91,13 +91,13 @@ fn a_new_member_that_cannot_create_its_files_starts_by_itself_once_it_can() {
     fs::create_dir(&obstacle).expect("takes the name of the first file");
     let entered = cluster.process(at).run(node.enter_cluster(7, 1));
     assert!(matches!(entered, Err(EnterError::Start(_))), "{entered:?}");
-    assert_eq!(node.status().cluster_id, 7);
+    assert_eq!(node.cluster.status().cluster_id, 7);
     wait_for("a node that says that it tries again", || {
-        node.status().unavailable_reason?.contains("tries again").then_some(())
+        node.cluster.status().unavailable_reason?.contains("tries again").then_some(())
     });
-    assert!(node.storage().is_none());
+    assert!(node.log.storage().is_none());
     fs::remove_dir(&obstacle).expect("makes way");
-    wait_for("the start of the member", || node.storage());
+    wait_for("the start of the member", || node.log.storage());
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn adding_a_member_again_changes_nothing() {
         let wish = MemberOperation::Add { peer_address, id: None };
         let unchanged = change(&cluster, cluster.leader(), &wish).expect("it is one");
         assert_eq!(unchanged.kind, MemberChangeKind::Unchanged);
-        assert_eq!(unchanged.id, cluster.node(at).status().node_id);
+        assert_eq!(unchanged.id, cluster.node(at).cluster.status().node_id);
     }
 }
 
@@ -122,7 +122,7 @@ fn a_leader_is_reached_at_its_old_address_until_it_responds_at_its_recorded_one(
     let mut cluster = Cluster::of(3, Versions::default());
     let (leader, follower) = (cluster.leader(), cluster.follower());
     let (id, old) =
-        (cluster.node(leader).status().node_id, cluster.list[leader].peer_address.clone());
+        (cluster.node(leader).cluster.status().node_id, cluster.list[leader].peer_address.clone());
     cluster.move_to_another_port(leader);
     let peer_address = cluster.list[leader].peer_address.clone();
     let peer_urls = vec![format!("http://{peer_address}")];
@@ -131,7 +131,8 @@ fn a_leader_is_reached_at_its_old_address_until_it_responds_at_its_recorded_one(
     wait_for("the new address to be recorded", || change(&cluster, follower, &update).ok());
     let is_served_through = |cluster: &Cluster, former: &[(u64, String)], key| {
         wait_for("the follower to use the right address", || {
-            (cluster.node(follower).former_addresses_in_use() == former).then_some(())
+            (cluster.node(follower).cluster.link_problems().former_addresses_in_use == former)
+                .then_some(())
         });
         wait_for("a write through the follower", || cluster.put(follower, key, "v").ok());
         assert_eq!(cluster.get(follower, key).as_deref(), Some("v"));
@@ -144,7 +145,7 @@ fn a_leader_is_reached_at_its_old_address_until_it_responds_at_its_recorded_one(
     cluster.kill(leader);
     cluster.start(leader);
     wait_for("the follower to reach the moved node", || {
-        cluster.node(follower).status().members.get(&id)?.healthy.then_some(())
+        cluster.node(follower).cluster.status().members.get(&id)?.healthy.then_some(())
     });
     is_served_through(&cluster, &[], "after the move");
 }
@@ -155,14 +156,14 @@ fn an_advertised_address_is_recorded_only_if_the_member_responds_there() {
     let (leader, follower) = (cluster.leader(), cluster.follower());
     cluster.put(follower, "the members are known", "v").expect("all three run");
     for node in [follower, leader] {
-        let mut record = cluster.node(node).own_record();
+        let mut record = cluster.node(node).cluster.own_record();
         let right = record.peer_address.clone();
         cluster.move_to_another_port(node);
         record.peer_address.clone_from(&cluster.list[node].peer_address);
         let id = record.directory_id;
         let rejected = change(&cluster, leader, &MemberOperation::Describe(record));
         assert!(matches!(rejected, Err(MembershipError::Unreachable { .. })), "{rejected:?}");
-        assert_eq!(cluster.node(leader).status().members[&id].record.peer_address, right);
+        assert_eq!(cluster.node(leader).cluster.status().members[&id].record.peer_address, right);
     }
 }
 
@@ -171,7 +172,7 @@ fn a_leader_records_another_name_for_its_own_address() {
     let cluster = Cluster::three();
     let leader = cluster.leader();
     cluster.put(leader, "the members are known", "v").expect("all three run");
-    let mut record = cluster.node(leader).own_record();
+    let mut record = cluster.node(leader).cluster.own_record();
     record.peer_address = record.peer_address.replace("127.0.0.1", "localhost");
     let update = MemberOperation::Describe(record);
     let changed = wait_for("the name to be recorded", || change(&cluster, leader, &update).ok());
@@ -182,7 +183,7 @@ fn a_leader_records_another_name_for_its_own_address() {
 fn move_a_follower(cluster: &mut Cluster) {
     let leader = cluster.leader();
     let moved = cluster.follower();
-    let id = cluster.node(moved).status().node_id;
+    let id = cluster.node(moved).cluster.status().node_id;
     // A node that was killed before its first entry arrived knows no members to notify.
     cluster.put(leader, "before it moves", "v").expect("all three run");
     assert_eq!(cluster.get(moved, "before it moves").as_deref(), Some("v"));
@@ -192,12 +193,12 @@ fn move_a_follower(cluster: &mut Cluster) {
     cluster.start(moved);
     let address = cluster.list[moved].peer_address.clone();
     wait_for("its new address to be recorded", || {
-        let members = cluster.node(leader).status().members;
+        let members = cluster.node(leader).cluster.status().members;
         (members.get(&id)?.record.peer_address == address).then_some(())
     });
     assert_eq!(cluster.get(moved, "while it moves").as_deref(), Some("v"));
     wait_for("one failure to be tolerated", || {
-        (cluster.node(leader).status().failures_tolerated == 1).then_some(())
+        (cluster.node(leader).cluster.status().failures_tolerated == 1).then_some(())
     });
 }
 

@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_consensus::{
-    ArchiveFloor, BootstrapMode, Consensus, Options, ProposeError, StartError,
+    ArchiveFloor, BootstrapMode, LocalNode, Options, ProposeError, StartError,
 };
 use mainstay_kv::{
     Proposal, Settings,
@@ -34,7 +34,7 @@ use crate::{full_disk::Filling, stalling_disk::Stall};
 
 /// A running node.
 pub(crate) struct Node {
-    pub(crate) consensus: Consensus,
+    pub(crate) consensus: LocalNode,
     /// Stalls its log's disk.
     pub(crate) stall: Stall,
     /// Fills its disk.
@@ -93,7 +93,7 @@ impl Node {
         };
         let started = runtime.block_on(Scope::production().run(async {
             let listener = RealNet.bind(&address).await.expect("the port is free");
-            Consensus::start(options, world, listener).await
+            LocalNode::start(options, world, listener).await
         }));
         match started {
             Ok(consensus) => Ok(Self { consensus, stall, filling, runtime: Some(runtime) }),
@@ -221,7 +221,7 @@ impl Cluster {
     }
 
     /// A running node.
-    pub(crate) fn node(&self, at: usize) -> &Consensus {
+    pub(crate) fn node(&self, at: usize) -> &LocalNode {
         &self.nodes[at].as_ref().expect("the node runs").consensus
     }
 
@@ -231,25 +231,25 @@ impl Cluster {
     }
 
     /// The running nodes.
-    pub(crate) fn running(&self) -> impl Iterator<Item = &Consensus> {
+    pub(crate) fn running(&self) -> impl Iterator<Item = &LocalNode> {
         self.nodes.iter().flatten().map(|node| &node.consensus)
     }
 
     /// Waits until all running nodes follow one running leader; returns its index.
     pub(crate) fn leader(&self) -> usize {
         wait_for("one leader that all running nodes follow", || {
-            let leads = |consensus: &Consensus| {
-                let status = consensus.status();
+            let leads = |consensus: &LocalNode| {
+                let status = consensus.cluster.status();
                 status.leader == Some(status.node_id)
             };
             let at = self
                 .nodes
                 .iter()
                 .position(|node| node.as_ref().is_some_and(|node| leads(&node.consensus)))?;
-            let leader = self.node(at).status();
+            let leader = self.node(at).cluster.status();
             self.running()
                 .all(|node| {
-                    let status = node.status();
+                    let status = node.cluster.status();
                     status.leader == Some(leader.node_id) && status.term == leader.term
                 })
                 .then_some(at)
@@ -260,7 +260,7 @@ impl Cluster {
     pub(crate) fn leader_other_than(&self, old: usize) -> usize {
         wait_for("another leader", || {
             (0..self.nodes.len()).filter(|at| *at != old).find(|at| {
-                let status = self.node(*at).status();
+                let status = self.node(*at).cluster.status();
                 status.leader == Some(status.node_id)
             })
         })
@@ -277,7 +277,8 @@ impl Cluster {
     /// Waits until all running nodes have applied the same commands, and compares their stores.
     pub(crate) fn assert_same_stores(&self) {
         let states = wait_for("the same sequence on all nodes", || {
-            let state = |node: &Consensus| node.read(|store| (store.sequence(), store.hash()));
+            let state =
+                |node: &LocalNode| node.replica.read(|store| (store.sequence(), store.hash()));
             let states: Vec<_> = self.running().map(state).collect();
             states.iter().all(|state| state.0 == states[0].0).then_some(states)
         });
@@ -286,21 +287,21 @@ impl Cluster {
 
     /// Writes through node `at`.
     pub(crate) fn put(&self, at: usize, key: &str, value: &str) -> Result<Applied, ProposeError> {
-        block_on(self.node(at).propose(&put(key, value), deadline()))
+        block_on(self.node(at).log.propose(&put(key, value), deadline()))
     }
 
     /// A linearizable read through node `at`.
     pub(crate) fn get(&self, at: usize, key: &str) -> Option<String> {
         let node = self.node(at);
-        block_on(node.read_index(deadline())).expect("a read index");
+        block_on(node.log.read_index(deadline())).expect("a read index");
         stale(node, key)
     }
 }
 
 /// A stale read from the node's own store.
-pub(crate) fn stale(node: &Consensus, key: &str) -> Option<String> {
+pub(crate) fn stale(node: &LocalNode, key: &str) -> Option<String> {
     let query = RangeQuery::new(KeyRange::key(Bytes::copy_from_slice(key.as_bytes())));
-    let response = node.read(|store| store.range(&query)).expect("the present is readable");
+    let response = node.replica.read(|store| store.range(&query)).expect("the present is readable");
     response.pairs.first().map(|pair| String::from_utf8_lossy(&pair.value).into_owned())
 }
 

@@ -9,9 +9,9 @@ fn a_restart_from_a_snapshot_gives_the_same_store() {
     for number in 0..100 {
         cluster.put(leader, &format!("k{number}"), "v").expect("is written");
     }
-    let index = block_on(cluster.node(leader).take_snapshot()).expect("a snapshot is taken");
+    let index = block_on(cluster.node(leader).log.take_snapshot()).expect("a snapshot is taken");
     cluster.put(leader, "after the snapshot", "v").expect("is written");
-    assert_eq!(cluster.node(leader).status().snapshot_index, index);
+    assert_eq!(cluster.node(leader).cluster.status().snapshot_index, index);
     cluster.kill(leader);
     cluster.start(leader);
     cluster.leader();

@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::{
-    ArchiveFloor, BootstrapMode, ClusterSeed, Consensus, NewCluster, OfflineState, Options,
+    ArchiveFloor, BootstrapMode, ClusterSeed, LocalNode, NewCluster, OfflineState, Options,
 };
 use mainstay_kv::{EPOCH_JUMP, HighWaterMarks};
 use mainstay_peer::probe::{PeerProbe, probe_peer};
@@ -29,11 +29,11 @@ async fn survivor_of(directory: &Path) -> (OfflineReader, OfflineState) {
 fn state_on_own_disk(cluster: &Cluster, at: usize) -> (u64, u128) {
     wait_for("the node's own disk to hold its log", || {
         let node = cluster.node(at);
-        let storage = node.storage()?;
+        let storage = node.log.storage()?;
         let last = storage.last();
-        let is_applied = node.raft_position().applied == last.map(|last| last.index);
+        let is_applied = node.log.raft_position().applied == last.map(|last| last.index);
         (is_applied && storage.progress().synced == last)
-            .then(|| node.read(|store| (store.sequence(), store.hash())))
+            .then(|| node.replica.read(|store| (store.sequence(), store.hash())))
     })
 }
 
@@ -66,11 +66,11 @@ fn a_survivor_holds_what_its_node_held_with_and_without_a_snapshot() {
     }
     for snapshot in [false, true] {
         if snapshot {
-            block_on(cluster.node(leader).take_snapshot()).expect("a snapshot is taken");
+            block_on(cluster.node(leader).log.take_snapshot()).expect("a snapshot is taken");
             cluster.put(leader, "after the snapshot", "v").expect("is written");
         }
         let before = state_on_own_disk(&cluster, leader);
-        let id = cluster.node(leader).status().node_id;
+        let id = cluster.node(leader).cluster.status().node_id;
         cluster.kill(leader);
         let (reading, survivor) = block_on(survivor_of(cluster.directories[leader].path()));
         assert_eq!((survivor.store.sequence(), survivor.store.hash()), before);
@@ -89,7 +89,7 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
     let mut cluster = Cluster::three();
     let leader = cluster.leader();
     let revision = cluster.put(leader, "k", "v").expect("is written").revision;
-    let term = cluster.node(leader).status().term;
+    let term = cluster.node(leader).cluster.status().term;
     state_on_own_disk(&cluster, leader);
     for at in 0..3 {
         cluster.kill(at);
@@ -137,13 +137,13 @@ fn a_new_cluster_serves_the_store_in_a_higher_epoch_and_term() {
         };
         let listener = RealNet.bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("has one").to_string();
-        (Consensus::start(options(&new.name), world, listener).await, address)
+        (LocalNode::start(options(&new.name), world, listener).await, address)
     }));
     let (consensus, address) = (started.0.expect("starts"), started.1);
-    let written = block_on(consensus.propose(&put("after", "v"), deadline()));
+    let written = block_on(consensus.log.propose(&put("after", "v"), deadline()));
     assert_eq!(written.expect("is written").revision, new.revision + 1);
     assert_eq!(stale(&consensus, "k").as_deref(), Some("v"));
-    let status = consensus.status();
+    let status = consensus.cluster.status();
     assert_eq!((status.cluster_id, status.epoch), (new.cluster_id, new.epoch));
     assert_eq!(status.members.keys().collect::<Vec<_>>(), [&new.node_id]);
     assert!(status.term > term + EPOCH_JUMP, "no token of the old cluster is higher");

@@ -25,7 +25,7 @@ const NEXT: Versions = program((2, 3), (1, 2));
 const AFTER_NEXT: Versions = program((3, 4), (2, 3));
 
 fn format_at(cluster: &Cluster, at: usize) -> u64 {
-    cluster.node(at).read(|store| store.settings().format)
+    cluster.node(at).replica.read(|store| store.settings().format)
 }
 
 /// Stops one node, and starts it again as another version.
@@ -38,7 +38,14 @@ fn upgrade(cluster: &mut Cluster, at: usize, to: Versions) {
 
 /// Which protocols node `at` speaks with the others.
 fn protocols(cluster: &Cluster, at: usize) -> Vec<u16> {
-    cluster.node(at).counters().peer_versions.values().map(|reported| reported.protocol).collect()
+    cluster
+        .node(at)
+        .cluster
+        .counters()
+        .peer_versions
+        .values()
+        .map(|reported| reported.protocol)
+        .collect()
 }
 
 /// Adds the node with index `at` through a follower: the leader's follow-up work must outlive the
@@ -48,11 +55,11 @@ fn add(cluster: &Cluster, at: usize) -> Result<(), MembershipError> {
     let wish = MemberOperation::Add { peer_address, id: None };
     let request = MemberRequest { operation: wish, force: false, dry_run: false };
     let through = (0..3).find(|at| {
-        let status = cluster.node(*at).status();
+        let status = cluster.node(*at).cluster.status();
         status.leader.is_some_and(|leader| leader != status.node_id)
     });
     let through = cluster.node(through.expect("two of the three follow"));
-    block_on(through.change_members(&request, deadline())).map(drop)
+    block_on(through.cluster.change_members(&request, deadline())).map(drop)
 }
 
 #[test]
@@ -62,7 +69,7 @@ fn no_entry_is_compressed_while_a_member_could_not_read_it() {
     let value = "v".repeat(10_000);
     let entry_len = |cluster: &Cluster| {
         let leader = cluster.leader();
-        let storage = cluster.node(leader).storage().expect("it runs");
+        let storage = cluster.node(leader).log.storage().expect("it runs");
         let before = storage.last().expect("it has entries").index;
         cluster.put(leader, "k", &value).expect("is written");
         let end = storage.last().expect("it has entries").index + 1;
@@ -97,14 +104,14 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
         assert!((0..3).all(|at| format_at(&cluster, at) == 1), "one node cannot follow yet");
     }
     // An upgraded leader reports which member blocks the new format.
-    let old = cluster.node(2).status().node_id;
-    let to = Some(cluster.node(0).status().node_id);
+    let old = cluster.node(2).cluster.status().node_id;
+    let to = Some(cluster.node(0).cluster.status().node_id);
     let through = cluster.node(2);
     wait_for("an upgraded leader that waits for the last node", || {
         if cluster.leader() == 2 {
-            let _may_be_refused = block_on(through.hand_over(to, deadline()));
+            let _may_be_refused = block_on(through.cluster.hand_over(to, deadline()));
         }
-        let held = cluster.node(cluster.leader()).held_up_format()?;
+        let held = cluster.node(cluster.leader()).cluster.held_up_format()?;
         (held.format == 2 && held.by.contains(&old)).then_some(())
     });
     upgrade(&mut cluster, 2, NEXT);
@@ -116,7 +123,7 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
         (0..3).all(|at| protocols(&cluster, at) == [3, 3]).then_some(())
     });
     wait_for("a leader that waits for nobody", || {
-        cluster.node(cluster.leader()).held_up_format().is_none().then_some(())
+        cluster.node(cluster.leader()).cluster.held_up_format().is_none().then_some(())
     });
     let leader = cluster.leader();
     for key in &written {
@@ -128,7 +135,7 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
         if snapshot {
             cluster.start(2);
             cluster.leader();
-            block_on(cluster.node(2).take_snapshot()).expect("a snapshot is taken");
+            block_on(cluster.node(2).log.take_snapshot()).expect("a snapshot is taken");
         }
         cluster.kill(2);
         cluster.versions[2] = PRESENT;
@@ -157,13 +164,13 @@ fn changes_of_different_settings_at_once_are_all_kept_under_an_old_format() {
         let changes = names.iter().enumerate().map(|(at, name)| {
             let values = [((*name).to_owned(), value)].into();
             let (node, change) = (cluster.node(at), Command::change_settings(values));
-            async move { node.propose(&Proposal::unattributed(change), deadline()).await }
+            async move { node.log.propose(&Proposal::unattributed(change), deadline()).await }
         });
         for applied in block_on(futures_util::future::join_all(changes)) {
             applied.expect("is taken").result.expect("is valid");
         }
-        block_on(cluster.node(0).read_index(deadline())).expect("has a leader");
-        let kept = cluster.node(0).settings();
+        block_on(cluster.node(0).log.read_index(deadline())).expect("has a leader");
+        let kept = cluster.node(0).replica.settings();
         assert_eq!([kept.quota_bytes, kept.session_ttl_ms, kept.compaction_revisions], [value; 3]);
     }
 }
@@ -177,11 +184,13 @@ fn why_it_stops(cluster: &Cluster, at: usize) -> String {
         }
         // The format change is in its log, and it does not know yet that it is committed.
         Ok(node) => {
-            let mut failure = node.consensus.storage_failure();
+            let mut failure = node.consensus.log.storage_failure();
             let reported = wait_for("a node that says why it stops", || {
                 // The status borrows the same channel, so this borrow has to end before.
                 let failed = failure.borrow_and_update().clone();
-                failed.or_else(|| Some(node.consensus.status().unavailable_reason?.to_string()))
+                failed.or_else(|| {
+                    Some(node.consensus.cluster.status().unavailable_reason?.to_string())
+                })
             });
             node.kill();
             reported
@@ -198,15 +207,15 @@ fn nodes_without_a_common_protocol_refuse_each_other_and_the_others_continue() {
     cluster.versions[2] = program((3, 4), (1, 1));
     let node = cluster.try_start(2).expect("its log is its own affair");
     let trouble = wait_for("a node that says why nobody talks to it", || {
-        node.consensus.status().unavailable_reason.map(|text| text.to_string())
+        node.consensus.cluster.status().unavailable_reason.map(|text| text.to_string())
     });
     assert!(trouble.contains("peer protocol 2 only, this node 3 to 4"), "{trouble}");
     assert!(trouble.contains("upgrade the older"), "{trouble}");
     cluster.put(0, "k", "w").expect("is written");
-    assert!(node.consensus.status().leader.is_none(), "it follows nobody");
-    let id = node.consensus.status().node_id;
+    assert!(node.consensus.cluster.status().leader.is_none(), "it follows nobody");
+    let id = node.consensus.cluster.status().node_id;
     wait_for("a node that is not heard", || {
-        (!cluster.node(0).status().members[&id].healthy).then_some(())
+        (!cluster.node(0).cluster.status().members[&id].healthy).then_some(())
     });
     node.kill();
     cluster.versions[2] = PRESENT;
@@ -229,7 +238,7 @@ fn no_id_is_reserved_until_the_last_member_is_upgraded() {
         let peer_urls = vec![format!("http://{peer_address}")];
         let operation = MemberOperation::Reserve { peer_address, peer_urls, is_learner: true };
         let request = MemberRequest { operation, force: false, dry_run: false };
-        block_on(cluster.node(0).change_members(&request, deadline()))
+        block_on(cluster.node(0).cluster.change_members(&request, deadline()))
     };
     for at in 0..2 {
         upgrade(&mut cluster, at, Versions::default());
@@ -237,11 +246,19 @@ fn no_id_is_reserved_until_the_last_member_is_upgraded() {
     wait_for("a refusal", || {
         (reserve(&cluster) == Err(MembershipError::NotUpgraded)).then_some(())
     });
-    assert_eq!(cluster.node(0).status().members.len(), 3);
+    assert_eq!(cluster.node(0).cluster.status().members.len(), 3);
     upgrade(&mut cluster, 2, Versions::default());
     let reserved = wait_for("a reservation", || reserve(&cluster).ok());
     wait_for("the reservation on the last member", || {
-        cluster.node(2).status().members.get(&reserved.id)?.record.is_unclaimed().then_some(())
+        cluster
+            .node(2)
+            .cluster
+            .status()
+            .members
+            .get(&reserved.id)?
+            .record
+            .is_unclaimed()
+            .then_some(())
     });
 }
 
@@ -262,16 +279,17 @@ fn a_node_can_join_only_if_it_supports_the_format_in_force() {
     }
     // The log sent to a newer node must not begin with a format that this node has dropped.
     let purged = |cluster: &Cluster| {
-        let status = cluster.node(0).status();
-        let leader = (0..3).find(|at| status.leader == Some(cluster.node(*at).status().node_id))?;
-        cluster.node(leader).raft_position().purged.map(drop)
+        let status = cluster.node(0).cluster.status();
+        let leader =
+            (0..3).find(|at| status.leader == Some(cluster.node(*at).cluster.status().node_id))?;
+        cluster.node(leader).log.raft_position().purged.map(drop)
     };
     wait_for("the log before the raise to be gone", || purged(&cluster));
     let at = cluster.start_waiting_as("n4", AFTER_NEXT);
     let node = cluster.node(at).clone();
     add(&cluster, at).expect("it can follow");
     wait_for("the log at the new member", || {
-        node.read(|store| (store.settings().format == 2).then_some(()))
+        node.replica.read(|store| (store.settings().format == 2).then_some(()))
     });
 }
 
@@ -288,7 +306,8 @@ fn founders_with_different_oldest_formats_create_no_cluster_and_report_it() {
         cluster.start(at);
     }
     let trouble = wait_for("a founder that says what is wrong", || {
-        let reason = cluster.node(0).status().unavailable_reason.map(|text| text.to_string());
+        let reason =
+            cluster.node(0).cluster.status().unavailable_reason.map(|text| text.to_string());
         reason.filter(|reason| !reason.contains("waits for founders"))
     });
     assert!(trouble.contains("n2 applies format 2 to 3 of the log and this node 1 only"));
@@ -382,10 +401,10 @@ fn a_node_that_cannot_apply_an_entry_serves_stale_reads_and_serves_no_peer() {
     block_on(Scope::production().run(append(cluster.directories[0].path(), payload, false)));
     cluster.start(0);
     let node = cluster.node(0);
-    let mut failure = node.storage_failure();
+    let mut failure = node.log.storage_failure();
     wait_for("a node that says why it stops", || failure.borrow_and_update().clone());
     assert_eq!(crate::node::stale(node, "k").as_deref(), Some("v"));
-    let refused = block_on(node.propose(&put("k", "w"), deadline()));
+    let refused = block_on(node.log.propose(&put("k", "w"), deadline()));
     let refused = refused.expect_err("it takes no writes").to_string();
     assert!(refused.contains("storage_failed"), "{refused}");
 }

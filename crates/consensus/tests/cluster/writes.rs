@@ -36,7 +36,7 @@ fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
         let mut written = block_on(async {
             let proposals = [(&large, &ordinary); BACKLOG].into_iter().chain([(&small, &urgent)]);
             let written =
-                proposals.map(|(one, how)| cluster.node(at).propose_as(one, how, deadline()));
+                proposals.map(|(one, how)| cluster.node(at).log.propose_as(one, how, deadline()));
             let mut written = pin!(futures_util::future::try_join_all(written));
             // The first poll queues them all, and the frozen node sends none meanwhile.
             let frozen = cluster.process(at).freeze();
@@ -56,7 +56,7 @@ fn a_read_that_finds_the_queue_full_is_rejected_as_overload() {
     let cluster = Cluster::of(1, steady());
     let _frozen = cluster.process(0).freeze();
     block_on(async {
-        let read = || cluster.node(0).read_index(deadline()).now_or_never();
+        let read = || cluster.node(0).log.read_index(deadline()).now_or_never();
         assert_eq!((0..QUEUED).find_map(|_| read()), None);
         let rejected = read();
         assert!(matches!(rejected, Some(Err(ReadIndexError::Overloaded { .. }))), "{rejected:?}");
@@ -72,7 +72,9 @@ fn many_writers_on_all_nodes_each_get_a_revision_of_their_own() {
             .map(|number| (number % 3, put(&format!("k{number}"), &format!("{round}"))))
             .collect();
         let outcomes = block_on(futures_util::future::join_all(
-            writes.iter().map(|(node, proposal)| cluster.node(*node).propose(proposal, deadline())),
+            writes
+                .iter()
+                .map(|(node, proposal)| cluster.node(*node).log.propose(proposal, deadline())),
         ));
         revisions.extend(outcomes.into_iter().map(|outcome| outcome.expect("is written").revision));
     }
@@ -93,11 +95,11 @@ fn without_a_quorum_nothing_is_acknowledged_and_nothing_read() {
     let soon = || Instant::now() + std::time::Duration::from_secs(2);
     let no_quorum = RequestRejection::ReadOnly { reason: ReadOnlyReason::NoQuorum };
     wait_for("a write that is refused, not attempted", || {
-        let outcome = block_on(cluster.node(leader).propose(&put("k", "v"), soon()));
+        let outcome = block_on(cluster.node(leader).log.propose(&put("k", "v"), soon()));
         let error = outcome.expect_err("a minority acknowledges no write");
         matches!(error, ProposeError::RequestRejection(why) if why == no_quorum).then_some(())
     });
-    let read = block_on(cluster.node(leader).read_index(soon()));
+    let read = block_on(cluster.node(leader).log.read_index(soon()));
     assert!(
         matches!(
             read,

@@ -105,7 +105,7 @@ fn verdict(severity: Severity, title: &str, effect: impl ToString, next: Markup)
 }
 
 fn forms(authorized: &Authorized<'_>) -> Markup {
-    let status = authorized.consensus().status();
+    let status = authorized.cluster().status();
     let mut members: Vec<&MemberStatus> = status.members.values().collect();
     members.sort_by_key(|member| &member.record.name);
     let (mut followers, learners): (Vec<&MemberStatus>, Vec<_>) =

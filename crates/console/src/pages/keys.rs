@@ -96,7 +96,7 @@ pub(crate) async fn page(
     let (keys, revision) = authorized.store(|store| (store.key_count(), store.revision()));
     let content = html! {
         (heading("Keys", format!("{} at revision {revision}.", counted(keys, "key"))))
-        div { (staleness(&authorized.consensus().status(), authorized.freshness()?)) }
+        div { (staleness(&authorized.cluster().status(), authorized.freshness()?)) }
         div.browser.chosen[query.key.is_some()] {
             section.card id="list" aria-label="Keys" {
                 @if let Some(root) = &root { (search_form(root, query.search.as_ref())) }

@@ -69,7 +69,7 @@ pub(crate) async fn page(
     };
     let content = html! {
         (heading("Leases and locks", "A lease deletes its keys unless it is renewed, and so frees a lock."))
-        (staleness(&authorized.consensus().status(), read.freshness))
+        (staleness(&authorized.cluster().status(), read.freshness))
         (card("locks", "Locks and elections", lock_count, match locks.is_empty() {
             true => empty(html! { "None is held. " code { "mainstay lock NAME COMMAND" } " takes one." }),
             false => table(["Name", "Held by lease", "Value", "Fencing token", "Waiting"], locks.iter().map(lock)),

@@ -50,8 +50,7 @@ pub(crate) async fn fragment(
 async fn content(console: &Console, base: &Base, context: Context) -> Result<Markup, Problem> {
     let authorized = console.authorize(&context.0).await?;
     let examined = console.node.examiner.examine(&authorized).await;
-    let (status, name) =
-        (authorized.consensus().status(), authorized.consensus().own_record().name);
+    let (status, name) = (authorized.cluster().status(), authorized.cluster().own_record().name);
     let (diagnosis, deployment) =
         (&examined.examination.diagnosis, &examined.examination.deployment);
     let events = events::of_cluster(console, &examined, EVENTS);

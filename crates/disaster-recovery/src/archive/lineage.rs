@@ -1,6 +1,5 @@
 //! Follows a chain to its end, and from there to the chain that continues it.
 
-use mainstay_consensus::Consensus;
 use mainstay_kv::{Chain, HighWaterMarks, Site};
 pub(crate) use mainstay_roles::chain_after;
 use mainstay_roles::{REPLACEMENT_EPOCHS, chain_id};
@@ -41,14 +40,6 @@ pub(crate) const fn chain_of(site: &Site, own: Identity) -> Chain {
     } else {
         site.chain
     }
-}
-
-/// The id that both sites of a pair share: that of the first primary. For any other cluster, its own.
-/// It is 0 at a standby that has no data yet.
-#[must_use]
-pub fn history_id(consensus: &Consensus) -> u64 {
-    let chain = consensus.site().chain;
-    if chain.id == 0 { consensus.status().cluster_id } else { chain.home }
 }
 
 fn next_id(end: &ChainEnd) -> u64 {

@@ -5,7 +5,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_kv::{RestoreError, SnapshotPosition, StoreRestorer};
 use mainstay_replica::values::snapshots::PortableSnapshot;
 use mainstay_resilience::Backoff;
@@ -59,13 +59,15 @@ pub enum BaseWriteError {
 /// Writes one base at a time.
 #[derive(Clone)]
 pub(crate) struct BaseSnapshotWriter {
-    consensus: Consensus,
+    log: Log,
+    replica: Replica,
+    cluster: Cluster,
     lock: Arc<Mutex<()>>,
 }
 
 impl BaseSnapshotWriter {
-    pub(crate) fn new(consensus: Consensus) -> Self {
-        Self { consensus, lock: Arc::default() }
+    pub(crate) fn new(log: Log, replica: Replica, cluster: Cluster) -> Self {
+        Self { log, replica, cluster, lock: Arc::default() }
     }
 
     /// Writes a base of the present state. `next_segment` is a number that was free when the chain
@@ -88,7 +90,7 @@ impl BaseSnapshotWriter {
             let reader = own.snapshot().await?;
             own.check_chain(written_by)?;
             let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
-            let wall_ms = own.consensus.read(mainstay_kv::Store::wall_ms);
+            let wall_ms = own.replica.read(mainstay_kv::Store::wall_ms);
             let upload = BaseSnapshotUpload { archive, reader, last, wall_ms };
             let base = upload.run(written_by, next_segment).await?;
             info!(
@@ -109,7 +111,7 @@ impl BaseSnapshotWriter {
         written_by: Identity,
     ) -> BoxFuture<'static, ()> {
         let (archive, reader) = (archive.initial(), self.snapshot().await);
-        let wall_ms = self.consensus.read(mainstay_kv::Store::wall_ms);
+        let wall_ms = self.replica.read(mainstay_kv::Store::wall_ms);
         let upload = async move {
             let reader = reader?;
             let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
@@ -127,7 +129,7 @@ impl BaseSnapshotWriter {
     /// before the state that the base will have.
     async fn catch_up(&self, position: LogPosition) -> Result<(), BaseWriteError> {
         let started = Instant::now();
-        while self.consensus.raft_position().applied < Some(position.index) {
+        while self.log.raft_position().applied < Some(position.index) {
             if started.elapsed() > CATCH_UP_TIMEOUT {
                 return Err(BaseWriteError::Behind);
             }
@@ -138,18 +140,18 @@ impl BaseSnapshotWriter {
 
     /// Checks that this node's state belongs to the chain that the base will be written to.
     fn check_chain(&self, written_by: Identity) -> Result<(), BaseWriteError> {
-        let site = self.consensus.site();
-        let facts = self.consensus.gate().facts(site.chain.epoch);
-        let is_own = self.consensus.gate().rules().is_primary(&site)
+        let site = self.replica.site();
+        let facts = self.replica.gate().facts(site.chain.epoch);
+        let is_own = self.replica.gate().rules().is_primary(&site)
             && !facts.is_fenced
             && !facts.is_forked
-            && chain_writer(&self.consensus, &site) == Some(written_by);
+            && chain_writer(&self.cluster, &site) == Some(written_by);
         if is_own { Ok(()) } else { Err(BaseWriteError::NotPrimary) }
     }
 
     async fn snapshot(&self) -> Result<PortableSnapshot, BaseWriteError> {
-        self.consensus.take_snapshot().await.map_err(BaseWriteError::Snapshot)?;
-        let storage = self.consensus.storage().ok_or(BaseWriteError::Behind)?;
+        self.log.take_snapshot().await.map_err(BaseWriteError::Snapshot)?;
+        let storage = self.log.storage().ok_or(BaseWriteError::Behind)?;
         storage.snapshot_reader().await?.map(PortableSnapshot::from).ok_or(BaseWriteError::Behind)
     }
 }

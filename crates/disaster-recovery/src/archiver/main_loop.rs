@@ -31,7 +31,7 @@ mod write_segment;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{AppliedLogError, Consensus, Role};
+use mainstay_consensus::{AppliedLogError, Cluster, Log, Replica, Role};
 use mainstay_kv::Site;
 use mainstay_replica::{agreement::UntrustedState, write_gate::WriteGateState};
 use mainstay_resilience::Backoff;
@@ -47,7 +47,7 @@ use crate::{
         base_writer::BaseWriteError,
         checkpoints::StateHashCheckpoints,
         maintenance::{ChainMaintenance, MaintenanceContext},
-        shared_state::{ArchiverInputs, ArchiverShared, PublishedArchiverState},
+        shared_state::{ArchiverInputs, ArchiverOptions, ArchiverShared, PublishedArchiverState},
         status::ArchiveStatus,
         writer_identity::chain_writer,
     },
@@ -97,7 +97,9 @@ enum ArchivingError {
 /// The archiver's task.
 pub(crate) struct ArchiverLoop {
     shared: Arc<ArchiverShared>,
-    consensus: Consensus,
+    log: Log,
+    replica: Replica,
+    cluster: Cluster,
     checkpoints: StateHashCheckpoints,
     /// The site and the inputs as of the beginning of this step.
     site: Arc<Site>,
@@ -145,10 +147,12 @@ impl TrackedChain {
 
 impl ArchiverLoop {
     pub(crate) fn new(shared: Arc<ArchiverShared>) -> Self {
-        let consensus = shared.options.consensus.clone();
+        let ArchiverOptions { log, replica, cluster, .. } = &shared.options;
         Self {
-            checkpoints: StateHashCheckpoints::new(consensus.follow()),
-            consensus,
+            checkpoints: StateHashCheckpoints::new(replica.follow()),
+            log: log.clone(),
+            replica: replica.clone(),
+            cluster: cluster.clone(),
             site: Arc::default(),
             inputs: ArchiverInputs::default(),
             is_leader: false,
@@ -164,7 +168,7 @@ impl ArchiverLoop {
     pub(crate) async fn run(mut self) {
         let (mut backoff, mut inputs) = (None, self.shared.inputs.subscribe());
         while !inputs.borrow_and_update().is_stopping {
-            let (started, mut leader) = (Instant::now(), self.consensus.status_changes());
+            let (started, mut leader) = (Instant::now(), self.cluster.status_changes());
             let pause = match Box::pin(self.step()).await {
                 Ok(pause) => {
                     backoff = None;
@@ -206,8 +210,8 @@ impl ArchiverLoop {
     /// Returns when the role or the rules of the site have changed, or an acknowledgement waits for
     /// this node.
     async fn woken(&self) {
-        let (mut site, mut gate) = (self.consensus.site_changes(), self.consensus.gate().changes());
-        let mut rules = self.consensus.gate().rule_changes();
+        let (mut site, mut gate) = (self.replica.site_changes(), self.replica.gate().changes());
+        let mut rules = self.replica.gate().rule_changes();
         let can_write = self.is_leader
             && self.chain.registration.allows_writing()
             && rules.borrow().gate.obstacle.is_none();
@@ -230,10 +234,10 @@ impl ArchiverLoop {
         self.checkpoints.collect();
         // Read the site after the checkpoints, so that it reflects every site change that precedes a
         // checkpoint.
-        self.site = self.consensus.site();
+        self.site = self.replica.site();
         let awaits_chain =
-            self.site.is_primary() && !self.consensus.gate().rules().is_primary(&self.site);
-        let identity = chain_writer(&self.consensus, &self.site).filter(|_own| !awaits_chain)?;
+            self.site.is_primary() && !self.replica.gate().rules().is_primary(&self.site);
+        let identity = chain_writer(&self.cluster, &self.site).filter(|_own| !awaits_chain)?;
         let chain = identity.cluster_id;
         if self.chain.id != chain {
             self.chain =
@@ -260,7 +264,7 @@ impl ArchiverLoop {
         if std::mem::replace(&mut self.record, record) != record {
             self.chain.registration = BucketRegistration::Unchecked;
         }
-        let is_leader = self.consensus.raft_position().role == Role::Leader && self.is_own_chain();
+        let is_leader = self.log.raft_position().role == Role::Leader && self.is_own_chain();
         let inputs = *self.shared.inputs.borrow();
         if is_leader != self.is_leader {
             // A new leader searches for the end of the chain, and a deposed one stops writing.
@@ -275,11 +279,11 @@ impl ArchiverLoop {
     }
 
     fn facts(&self) -> WriteGateState {
-        self.consensus.gate().facts(self.site.chain.epoch)
+        self.replica.gate().facts(self.site.chain.epoch)
     }
 
     fn update_gate(&self, change: impl FnOnce(&mut WriteGateState)) {
-        self.consensus.gate().note(self.site.chain.epoch, change);
+        self.replica.gate().note(self.site.chain.epoch, change);
     }
 
     fn publish(&self, change: impl FnOnce(&mut PublishedArchiverState)) {
@@ -291,7 +295,7 @@ impl ArchiverLoop {
         let (started, inventories) = (Instant::now(), self.inputs.inventories);
         let Some(identity) = self.refresh() else { return Ok(PAUSE_MIN) };
         self.update_gate(|facts| facts.stalled_since = facts.stalled_since.or(Some(started)));
-        if self.consensus.gate().rules().obstacle.is_some() {
+        if self.replica.gate().rules().obstacle.is_some() {
             // This node's store or keys are not those in use, which its warnings say.
             self.force_search();
             return Ok(STEP_INTERVAL_MAX);

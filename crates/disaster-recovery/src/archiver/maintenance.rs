@@ -285,11 +285,11 @@ impl ChainMaintenance {
         let earlier_chains = context.earlier_chains.to_vec();
         let cleaning = async move {
             // A new leader may not have applied the last change of the rules yet.
-            let consensus = &shared.options.consensus;
-            if consensus.read_index(Instant::now() + RETRY_INTERVAL).await.is_err() {
+            if shared.options.log.read_index(Instant::now() + RETRY_INTERVAL).await.is_err() {
                 return Ok(());
             }
-            let PairRules { archive_days, archive_daily_days, .. } = consensus.gate().pair().rules;
+            let PairRules { archive_days, archive_daily_days, .. } =
+                shared.options.replica.gate().pair().rules;
             let rule = RetentionRule {
                 every_point_days: archive_days,
                 daily_base_days: archive_daily_days,

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{ArchiveFloor, Consensus};
+use mainstay_consensus::{ArchiveFloor, Cluster, Log, Replica};
 use mainstay_kv::{ArchiveAck, Site};
 use mainstay_storage::Identity;
 use mainstay_world::{BoxFuture, Buggify, Instant, ObjectStore};
@@ -34,8 +34,12 @@ pub(crate) const FORK_ALARM: &str = "this cluster has lost entries that it had c
 
 /// The dependencies and settings of an archiver.
 pub struct ArchiverOptions {
-    /// The node's consensus handle.
-    pub consensus: Consensus,
+    /// The replicated log.
+    pub log: Log,
+    /// This node's store.
+    pub replica: Replica,
+    /// The members and the leader.
+    pub cluster: Cluster,
     /// Where the archive is.
     pub store: Arc<dyn ObjectStore>,
     /// The floor that `consensus` was started with. At a primary, it never passes the newest
@@ -145,14 +149,16 @@ impl ArchiverShared {
 
     /// The stored name of this site, or else this node's option.
     pub(crate) fn site_name(&self, cluster_id: u64) -> String {
-        let consensus = &self.options.consensus;
-        let stored = consensus.gate().pair().rules.site_name(cluster_id).map(str::to_owned);
-        stored.filter(|name| !name.is_empty()).unwrap_or_else(|| consensus.own_record().site)
+        let stored =
+            self.options.replica.gate().pair().rules.site_name(cluster_id).map(str::to_owned);
+        stored
+            .filter(|name| !name.is_empty())
+            .unwrap_or_else(|| self.options.cluster.own_record().site)
     }
 
     /// The time between two segments: this node's option, unless the rules bound the loss.
     pub(crate) fn interval(&self) -> Duration {
-        let rules = self.options.consensus.gate().rules();
+        let rules = self.options.replica.gate().rules();
         let is_bounded = rules.has_witness || rules.ack == ArchiveAck::Bounded;
         let interval = self.options.interval;
         if is_bounded { interval.min(BOUNDED_INTERVAL_MAX) } else { interval }
@@ -160,13 +166,13 @@ impl ArchiverShared {
 
     /// The record of the cluster `own` in this store.
     pub(crate) fn site_record(&self, site: &Site, own: Identity) -> SiteRecord {
-        let ArchiverOptions { consensus, store, .. } = &self.options;
+        let ArchiverOptions { replica, store, .. } = &self.options;
         SiteRecord {
             home: chain_of(site, own).home,
             cluster_id: own.cluster_id,
             site: fingerprint(&self.site_name(own.cluster_id)),
             store: fingerprint(store.location()),
-            is_paired: site.chain.id != 0 || consensus.gate().rules().has_witness,
+            is_paired: site.chain.id != 0 || replica.gate().rules().has_witness,
         }
     }
 }

@@ -9,7 +9,7 @@ use crate::Sites;
 /// Records a restore of the newest point as a promotion drill, if this is a standby. `lag_ms` is its
 /// lag when the drill began.
 pub(super) async fn record_promotion(sites: &Sites, drill: &Drill, lag_ms: Option<u64>) {
-    if sites.consensus().site().role != SiteRole::Standby {
+    if sites.replica().site().role != SiteRole::Standby {
         return;
     }
     let event = match &drill.error {

@@ -69,7 +69,7 @@ impl RestoreDrills {
             let due = tokio::select! {
                 biased;
                 () = self.monitor.requested() => true,
-                () = next_time(self.schedule.as_deref()) => is_drill_node(&self.sites.consensus().status()),
+                () = next_time(self.schedule.as_deref()) => is_drill_node(&self.sites.cluster().status()),
             };
             if due {
                 self.drill().await;
@@ -115,13 +115,13 @@ impl RestoreDrills {
 
     /// How far this site is behind its primary; `None` at the primary itself.
     fn standby_lag_ms(&self) -> Option<u64> {
-        let consensus = self.sites.consensus();
-        let is_primary = consensus.gate().rules().is_primary(&consensus.site());
-        consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms)
+        let is_primary =
+            self.sites.replica().gate().rules().is_primary(&self.sites.replica().site());
+        self.sites.log().staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms)
     }
 
     async fn restore(&self, drill: Drill, revision: Option<u64>) -> Drill {
-        let written = self.sites.consensus().read(|store| (store.revision(), store.wall_ms()));
+        let written = self.sites.replica().read(|store| (store.revision(), store.wall_ms()));
         let process = RestoreProcess {
             program: &self.program,
             from: &self.from,
@@ -134,7 +134,7 @@ impl RestoreDrills {
     }
 
     fn resource_shortage(&self) -> Option<String> {
-        restore_shortage(self.sites.consensus(), self.monitor.resident_bytes(), &self.scratch)
+        restore_shortage(self.sites.replica(), self.monitor.resident_bytes(), &self.scratch)
     }
 
     /// A revision that the archive can restore, before the newest; `None` if there is none, or this

@@ -38,12 +38,12 @@ pub async fn run_switchover_drills(
 ) -> Infallible {
     loop {
         next_time(schedule).await;
-        let site = sites.consensus().site();
+        let site = sites.replica().site();
         let is_settled =
             site.opened_at.is_none_or(|at| wall_clock_ms().abs_diff(at.wall_ms) > SETTLING_MS);
         if site.is_primary()
             && is_settled
-            && sites.consensus().raft_position().role == Role::Leader
+            && sites.log().raft_position().role == Role::Leader
             && let Err(why) = switch(sites, budget_left()).await
         {
             warn!(%why, "a switchover drill was missed");

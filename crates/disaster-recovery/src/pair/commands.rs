@@ -67,9 +67,9 @@ impl PairHandle {
         dry_run: bool,
     ) -> BoxFuture<'_, Result<Vec<String>, PairChangeError>> {
         Box::pin(async move {
-            let current = self.consensus.read_index(Instant::now() + CHANGE_TIMEOUT).await;
+            let current = self.log.read_index(Instant::now() + CHANGE_TIMEOUT).await;
             current.map_err(|_no_leader| refused("this site has no leader with a quorum"))?;
-            if self.consensus.primary_epoch().is_err() {
+            if self.replica.primary_epoch().is_err() {
                 return Err(refused(
                     "the rules are changed at the primary while it takes writes; name both sites as endpoints, and see mainstay dr status",
                 ));
@@ -77,8 +77,8 @@ impl PairHandle {
             if let Some(sites) = &self.sites {
                 sites.check_not_replaced().await.map_err(refused)?;
             }
-            let is_old_format = self.consensus.settings().format < PAIR_FORMAT;
-            let stored = match self.consensus.gate().stored_pair() {
+            let is_old_format = self.replica.settings().format < PAIR_FORMAT;
+            let stored = match self.replica.gate().stored_pair() {
                 Some(stored) => stored,
                 None if is_old_format && change == (PairChange::Leave { force: true }) => {
                     return self.leave_old_standby(dry_run).await;
@@ -257,7 +257,7 @@ impl PairHandle {
 
     /// Takes back an order to leave that the archive has not got in time.
     async fn stay_in_pair(&self) -> PairChangeError {
-        let stored = self.consensus.gate().pair();
+        let stored = self.replica.gate().pair();
         let rules = PairRules { has_left: false, ..stored.rules.clone() };
         if !rules.is_paired() || self.store(&stored, rules).await.is_err() {
             return PairChangeError::Unfinished;
@@ -269,7 +269,7 @@ impl PairHandle {
 
     /// Raises the format, which a standby of an earlier release holds up, and leaves the pair.
     async fn leave_old_standby(&self, dry_run: bool) -> Result<Vec<String>, PairChangeError> {
-        let format = self.consensus.format_of_members();
+        let format = self.cluster.format_of_members();
         if format < PAIR_FORMAT {
             return Err(refused("not all members of this cluster respond and are upgraded"));
         }
@@ -284,10 +284,7 @@ impl PairHandle {
             return Ok(steps);
         }
         let raise = Proposal::by_system(Command::RaiseFormat { format });
-        self.consensus
-            .propose(&raise, Instant::now() + CHANGE_TIMEOUT)
-            .await
-            .map_err(change_error)?;
+        self.log.propose(&raise, Instant::now() + CHANGE_TIMEOUT).await.map_err(change_error)?;
         let stored = self.wait_for_rules(|_rules| true).await?;
         if stored.rules.is_paired() {
             steps.extend(self.leave(&stored, true, false).await?);
@@ -306,7 +303,7 @@ impl PairHandle {
         &self,
         holds: impl Fn(&PairRules) -> bool + Sync,
     ) -> Result<Arc<Pair>, PairChangeError> {
-        let mut changes = self.consensus.gate().rule_changes();
+        let mut changes = self.replica.gate().rule_changes();
         let found = changes.wait_for(|now| now.pair.version > 0 && holds(&now.pair.rules));
         match world::timeout(COMPLETION_MAX, found).await {
             Ok(Ok(now)) => Ok(Arc::clone(&now.pair)),

@@ -59,15 +59,15 @@ impl Schedule {
 impl OtherSiteSearch {
     /// Tells consensus what the standby can follow, while a format waits for that.
     pub(super) async fn report_format(&mut self, sites: &Sites) {
-        let consensus = sites.consensus();
-        if consensus.held_up_format().is_none_or(|held| held.other_site.is_none()) {
+        let cluster = sites.cluster();
+        if cluster.held_up_format().is_none_or(|held| held.other_site.is_none()) {
             self.for_format = Schedule::default();
             return;
         }
         if !self.for_format.is_due(FORMAT_PAUSE_MAX) {
             return;
         }
-        let (rules, seen) = (&consensus.gate().pair().rules, sites.observations());
+        let (rules, seen) = (&sites.replica().gate().pair().rules, sites.observations());
         let reported = seen.witness.standby.as_ref().map(|standby| standby.cluster_id);
         let format = match (list_others(sites).await, seen.witness_error) {
             _ if rules.has_left => OtherSiteFormat::Absent,
@@ -75,11 +75,11 @@ impl OtherSiteSearch {
             // A standby of an early release is known only at the witness.
             (Ok((others, _)), Some(why)) if others.is_empty() => OtherSiteFormat::Unknown(why),
             (Ok((others, formats)), _) => {
-                let reported = reported.filter(|id| *id != consensus.status().cluster_id);
-                format_of_standby(reported, &others, &formats, consensus.site().chain.id != 0)
+                let reported = reported.filter(|id| *id != cluster.status().cluster_id);
+                format_of_standby(reported, &others, &formats, sites.replica().site().chain.id != 0)
             }
         };
-        consensus.note_other_site_format(format);
+        cluster.note_other_site_format(format);
     }
 
     /// A cluster that follows this one, if the archive is due to be asked and knows one.
@@ -95,8 +95,8 @@ impl OtherSiteSearch {
 
 /// The records of the other clusters of the pair.
 async fn list_others(sites: &Sites) -> Result<(Vec<SiteRecord>, Vec<FormatRecord>), ListError> {
-    let own = identity(sites.consensus()).ok_or(ListError::NotMember)?;
-    let home = chain_of(&sites.consensus().site(), own).home;
+    let own = identity(sites.cluster()).ok_or(ListError::NotMember)?;
+    let home = chain_of(&sites.replica().site(), own).home;
     let listed = world::timeout(CHANGE_TIMEOUT, list_records(&sites.archive(home), home)).await;
     let listed = listed.map_err(|_elapsed| ListError::Timeout)?;
     let (mut records, formats) = listed.map_err(ListError::Archive)?;

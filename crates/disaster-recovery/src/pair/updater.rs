@@ -53,15 +53,16 @@ struct Updater {
 
 /// Runs for as long as the node does.
 pub(super) async fn run(pair: PairHandle) {
-    let (consensus, mut updater) = (&pair.consensus, Updater::default());
-    let mut rules = consensus.gate().rule_changes();
+    let PairHandle { log, replica, .. } = &pair;
+    let mut updater = Updater::default();
+    let mut rules = replica.gate().rule_changes();
     loop {
         if pair.sites.is_none() {
             // Without an archive, there is work only while rules are stored.
             let _sender_lives = rules.wait_for(|rules| rules.pair.version > 0).await.map(drop);
         }
         world::sleep_aligned(INTERVAL).await;
-        if consensus.raft_position().role == Role::Leader && consensus.primary_epoch().is_ok() {
+        if log.raft_position().role == Role::Leader && replica.primary_epoch().is_ok() {
             Box::pin(updater.step(&pair)).await;
         } else {
             updater = Updater::default();
@@ -74,10 +75,10 @@ impl Updater {
         if let Some(sites) = &pair.sites {
             self.search.report_format(sites).await;
         }
-        let stored = pair.consensus.gate().stored_pair();
+        let stored = pair.replica.gate().stored_pair();
         let may_store = stored.is_some()
             || pair.sites.as_ref().is_some_and(|sites| sites.phase() == Phase::Primary);
-        if !may_store || pair.consensus.settings().format < PAIR_FORMAT {
+        if !may_store || pair.replica.settings().format < PAIR_FORMAT {
             return;
         }
         let mut facts = pair.facts(stored.as_deref());
@@ -185,8 +186,8 @@ fn log_stored(rules: Option<&PairRules>) {
 impl PairHandle {
     /// The facts that this node has without a call.
     pub(super) fn facts(&self, stored: Option<&Pair>) -> PairFacts {
-        let epoch = self.consensus.site().chain.epoch;
-        let archived = self.consensus.gate().facts(epoch).archived;
+        let epoch = self.replica.site().chain.epoch;
+        let archived = self.replica.gate().facts(epoch).archived;
         let responding = self.sites.as_ref().and_then(|it| it.observations().responding_witness());
         // Another witness than the stored one has to be probed.
         let is_stored = |witness: &PairWitness| {
@@ -195,9 +196,9 @@ impl PairHandle {
             })
         };
         PairFacts {
-            cluster_id: self.consensus.status().cluster_id,
+            cluster_id: self.cluster.status().cluster_id,
             epoch,
-            voters: self.consensus.voter_options(),
+            voters: self.cluster.voter_options(),
             witnesses: responding.into_iter().filter(is_stored).collect(),
             is_archived: stored.is_some_and(|pair| archived >= pair.version),
             ..PairFacts::default()

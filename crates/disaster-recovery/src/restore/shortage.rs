@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Replica;
 use mainstay_world::{free_bytes, memory_bytes_max};
 
 use super::scratch::CACHE_BYTES;
@@ -13,11 +13,11 @@ const MEMORY_BESIDE: u64 = 192 * 1024 * 1024;
 /// Why a restore into the directory `scratch` would take memory or disk space from the node, which
 /// uses `resident_bytes` of memory.
 pub(crate) fn restore_shortage(
-    consensus: &Consensus,
+    replica: &Replica,
     resident_bytes: Option<u64>,
     scratch: &Path,
 ) -> Option<String> {
-    let (bytes, fixed) = consensus.read(|store| (store.space().bytes, store.fixed_memory_bytes()));
+    let (bytes, fixed) = replica.read(|store| (store.space().bytes, store.fixed_memory_bytes()));
     let needed = fixed + fixed / 4 + CACHE_BYTES + MEMORY_BESIDE;
     // The node holds the same state.
     let own = resident_bytes.unwrap_or(needed);

@@ -154,7 +154,7 @@ impl Sites {
                 Outcome::Done if view.phase != Phase::Primary => return Ok(()),
                 Outcome::Done => {
                     // An acknowledged empty entry shows that this site takes writes.
-                    if self.consensus().barrier(view.gate_epoch(), deadline).await.is_ok() {
+                    if self.log().barrier(view.gate_epoch(), deadline).await.is_ok() {
                         return Ok(());
                     }
                 }
@@ -183,7 +183,7 @@ impl Sites {
             event.epoch > before.chain.epoch
                 && matches!(event.kind, SiteEventKind::Failover | SiteEventKind::Deposed)
         });
-        let revision_after_jump = self.consensus().read(Store::revision) + EPOCH_JUMP;
+        let revision_after_jump = self.replica().read(Store::revision) + EPOCH_JUMP;
         let successor = witness.successor_of(before.chain.epoch);
         is_in_history || successor.is_some_and(|report| report.revision >= revision_after_jump)
     }
@@ -191,7 +191,7 @@ impl Sites {
     /// Describes this site's current role, as a clause for a message to the operator.
     fn describe_role(&self) -> &'static str {
         match self.phase() {
-            Phase::Primary if self.consensus().is_site_open() => "this site takes writes",
+            Phase::Primary if self.replica().is_site_open() => "this site takes writes",
             Phase::Primary => "this site is the primary",
             Phase::Fenced | Phase::Joining => "this cluster is fenced",
             Phase::Standby | Phase::Filling { .. } | Phase::Deposed => {

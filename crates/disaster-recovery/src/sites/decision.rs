@@ -45,14 +45,14 @@ impl Sites {
     /// The facts about the site that this node knows without calling the witness or the archive.
     /// `is_overdue` and `end_put` have their defaults, because only the leader's task tracks them.
     pub(super) fn facts(&self, view: &SiteView) -> SiteFacts {
-        let consensus = self.consensus();
+        let replica = self.replica();
         let site = &view.site;
         let seen = self.observations.borrow();
         let sequence_at_opening = site.reopened_at().or(site.opened_at).map(|at| at.sequence);
         SiteFacts {
             cluster_id: view.identity.cluster_id,
             store: self.store_fingerprint(),
-            format: consensus.settings().format,
+            format: replica.settings().format,
             phase: view.phase,
             chain: view.chain,
             rules: Rules::from(&*view.pair),
@@ -60,9 +60,9 @@ impl Sites {
             next_segment: site.next_segment,
             is_chain_empty: site.next_segment == 1 && site.base.is_none(),
             doubts_store: seen.doubts_store,
-            has_own_data: consensus.read(Store::revision) > 1,
-            has_ended: consensus.gate().facts(view.gate_epoch()).has_ended,
-            awaits_first_write: sequence_at_opening == Some(consensus.read(Store::sequence)),
+            has_own_data: replica.read(Store::revision) > 1,
+            has_ended: replica.gate().facts(view.gate_epoch()).has_ended,
+            awaits_first_write: sequence_at_opening == Some(replica.read(Store::sequence)),
             owes_switch_back: view.owes_switch_back(),
             is_overdue: false,
             is_witness_lost: seen.is_witness_lost(),
@@ -229,7 +229,7 @@ impl<'a> Decision<'a> {
     async fn await_standby(&mut self) -> Result<bool, SiteStepError> {
         let chain = self.view.chain;
         let old_report = self.facts.read.witness.known().and_then(|state| state.standby.clone());
-        let revision = self.sites.consensus().read(Store::revision);
+        let revision = self.sites.replica().read(Store::revision);
         let deadline = Instant::now() + self.sites.with_store_calls(CATCH_UP_MAX, 4);
         let mut has_caught_up = false;
         while !has_caught_up && Instant::now() < deadline {

@@ -123,7 +123,7 @@ impl Decision<'_> {
     fn numbers_used(&self) -> Option<HighWaterMarks> {
         planted!(self.sites.options.buggify, FailoverWithoutJump, return None);
         let (own, last_write_ms) =
-            self.sites.consensus().read(|store| (store.high_water_marks(), store.wall_ms()));
+            self.sites.replica().read(|store| (store.high_water_marks(), store.wall_ms()));
         let end = self.end_of_tail();
         let archived = end.state.map_or(end.sequence, |state| state.revision);
         let reported = self.replaced_report().map_or(0, |report| report.revision);
@@ -134,7 +134,7 @@ impl Decision<'_> {
     /// If `change` opens this site as the primary: when the outage of writes began, in milliseconds
     /// since 1970, for measuring the RTO. It errs on the early side, and is `None` if it is unknown.
     pub(super) fn outage_began_ms(&self, change: &Change) -> Option<u64> {
-        let last_write_ms = self.sites.consensus().read(Store::wall_ms);
+        let last_write_ms = self.sites.replica().read(Store::wall_ms);
         match &change.event {
             // Its own last write says nothing about the primary that it replaces.
             _ if self.view.phase == Phase::Replacing => None,
@@ -213,7 +213,7 @@ impl Decision<'_> {
             Some(Takeover::Requested) => ("an operator asked for it", true),
             Some(Takeover::Automatic) => ("the primary's permit expired", true),
         };
-        let revision = self.sites.consensus().read(Store::revision);
+        let revision = self.sites.replica().read(Store::revision);
         let detail = format!("took over with all writes up to revision {revision}: {why}");
         let loss_ms_max = self.replaced_report().and_then(|report| report.loss_ms_max);
         let rpo_ms = (is_loss_checked && loss_ms_max == Some(0)).then_some(0);
@@ -341,7 +341,7 @@ impl Decision<'_> {
         let of_segment = last_applied.as_ref().map(|segment| segment.to.position);
         let of_base = site.base.map(|base| LogPosition { index: base.index, term: base.term });
         let position = of_segment.into_iter().chain(of_base).max_by_key(|position| position.index);
-        let at = self.sites.consensus().read(|store| RestorePoint {
+        let at = self.sites.replica().read(|store| RestorePoint {
             position: position.unwrap_or(ORIGIN.position),
             sequence: store.sequence(),
             wall_ms: store.wall_ms(),

@@ -34,12 +34,12 @@ const NEW_CLUSTER_EPOCH: u64 = 0;
 impl Sites {
     /// Closes or opens the write gate of a new cluster, whose site name another cluster may hold.
     pub(super) fn set_fenced(&self, is_fenced: bool) {
-        self.consensus().gate().note(NEW_CLUSTER_EPOCH, |facts| facts.is_fenced = is_fenced);
+        self.replica().gate().note(NEW_CLUSTER_EPOCH, |facts| facts.is_fenced = is_fenced);
     }
 
     /// Whether the write gate is closed because another cluster holds, or may hold, this site's name.
     pub(super) fn is_fenced(&self) -> bool {
-        self.consensus().gate().facts(NEW_CLUSTER_EPOCH).is_fenced
+        self.replica().gate().facts(NEW_CLUSTER_EPOCH).is_fenced
     }
 
     /// Lets a new cluster take writes and archive, after its site name has been found to be free.
@@ -77,7 +77,7 @@ pub(super) async fn name_holder(
     if holder.is_some() {
         sites.set_fenced(true);
         // After a restart, the log may still hold a change of roles, so the cluster only seems new.
-        let is_new = sites.catch_up().await && sites.consensus().site().chain.id == 0;
+        let is_new = sites.catch_up().await && sites.replica().site().chain.id == 0;
         if !is_new {
             return Err(SiteStepError::Blocked("its log is not applied yet".to_owned()));
         }
@@ -116,7 +116,7 @@ async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64
                 return Err(error.into());
             }
         }
-        Some(&home) if sites.consensus().gate().rules().is_paired => return Ok(Some(home)),
+        Some(&home) if sites.replica().gate().rules().is_paired => return Ok(Some(home)),
         // A dissolved pair does not hold a name against a cluster that is in no pair itself.
         Some(&home) => {
             let recorded = RulesRecord::newest(&archive, home).await?;

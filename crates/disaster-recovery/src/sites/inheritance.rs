@@ -21,7 +21,7 @@ impl Sites {
     /// # Errors
     /// The archive does not respond.
     pub(crate) async fn inherit_rules(&self) -> Result<Option<(RulesRecord, Heir)>, ArchiveError> {
-        let chain = self.consensus().site().chain;
+        let chain = self.replica().site().chain;
         if chain.home == 0 {
             // This cluster has no predecessor.
             return Ok(None);
@@ -44,12 +44,12 @@ impl Sites {
     /// Makes this node's write gate follow the rules that it inherits from an earlier cluster's
     /// `record`, until this cluster has stored rules of its own.
     pub(super) fn put_in_force(&self, record: &RulesRecord, heir: Heir) {
-        self.consensus().gate().inherit(record.inherited_by(heir, self.proposed_rules()));
+        self.replica().gate().inherit(record.inherited_by(heir, self.proposed_rules()));
     }
 
     /// The rules that this node's options propose.
     pub(super) fn proposed_rules(&self) -> PairRules {
-        PairRules::proposed_by(&self.consensus().gate().options().pair)
+        PairRules::proposed_by(&self.replica().gate().options().pair)
     }
 }
 

@@ -75,22 +75,21 @@ pub(super) async fn report(
     end: &RestorePoint,
 ) -> Result<LostWrites, SiteStepError> {
     assert!(!view.site.is_primary(), "a site has closed before its lost writes are counted");
-    let consensus = sites.consensus();
     let archive = sites.archive(view.chain.id);
     let directory = archive.names().lost_writes();
     // The lost entries lie between these two log indexes; the first ones may have been purged.
     let last_kept = end.position.index.max(view.site.opened_at.map_or(0, |at| at.index));
     let closed_at = view.site.closing_entry().map_or(0, |at| at.index);
-    let last_purged = consensus.raft_position().purged.unwrap_or(0).min(closed_at);
+    let last_purged = sites.log().raft_position().purged.unwrap_or(0).min(closed_at);
     let mut next = last_kept.max(last_purged) + 1;
     let mut lost = LostWrites {
         purged: last_purged.saturating_sub(last_kept),
         location: format!("{}/{directory}", archive.location().trim_end_matches('/')),
-        waited_for_archive: consensus.gate().rules().ack == ArchiveAck::After,
+        waited_for_archive: sites.replica().gate().rules().ack == ArchiveAck::After,
         ..LostWrites::default()
     };
     loop {
-        let entries = consensus.applied_entries(next..closed_at, PART_BYTES).await?;
+        let entries = sites.log().applied_entries(next..closed_at, PART_BYTES).await?;
         let Some(last) = entries.last() else { return Ok(lost) };
         let name = format!("{directory}{next:020}-{:020}.txt", last.index);
         next = last.index + 1;

@@ -140,7 +140,7 @@ impl Sites {
         let report = seen.witness.primary_in(view.chain.epoch)?;
         if seen.witness_error.is_some()
             || self.last_witness(&view).is_err()
-            || !self.consensus().status().has_quorum
+            || !self.cluster().status().has_quorum
         {
             return None;
         }

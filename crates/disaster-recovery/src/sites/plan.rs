@@ -47,7 +47,7 @@ impl Decision<'_> {
         change: &Change,
     ) -> Result<RoleChangePlan, RoleChangeError> {
         let mut plan = RoleChangePlan {
-            kept_revision: self.sites.consensus().read(Store::revision),
+            kept_revision: self.sites.replica().read(Store::revision),
             // A change of roles makes about ten calls, and waits for one poll of the standby.
             duration: self.sites.with_store_calls(Duration::from_millis(300), 10),
             epoch: change.chain.epoch + 1,
@@ -114,7 +114,7 @@ impl Decision<'_> {
         let rules = self.facts.rules;
         let waits_for_permit = rules.has_witness && !rules.has_left && !self.facts.is_witness_lost;
         let home = chain.home;
-        let keys = self.sites.consensus().read(Store::key_count);
+        let keys = self.sites.replica().read(Store::key_count);
         plan.steps = vec![
             if waits_for_permit {
                 format!(
@@ -190,7 +190,7 @@ impl Decision<'_> {
         if let Step::Wait(obstacle) = self.run(read_tail).await {
             return Err(obstacle);
         }
-        let own = self.sites.consensus().read(Store::revision);
+        let own = self.sites.replica().read(Store::revision);
         let archived_state = self.tail.as_ref().and_then(|tail| tail.to.state);
         let lost = match archived_state.map(|state| state.revision) {
             Some(archived) if archived > own => format!(
@@ -234,7 +234,7 @@ impl Sites {
     /// cluster has no key in use. It inherits the pair's other rules, but cannot inherit a key.
     fn check_encryption(&self) -> Result<(), RoleChangeError> {
         let recorded = self.observations().recorded_rules;
-        let encrypts = self.consensus().gate().pair().rules.key_in_use().is_some();
+        let encrypts = self.replica().gate().pair().rules.key_in_use().is_some();
         let pair_encrypts = recorded.is_some_and(|rules| rules.is_encrypted);
         if encrypts || !pair_encrypts {
             return Ok(());

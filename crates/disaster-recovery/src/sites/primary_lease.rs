@@ -161,7 +161,7 @@ impl LeaseRenewalLoop {
                 )));
             }
             step @ (LeaseStep::Renew(_) | LeaseStep::Take | LeaseStep::Yield) => {
-                let gate = self.sites.consensus().gate().clone();
+                let gate = self.sites.replica().gate().clone();
                 // No other site claims the permit now; a standby may have given it back.
                 gate.note(view.gate_epoch(), |facts| facts.denied_until = None);
                 if self.hold_permit(view, witness, &state, read_began, &step).await? {
@@ -177,8 +177,7 @@ impl LeaseRenewalLoop {
             LeaseStep::Idle if view.site.role == SiteRole::Standby => {
                 // A write to a node of the witness that was lost with the primary waits for its whole
                 // deadline. That must not keep the next read from finding the permit expired.
-                let wait_max =
-                    STANDBY_REPORT_WAIT + 4 * read_took + self.sites.consensus().commit_time();
+                let wait_max = STANDBY_REPORT_WAIT + 4 * read_took + self.sites.log().commit_time();
                 let report = world::timeout(wait_max, self.report_as_standby(view, witness));
                 report.await.unwrap_or(Ok(()))?;
             }
@@ -191,7 +190,7 @@ impl LeaseRenewalLoop {
     /// later epoch at the witness. If that claim is final, this site's epoch has ended for good.
     fn step_down(&self, view: &SiteView, state: &WitnessState, mut is_final: bool) {
         planted!(self.sites.options.buggify, ForgetHigherEpoch, is_final = false);
-        self.sites.consensus().gate().note(view.gate_epoch(), |facts| {
+        self.sites.replica().gate().note(view.gate_epoch(), |facts| {
             facts.permit_until = None;
             facts.has_ended |= is_final;
             facts.denied_until = state.permit.map(|_held| Instant::now() + PERMIT_TTL_DEFAULT);
@@ -306,7 +305,7 @@ impl LeaseRenewalLoop {
     /// rules the witness knows. Does nothing if the permit was not obtained.
     fn note_permit(&self, view: &SiteView, valid_until: Option<Instant>, rules_version: u64) {
         if valid_until.is_some() {
-            self.sites.consensus().gate().note(view.gate_epoch(), |facts| {
+            self.sites.replica().gate().note(view.gate_epoch(), |facts| {
                 facts.permit_until = valid_until;
                 facts.permit_version = rules_version;
             });
@@ -316,12 +315,12 @@ impl LeaseRenewalLoop {
     /// Whether this node may renew or take the primary's permit: it can follow the pair's rules, its site
     /// has a quorum, and nothing suggests that the site's archive chain has ended or forked.
     async fn may_hold_permit(&mut self, view: &SiteView, state: &WitnessState) -> bool {
-        let can_follow_rules = self.sites.consensus().gate().rules().obstacle.is_none();
+        let can_follow_rules = self.sites.replica().gate().rules().obstacle.is_none();
         if !can_follow_rules || !self.is_confirmed(view).await {
             return false;
         }
         let confirmed_for = self.confirmed_since.get_or_insert_with(Instant::now).elapsed();
-        let facts = self.sites.consensus().gate().facts(view.gate_epoch());
+        let facts = self.sites.replica().gate().facts(view.gate_epoch());
         let archiver = self.sites.archiver().shared.state.borrow();
         // A witness without a report does not know whether this site was replaced; the chain does.
         let poll_age_max = self.sites.with_store_calls(POLL_FRESH, 2);
@@ -337,15 +336,14 @@ impl LeaseRenewalLoop {
     /// a read index. It has then lost committed entries, which is a fork. A new term can be published a
     /// moment late, so the write gate is closed only when this is seen twice in a row.
     fn is_behind_own_report(&mut self, view: &SiteView, report: Option<&SiteReport>) -> bool {
-        let consensus = self.sites.consensus();
-        let revision = consensus.read(Store::revision);
-        let term = consensus.raft_position().term;
+        let revision = self.sites.replica().read(Store::revision);
+        let term = self.sites.log().raft_position().term;
         let mut is_behind =
             report.is_some_and(|report| report.revision > revision || report.term > term);
         planted!(self.sites.options.buggify, AdoptFork, is_behind = false);
         if is_behind && self.seemed_forked {
             error!("{FORK_ALARM}");
-            consensus.gate().note(view.gate_epoch(), |facts| facts.is_forked = true);
+            self.sites.replica().gate().note(view.gate_epoch(), |facts| facts.is_forked = true);
         }
         self.seemed_forked = is_behind;
         is_behind
@@ -354,13 +352,12 @@ impl LeaseRenewalLoop {
     /// Confirms with a Raft read index that the site has a quorum, and that neither its role nor its rules
     /// have changed since `view` was taken.
     async fn is_confirmed(&self, view: &SiteView) -> bool {
-        let consensus = self.sites.consensus();
-        let deadline = Instant::now() + READ_INDEX_TIMEOUT + consensus.commit_time();
-        let mut has_quorum = consensus.read_index(deadline).await.is_ok();
+        let deadline = Instant::now() + READ_INDEX_TIMEOUT + self.sites.log().commit_time();
+        let mut has_quorum = self.sites.log().read_index(deadline).await.is_ok();
         planted!(self.sites.options.buggify, PermitWithoutQuorum, has_quorum = true);
         has_quorum
-            && consensus.site().changes == view.site.changes
-            && consensus.gate().pair().version == view.pair.version
+            && self.sites.replica().site().changes == view.site.changes
+            && self.sites.replica().gate().pair().version == view.pair.version
     }
 
     /// On the standby's leader: reports to the witness, with the name of the object that is to prove a
@@ -373,7 +370,7 @@ impl LeaseRenewalLoop {
     ) -> Result<(), WitnessError> {
         let seen = self.sites.observations();
         let poll_age_max =
-            self.sites.with_store_calls(POLL_FRESH, 4) + self.sites.consensus().commit_time();
+            self.sites.with_store_calls(POLL_FRESH, 4) + self.sites.log().commit_time();
         let follows =
             seen.error.is_none() && seen.followed_at.is_some_and(|at| at.elapsed() < poll_age_max);
         let Some(token) = seen.proof else { return Ok(()) };
@@ -391,7 +388,7 @@ impl LeaseRenewalLoop {
             lags: !seen.keeps_up,
             failover: self
                 .sites
-                .consensus()
+                .cluster()
                 .voter_options()
                 .most_common(|voter| &voter.pair.failover),
             can_pause: true,
@@ -408,16 +405,18 @@ impl LeaseRenewalLoop {
             self.sites.observations.send_modify(|seen| seen.keeps_up = false);
             return;
         }
-        let consensus = self.sites.consensus();
         if let Some(primary) = state.primary_in(view.chain.epoch)
-            && primary.revision <= consensus.read(Store::revision)
+            && primary.revision <= self.sites.replica().read(Store::revision)
         {
             // This standby has all that the primary had at the time of its report.
-            consensus.gate().note(primary.epoch, |facts| facts.current_as_of_ms = primary.wall_ms);
+            self.sites
+                .replica()
+                .gate()
+                .note(primary.epoch, |facts| facts.current_as_of_ms = primary.wall_ms);
         }
         let reported = state.newest_in(view.chain.epoch).map_or(0, |segment| segment.number);
         let is_applied = |number| number < view.site.next_segment;
-        let time_limit = self.sites.with_store_calls(REACH_MAX, 2) + consensus.commit_time();
+        let time_limit = self.sites.with_store_calls(REACH_MAX, 2) + self.sites.log().commit_time();
         let is_late = |segment: UnreachedSegment| segment.since.elapsed() > time_limit;
         // The wait ends when the segment is applied, or the primary no longer reports that far.
         let awaited = self

@@ -212,13 +212,13 @@ impl Memory {
     /// the history. Returns the pause before the next step.
     async fn confirm_writes(&mut self, sites: &Sites, view: &SiteView) -> Duration {
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-        if sites.consensus().barrier(view.gate_epoch(), deadline).await.is_err() {
+        if sites.log().barrier(view.gate_epoch(), deadline).await.is_err() {
             return CHANGING_PAUSE;
         }
         let Some(outage) = self.outage.take() else { return IDLE_PAUSE };
         let rto_ms = Some(world::wall_clock_ms().saturating_sub(outage.began_ms));
         // Under an older format, a member of release 0.1.2 would list the event twice.
-        if sites.consensus().settings().format >= DRAINING_FORMAT {
+        if sites.replica().settings().format >= DRAINING_FORMAT {
             sites.record(SiteEvent { rto_ms, ..outage.opening }).await;
         }
         Duration::ZERO

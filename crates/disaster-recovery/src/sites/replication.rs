@@ -67,7 +67,7 @@ impl StandbyReplicator {
         let count = (2 * std::mem::take(&mut self.applied)).clamp(1, AHEAD_MAX);
         let mut reads = join_all((next..next + count).map(|number| archive.segment(number))).await;
         let readable = reads.iter().map_while(|read| read.as_ref().ok()?.as_ref());
-        let sequence = sites.consensus().read(Store::sequence);
+        let sequence = sites.replica().read(Store::sequence);
         let applicable = gapless_prefix(readable.map(|(segment, _digest)| segment), sequence);
         // Segments are proposed together: with slow disks, a commit for each would fall behind.
         apply(sites, view, &applicable).await?;
@@ -170,7 +170,7 @@ fn is_switchover(segment: &Segment) -> bool {
 /// Says why the standby could not apply `segment`, the next one of its archive chain: either it is the
 /// END marker and all entries before it are applied, or entries are missing.
 fn end_or_gap(sites: &Sites, segment: &Segment) -> Result<Segments, SiteStepError> {
-    let connects = segment.from.sequence <= sites.consensus().read(Store::sequence);
+    let connects = segment.from.sequence <= sites.replica().read(Store::sequence);
     let Some(end) = segment.end().filter(|_| connects) else {
         let why = format!("entries are missing before segment {}", segment.number);
         return Ok(Segments::Broken(why));
@@ -189,7 +189,7 @@ fn end_or_gap(sites: &Sites, segment: &Segment) -> Result<Segments, SiteStepErro
 /// applied yet. A checkpoint after each segment makes every replica compare its hash with the primary's.
 async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<(), SiteStepError> {
     let epoch = view.chain.epoch;
-    let mut last_sequence = sites.consensus().read(Store::sequence);
+    let mut last_sequence = sites.replica().read(Store::sequence);
     // Each command comes with the number of its segment, for the error message.
     let mut commands = Vec::new();
     for segment in segments {
@@ -203,7 +203,7 @@ async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<
                     source_term: entry.term,
                     envelope: entry.payload.clone(),
                 };
-                sites.consensus().versions().check_command(&command, || false)?;
+                sites.cluster().versions().check_command(&command, || false)?;
                 commands.push((segment.number, command));
                 last_sequence = source_sequence;
             }
@@ -243,7 +243,7 @@ pub(super) async fn has_newer_base(sites: &Sites, view: &SiteView) -> Result<boo
         .site
         .base
         .is_some_and(|loaded| loaded.index == name.index && loaded.upload == name.upload);
-    let is_ahead = newest.at.sequence > sites.consensus().read(Store::sequence)
+    let is_ahead = newest.at.sequence > sites.replica().read(Store::sequence)
         || newest.next_segment > view.site.next_segment;
     Ok(!is_loaded && is_ahead)
 }

@@ -24,7 +24,7 @@ pub(super) async fn join(
     chain_id: Option<u64>,
 ) -> Result<(), SiteStepError> {
     // After a restart, the log may hold keys that are not applied yet. The next decision sees them.
-    let is_empty = sites.catch_up().await && sites.consensus().read(Store::revision) <= 1;
+    let is_empty = sites.catch_up().await && sites.replica().read(Store::revision) <= 1;
     if !is_empty {
         return Ok(());
     }
@@ -70,7 +70,7 @@ async fn only_open_chain(sites: &Sites) -> Result<u64, SiteStepError> {
 pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
     assert_eq!(view.site.role, SiteRole::Filling, "a base replaces only a state that was given up");
     let archive = sites.archive(view.chain.id);
-    let progress = sites.consensus().read(Store::fill_progress);
+    let progress = sites.replica().read(Store::fill_progress);
     let names = archive.usable_bases().await?;
     let begun = progress.and_then(|(base, _bytes)| {
         names.iter().find(|name| name.index == base.index && name.upload == base.upload)
@@ -118,6 +118,6 @@ fn format_of(sites: &Sites, first_chunk: &[u8]) -> Result<u64, SiteStepError> {
     let mut restorer = StoreRestorer::new();
     restorer.push(first_chunk)?;
     let format = restorer.stated().map_or(0, |stated| stated.format);
-    let known @ (_oldest, newest) = sites.consensus().versions().formats;
+    let known @ (_oldest, newest) = sites.cluster().versions().formats;
     if format > newest { Err(UnsupportedFormat { format, known }.into()) } else { Ok(format) }
 }

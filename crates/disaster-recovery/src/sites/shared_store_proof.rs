@@ -110,8 +110,8 @@ impl SharedBucketProofs {
         view: &SiteView,
         archive: &Archive,
     ) -> Result<(), ArchiveError> {
-        let format = sites.consensus().format_of_members();
-        if format > sites.consensus().settings().format.max(self.announced_format) {
+        let format = sites.cluster().format_of_members();
+        if format > sites.replica().settings().format.max(self.announced_format) {
             let cluster_id = view.identity.cluster_id;
             FormatRecord { home: view.chain.home, cluster_id, format }.write(archive).await?;
             self.announced_format = format;
@@ -143,7 +143,7 @@ pub(super) async fn find_reported(
     }
     let found = sites.archive(view.chain.id).readable_segment(reported.number).await?;
     let found = found.filter(|segment| *segment.digest.as_bytes() == reported.digest);
-    let sequence = sites.consensus().read(Store::sequence);
+    let sequence = sites.replica().read(Store::sequence);
     if reported.number < view.site.next_segment
         && found.as_ref().is_some_and(|segment| segment.to.sequence <= sequence)
     {

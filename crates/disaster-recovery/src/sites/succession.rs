@@ -39,13 +39,13 @@ impl Sites {
             }
             let own = label(&name, view.identity.cluster_id);
             self.check_not_replaced().await.map_err(RoleChangeError::Refused)?;
-            if !self.consensus().is_site_open() {
+            if !self.replica().is_site_open() {
                 let why = format!("{own} is the primary, but takes no writes; see mainstay status");
                 return Err(RoleChangeError::Refused(why));
             }
             Ok(Some(RoleChangePlan {
                 steps: vec![format!("{own} is the primary already, so the roles stay as they are")],
-                kept_revision: self.consensus().read(Store::revision),
+                kept_revision: self.replica().read(Store::revision),
                 loss_ms_max: Some(0),
                 epoch: view.chain.epoch,
                 ..RoleChangePlan::default()

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use mainstay_client::{
     CallError, Client, ClientOptions, Credentials, Endpoint, ErrorCode, PageRequest, TxnRequest,
 };
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Replica};
 use mainstay_kv::{
     Compare, Delete, KeyRange, KeyValue, Operand, Operation, PairSite, Put, Relation, Txn,
 };
@@ -47,7 +47,8 @@ pub struct WitnessError(pub String);
 pub(crate) struct WitnessClient {
     endpoints: Vec<String>,
     client: Client,
-    consensus: Consensus,
+    replica: Replica,
+    cluster: Cluster,
     /// The cluster that was read last, and is known to be independent of this site.
     cluster_id: AtomicU64,
     /// The revision at which a compaction is due.
@@ -63,12 +64,13 @@ pub(crate) struct WitnessVoters {
 }
 
 impl WitnessClient {
-    /// A client of the witness at `endpoints`, for the node of `consensus`.
+    /// A client of the witness at `endpoints`.
     pub(super) fn new(
         net: Arc<dyn Net>,
         endpoints: &[String],
         credentials: Option<Credentials>,
-        consensus: Consensus,
+        replica: Replica,
+        cluster: Cluster,
     ) -> Self {
         let options = ClientOptions {
             // No session is needed: the next step repeats a failed call, with the state at that
@@ -82,7 +84,8 @@ impl WitnessClient {
         Self {
             endpoints: endpoints.to_vec(),
             client: Client::new(net, options).with_credentials(credentials),
-            consensus,
+            replica,
+            cluster,
             cluster_id: AtomicU64::new(0),
             compaction_due: AtomicU64::new(0),
         }
@@ -109,7 +112,7 @@ impl WitnessClient {
     pub(crate) async fn probe(&self) -> Result<u64, WitnessError> {
         // No pair has the id 0; the read only shows that this site may use the witness.
         let cluster_id = self.read(0).await?.cluster_id;
-        self.check_independent_of(&self.consensus.gate().pair().rules.sites).await?;
+        self.check_independent_of(&self.replica.gate().pair().rules.sites).await?;
         let responses = join_all(self.endpoints.iter().map(|url| self.cluster_at(url))).await;
         for (url, response) in self.endpoints.iter().zip(responses) {
             if let Some(other) = response.filter(|id| *id != cluster_id) {
@@ -158,11 +161,11 @@ impl WitnessClient {
     /// lost together with this site, or is the cluster of the pair's first primary.
     async fn accept_responder(&self) -> Result<(), WitnessError> {
         let own = PairSite {
-            cluster_id: self.consensus.status().cluster_id,
-            name: self.consensus.own_record().site,
+            cluster_id: self.cluster.status().cluster_id,
+            name: self.cluster.own_record().site,
         };
         let first_primary =
-            PairSite { cluster_id: self.consensus.site().chain.home, name: String::new() };
+            PairSite { cluster_id: self.replica.site().chain.home, name: String::new() };
         let cluster_id = self.check_independent_of(&[own, first_primary]).await?;
         self.cluster_id.store(cluster_id, Relaxed);
         self.compaction_due.store(2 * REVISIONS_KEPT, Relaxed);

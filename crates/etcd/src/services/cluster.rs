@@ -81,7 +81,7 @@ pub(crate) async fn member_remove(
     let authorized = api.authorize(context, "change_members", Access::Status).await?;
     change(api, context, MemberOperation::Remove { id }).await.map_err(error::from_service)?;
     // The leader does not respond to a removed node, which therefore cannot catch up.
-    let mut members = if id == authorized.consensus().status().node_id {
+    let mut members = if id == authorized.cluster().status().node_id {
         members(api, &authorized)
     } else {
         members_after_change(api, context, &authorized).await
@@ -114,7 +114,7 @@ pub(crate) async fn member_promote(
 ) -> Result<MemberPromoteResponse, Status> {
     let MemberPromoteRequest { id } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
-    if authorized.consensus().status().members.get(&id).is_some_and(|known| !is_learner(known)) {
+    if authorized.cluster().status().members.get(&id).is_some_and(|known| !is_learner(known)) {
         return Err(error::not_a_learner());
     }
     let (at_once, later) =
@@ -171,7 +171,7 @@ fn address(peer_urls: &[String]) -> Result<String, Status> {
 }
 
 fn record(authorized: &Authorized<'_>, id: u64) -> Option<MemberRecord> {
-    authorized.consensus().status().members.get(&id).map(|member| member.record.clone())
+    authorized.cluster().status().members.get(&id).map(|member| member.record.clone())
 }
 
 /// A reservation is listed as it was added; a running member by whether it votes.
@@ -190,7 +190,7 @@ async fn members_after_change(
 }
 
 fn members(api: &ApiState, authorized: &Authorized<'_>) -> Vec<Member> {
-    let status = authorized.consensus().status();
+    let status = authorized.cluster().status();
     let member = |member: &MemberStatus| {
         let record = &member.record;
         let mut peer_ur_ls = record.peer_urls.clone();

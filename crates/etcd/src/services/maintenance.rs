@@ -35,17 +35,17 @@ pub(crate) async fn status(
     _request: StatusRequest,
 ) -> Result<StatusResponse, Status> {
     let authorized = api.authorize(context, "status", Access::Status).await?;
-    let status = authorized.consensus().status();
+    let status = authorized.cluster().status();
     let space = authorized.store(mainstay_kv::Store::space);
     // `etcdctl endpoint status` divides by the size.
     let in_use = space.bytes.max(1);
-    let db_size = signed(in_use + authorized.consensus().value_garbage_bytes());
+    let db_size = signed(in_use + authorized.log().value_garbage_bytes());
     let mut errors = Vec::new();
     let leader = leader(&status);
     if leader.is_none() {
         errors.push(error::no_leader().message().to_owned());
     }
-    errors.extend(alarms::all(authorized.consensus()).iter().map(text));
+    errors.extend(alarms::all(authorized.replica(), authorized.cluster()).iter().map(text));
     Ok(StatusResponse {
         header: Some(api.header()),
         version: ETCD_VERSION.to_owned(),
@@ -79,12 +79,15 @@ pub(crate) async fn alarm(
         AlarmAction::Get => {
             api.service.catch_up(context).await.map_err(error::from_service)?;
             let wanted = |alarm: &AlarmMember| kind == AlarmType::None || alarm.alarm() == kind;
-            alarms::all(authorized.consensus()).into_iter().filter(wanted).collect()
+            alarms::all(authorized.replica(), authorized.cluster())
+                .into_iter()
+                .filter(wanted)
+                .collect()
         }
         // `NONE` is not an alarm that can be raised or cleared.
         _ if kind == AlarmType::None => Vec::new(),
         AlarmAction::Activate => {
-            let members = authorized.consensus().status().members;
+            let members = authorized.cluster().status().members;
             if member_id != NO_MEMBER && !members.contains_key(&member_id) {
                 return Err(error::member_not_found());
             }
@@ -114,7 +117,7 @@ pub(crate) async fn defragment(
     _request: DefragmentRequest,
 ) -> Result<DefragmentResponse, Status> {
     let authorized = api.authorize(context, "defragment", Access::Administer).await?;
-    let reclaimed = authorized.consensus().reclaim_value_files().await;
+    let reclaimed = authorized.log().reclaim_value_files().await;
     reclaimed.map_err(|error| {
         Status::internal(format!(
             "etcdserver: not all space was freed, and no data was lost: {error}"
@@ -143,7 +146,7 @@ pub(crate) async fn hash(
 
 /// A damaged store still has a hash, by which its operator compares it; an empty one has none.
 fn check_data(authorized: &Authorized<'_>) -> Result<(), Status> {
-    match authorized.consensus().check_local_read() {
+    match authorized.replica().check_local_read() {
         Err(missing @ RequestRejection::NoData) => Err(error::from_service(missing.into())),
         Ok(()) | Err(_) => Ok(()),
     }
@@ -178,7 +181,7 @@ pub(crate) async fn move_leader(
 ) -> Result<MoveLeaderResponse, Status> {
     let MoveLeaderRequest { target_id } = request;
     let authorized = api.authorize(context, "transfer_leadership", Access::Administer).await?;
-    if authorized.consensus().status().role != Role::Leader {
+    if authorized.cluster().status().role != Role::Leader {
         return Err(error::not_leader());
     }
     match api.service.transfer_leadership(context, Some(target_id)).await {

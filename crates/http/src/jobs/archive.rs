@@ -76,7 +76,7 @@ pub(super) async fn verify(state: &AppState, job: &RunningJob) -> Result<(), Job
     };
     if let Some(sites) = &state.sites {
         sites.archiver().take_inventory().await;
-        let backup = archive_status::report(Some(sites.archiver()), sites.consensus());
+        let backup = archive_status::report(Some(sites.archiver()), sites.cluster());
         found.problems.extend(lost_archive_end(&backup));
     }
     if !found.problems.is_empty() {

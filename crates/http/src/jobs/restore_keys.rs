@@ -83,7 +83,7 @@ impl KeyRestore {
             }
         };
         let authorized = service.authorize(context, "restore_keys", Access::Administer).await?;
-        authorized.consensus().primary_epoch().map_err(ServiceError::from)?;
+        authorized.replica().primary_epoch().map_err(ServiceError::from)?;
         let keys = KeySelection::of(service, context, request).await?;
         service.catch_up(context).await?;
         let (oldest, revision) = authorized.store(|it| (it.compact_revision(), it.revision()));

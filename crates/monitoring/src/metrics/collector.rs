@@ -4,7 +4,7 @@
 use std::{fmt, sync::Arc, time::Duration};
 
 use mainstay_api::CertificateReport;
-use mainstay_consensus::{Consensus, ReadOnlyReason, Role};
+use mainstay_consensus::{Cluster, Log, ReadOnlyReason, Replica, Role};
 use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::{ETCD_VERSION, EtcdApi};
 use mainstay_kv::Store;
@@ -38,7 +38,9 @@ pub struct ConnectionCounts {
 /// The sources of all metrics.
 pub(super) struct NodeMetricsCollector {
     pub(super) service: Service,
-    pub(super) consensus: Consensus,
+    pub(super) log: Log,
+    pub(super) replica: Replica,
+    pub(super) cluster: Cluster,
     pub(super) repairs: Repairs,
     pub(super) etcd: EtcdApi,
     pub(super) sites: Option<Sites>,
@@ -89,7 +91,7 @@ impl Collector for NodeMetricsCollector {
 
 impl NodeMetricsCollector {
     fn consensus(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let status = self.consensus.status();
+        let status = self.cluster.status();
         // As in etcd: a leader without a quorum counts as no leader, which is what alerts are based
         // on.
         let has_leader = status.leader.is_some() && status.has_quorum && status.log_fault.is_none();
@@ -118,12 +120,12 @@ impl NodeMetricsCollector {
             (
                 "mainstay_format_in_force",
                 "The replicated format that the store follows",
-                self.consensus.read(|store| store.settings().format),
+                self.replica.read(|store| store.settings().format),
             ),
             (
                 "mainstay_format_newest",
                 "The newest replicated format that this node applies",
-                self.consensus.versions().formats.1,
+                self.cluster.versions().formats.1,
             ),
             ("mainstay_snapshot_index", "Last entry in the newest snapshot", status.snapshot_index),
             ("mainstay_read_only", "Whether this node refuses writes", read_only.is_some().into()),
@@ -139,7 +141,7 @@ impl NodeMetricsCollector {
             status.leader_changes,
         )])?;
         let tolerated = i32::try_from(status.failures_tolerated).unwrap_or(i32::MIN);
-        let staleness = self.consensus.staleness();
+        let staleness = self.log.staleness();
         page.float_gauges(&[
             ("mainstay_failures_tolerated", "Healthy voters minus quorum", tolerated.into()),
             (
@@ -151,7 +153,7 @@ impl NodeMetricsCollector {
     }
 
     fn members(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let status = self.consensus.status();
+        let status = self.cluster.status();
         let voters = status.members.values().filter(|member| member.voter).count();
         let healthy = status.members.values().filter(|member| member.healthy).count();
         let members = status.members.len();
@@ -160,7 +162,7 @@ impl NodeMetricsCollector {
             ("mainstay_voters", "Members with a vote", voters as u64),
             ("mainstay_healthy_members", "Members that this node hears from", healthy as u64),
         ])?;
-        let actions = self.consensus.counters().autopilot_actions;
+        let actions = self.cluster.counters().autopilot_actions;
         let actions =
             actions.into_iter().map(|(word, count)| ([("action", word.to_owned())], count));
         let help = "What this node did about the members by itself as the leader";
@@ -168,7 +170,7 @@ impl NodeMetricsCollector {
     }
 
     fn proposals(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let counters = self.consensus.counters();
+        let counters = self.cluster.counters();
         page.gauges(&[(
             "etcd_server_proposals_pending",
             "Proposals of this node that wait",
@@ -201,7 +203,7 @@ impl NodeMetricsCollector {
     }
 
     fn store(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let numbers = self.consensus.read(|store: &Store| {
+        let numbers = self.replica.read(|store: &Store| {
             let space = store.space();
             [
                 (
@@ -262,7 +264,7 @@ impl NodeMetricsCollector {
     }
 
     fn disk(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let Some(storage) = self.consensus.storage() else { return Ok(()) };
+        let Some(storage) = self.log.storage() else { return Ok(()) };
         let stats = storage.sync_stats();
         // The buckets of the storage are cumulative, those of `Histogram` are not.
         let mut below = 0;
@@ -280,7 +282,7 @@ impl NodeMetricsCollector {
         page.histogram(
             "etcd_disk_backend_commit_duration_seconds",
             "Durations of the turns in which entries are applied to the store, which is in memory",
-            &(&self.consensus.counters().apply_times).into(),
+            &(&self.cluster.counters().apply_times).into(),
         )?;
         page.counters(&[(
             "mainstay_log_written_bytes",

@@ -54,8 +54,7 @@ const PEER_COUNTERS: [PeerCounter; 3] = [
 impl NodeMetricsCollector {
     /// The state of the failure detector. Without output until the node is in a cluster.
     pub(super) fn detector(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let consensus = &self.consensus;
-        let Some(detection) = consensus.detection() else { return Ok(()) };
+        let Some(detection) = self.cluster.detection() else { return Ok(()) };
         page.gauges(&[
             (
                 "mainstay_health_score",
@@ -88,7 +87,7 @@ impl NodeMetricsCollector {
                 detection.own.unknown_peers,
             ),
         ])?;
-        let names = MemberNames::of(&consensus.status());
+        let names = MemberNames::of(&self.cluster.status());
         for (name, help, value) in PEER_GAUGES {
             let of = |peer| value(peer).map(|value| (labels(peer.peer, &names), value));
             page.labelled_gauge((name, help), detection.peers.iter().filter_map(of))?;
@@ -102,7 +101,7 @@ impl NodeMetricsCollector {
     }
 
     fn times(&self, page: &mut MetricsEncoder<'_>, names: &MemberNames) -> fmt::Result {
-        let Some(times) = self.consensus.measured_times() else { return Ok(()) };
+        let Some(times) = self.cluster.measured_times() else { return Ok(()) };
         let help = "The leader lease in force, which follows the round trips";
         page.float_gauges(&[("mainstay_leader_lease_seconds", help, times.lease.as_secs_f64())])?;
         let round_trips = times.round_trips.iter();
@@ -115,7 +114,7 @@ impl NodeMetricsCollector {
     }
 
     fn heartbeats(&self, page: &mut MetricsEncoder<'_>, names: &MemberNames) -> fmt::Result {
-        let counters = self.consensus.counters();
+        let counters = self.cluster.counters();
         let name = "mainstay_heartbeats_sent";
         page.counters(&[(name, "Heartbeats sent to all peers", counters.heartbeats_sent)])?;
         let ignored = counters.heartbeats_ignored.iter().flat_map(|(peer, ignored)| {
@@ -136,7 +135,7 @@ impl NodeMetricsCollector {
 
     /// Elections by cause.
     pub(super) fn elections(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let counters = self.consensus.counters();
+        let counters = self.cluster.counters();
         // Every cause is present from the start, because `rate()` needs the zero before the first
         // increment.
         let by_cause = mainstay_peer::message::ElectionCause::WORDS.map(|cause| {

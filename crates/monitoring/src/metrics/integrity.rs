@@ -9,7 +9,7 @@ use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
 impl NodeMetricsCollector {
     pub(super) fn integrity(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let status = self.consensus.integrity();
+        let status = self.cluster.integrity();
         let damaged = Damage::KINDS.iter().map(|kind| {
             let is_damaged = status.damage.iter().any(|damage| damage.kind() == *kind);
             ([("kind", (*kind).to_owned())], f64::from(is_damaged))

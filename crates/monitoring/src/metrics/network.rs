@@ -22,7 +22,7 @@ impl NodeMetricsCollector {
     }
 
     pub(super) fn peers(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let counters = self.consensus.counters();
+        let counters = self.cluster.counters();
         let failures =
             counters.peer_failures.iter().map(|(id, count)| ([("To", id.to_string())], *count));
         let name = ("etcd_network_peer_sent_failures", "Calls to a peer that failed");

@@ -6,9 +6,9 @@ use super::{collector::NodeMetricsCollector, page::MetricsEncoder};
 
 impl NodeMetricsCollector {
     pub(super) fn values(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
-        let Some(storage) = self.consensus.storage() else { return Ok(()) };
+        let Some(storage) = self.log.storage() else { return Ok(()) };
         let (cached, cold) =
-            self.consensus.read(|store| (store.cached_value_bytes(), store.cold_value_bytes()));
+            self.replica.read(|store| (store.cached_value_bytes(), store.cold_value_bytes()));
         let (files, limit) = (storage.value_files().stats(), storage.value_options().cache_bytes);
         page.gauges(&[
             ("mainstay_value_cache_bytes", "Large values in memory", cached),

@@ -10,7 +10,7 @@ use crate::warnings::RESOURCES;
 impl NodeMetricsCollector {
     pub(super) fn warnings(&self, page: &mut MetricsEncoder<'_>) -> fmt::Result {
         let (warnings, status) =
-            (self.reliability.warnings(&self.consensus), self.consensus.status());
+            (self.reliability.warnings(&self.replica, &self.cluster), self.cluster.status());
         let slow = [SlowPart::Disk, SlowPart::Links].map(|part| {
             let is_slow =
                 warnings.slow.iter().any(|it| it.id == status.node_id && it.part() == part);

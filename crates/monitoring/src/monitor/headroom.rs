@@ -21,13 +21,12 @@ pub(super) async fn sample(node: MonitoredNode<'_>) {
         node.reliability.state().forecaster = Forecaster::new();
         return;
     }
-    let free_bytes = node.consensus.free_bytes().await;
-    let space = node.consensus.read(Store::space);
+    let free_bytes = node.log.free_bytes().await;
+    let space = node.replica.read(Store::space);
     let below = |limit: u64, used: u64| Headroom { left: limit as f64 - used as f64, limit };
-    let disk =
-        node.consensus.space_held_and_needed().zip(free_bytes).map(|((held, needed), free)| {
-            Headroom { left: free as f64 + held as f64 - needed as f64, limit: 0 }
-        });
+    let disk = node.log.space_held_and_needed().zip(free_bytes).map(|((held, needed), free)| {
+        Headroom { left: free as f64 + held as f64 - needed as f64, limit: 0 }
+    });
     let memory = node.service.load().memory_bytes_max.zip(memory_bytes_used());
     let memory = memory.map(|(limit, used)| below(limit / 100 * MEMORY_SHED_PERCENT, used));
     let quota = Some(below(space.quota_bytes, space.bytes));

@@ -1,12 +1,12 @@
 //! The state of the archive for the API, health checks, alerts and the console.
 
 use mainstay_api::{Backup, BackupPoint, BackupRange};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Cluster;
 use mainstay_disaster_recovery::{ArchiveStatus, Archiver, RestorePoint};
 use mainstay_world::whole_ms;
 
 /// The archive as this node sees it.
-pub fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
+pub fn report(archiver: Option<&Archiver>, cluster: &Cluster) -> Backup {
     let status = archiver.map(Archiver::status).unwrap_or_default();
     let ArchiveStatus { oldest, newest_base, .. } = status;
     Backup {
@@ -15,7 +15,7 @@ pub fn report(archiver: Option<&Archiver>, consensus: &Consensus) -> Backup {
         url: None,
         keys: Vec::new(),
         chain: (status.chain != 0).then(|| format!("{:016x}", status.chain)),
-        cluster_id: mainstay_disaster_recovery::history_id(consensus),
+        cluster_id: cluster.history_id(),
         archives: status.archives,
         oldest: oldest.map(point),
         newest: status.newest_restorable().map(point),

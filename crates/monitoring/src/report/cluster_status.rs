@@ -7,12 +7,12 @@ use crate::MonitoredNode;
 
 /// The body of `GET /v1/cluster`.
 pub fn of(node: MonitoredNode<'_>, certificates: &[CertificateReport]) -> Cluster<AllSettings> {
-    let status = node.consensus.status();
+    let status = node.cluster.status();
     let (settings, revision) =
-        node.consensus.read(|store| (store.settings().clone(), store.revision()));
+        node.replica.read(|store| (store.settings().clone(), store.revision()));
     Cluster {
         cluster_id: status.cluster_id,
-        epoch: node.consensus.site_epoch(),
+        epoch: node.cluster.site_epoch(),
         term: status.term,
         leader: status.leader,
         revision,

@@ -3,7 +3,7 @@
 use mainstay_api::{
     FailureDetector, IgnoredHeartbeats, OwnReading, PeerReading, RoundTrip, ScoreReason, Times,
 };
-use mainstay_consensus::{Consensus, DetectorStatus, Status};
+use mainstay_consensus::{Cluster, DetectorStatus, Status};
 use mainstay_failure_detector::{IgnoredCounts, Reading, Reason};
 use mainstay_peer::{
     message::{Election, ElectionCause, ElectionPhases},
@@ -13,19 +13,19 @@ use mainstay_peer::{
 use crate::{MemberNames, milliseconds};
 
 /// The body of `GET /v1/failure-detector`, with at most `limit` elections; `None` without a cluster.
-pub fn of(consensus: &Consensus, limit: usize) -> Option<FailureDetector> {
-    let (detection, status) = (consensus.detection()?, consensus.status());
+pub fn of(cluster: &Cluster, limit: usize) -> Option<FailureDetector> {
+    let (detection, status) = (cluster.detection()?, cluster.status());
     let names = MemberNames::of(&status);
     Some(FailureDetector {
         node: own_reading(&detection, &status, &names),
         peers: detection.peers.iter().map(|peer| peer_reading(peer, &names)).collect(),
-        elections: consensus.elections(limit).iter().map(|held| election(held, &names)).collect(),
+        elections: cluster.elections(limit).iter().map(|held| election(held, &names)).collect(),
     })
 }
 
 /// What this node has measured; `None` without a cluster.
-pub fn times(consensus: &Consensus) -> Option<Times> {
-    let (measured, mut times) = (consensus.measured_times()?, Times::default());
+pub fn times(cluster: &Cluster) -> Option<Times> {
+    let (measured, mut times) = (cluster.measured_times()?, Times::default());
     let round_trips = measured.round_trips.iter();
     times.round_trips =
         round_trips.map(|(id, it)| RoundTrip::new(*id, milliseconds(*it))).collect();

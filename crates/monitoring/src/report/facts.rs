@@ -6,7 +6,7 @@ use std::time::Duration;
 use mainstay_api::{
     BreakerState, CertificateReport, CircuitBreaker, Drill, DrillPoint, ErrorBudget, Fact, Urgency,
 };
-use mainstay_consensus::{Consensus, Status};
+use mainstay_consensus::{Cluster, Replica, Status};
 use mainstay_diagnosis::{FactKind, NodeHealth, text::duration, thresholds::CERTIFICATE_ALERT_MS};
 use mainstay_disaster_recovery::Sites;
 use mainstay_kv::{RecordedLoss, Store};
@@ -57,14 +57,14 @@ pub(super) fn all(
     site_alarms: Vec<Fact>,
     certificates: &[CertificateReport],
 ) -> Vec<Fact> {
-    let (reliability, status) = (node.reliability, node.consensus.status());
+    let (reliability, status) = (node.reliability, node.cluster.status());
     let mut facts = of_checks(node.etcd, reliability, node.sites, site_alarms);
-    facts.extend(of_members(node.consensus, &status, node.repairs));
-    facts.extend(of_links(node.consensus, &status));
+    facts.extend(of_members(node.replica, node.cluster, &status, node.repairs));
+    facts.extend(of_links(node.cluster, &status));
     facts.extend(node.repairs.is_only_copy().then(|| FactKind::OnlyCopy.fact(ONLY_COPY)));
     // All members have the same history, so the leader speaks for them.
     if status.leader == Some(status.node_id) {
-        facts.extend(node.consensus.read(of_history));
+        facts.extend(node.replica.read(of_history));
     }
     facts.extend(of_certificates(certificates, wall_clock_ms()));
     facts.extend(of_drills(&reliability.drills.newest(2)));
@@ -74,11 +74,12 @@ pub(super) fn all(
 }
 
 fn of_members(
-    consensus: &Consensus,
+    replica: &Replica,
+    cluster: &Cluster,
     status: &Status,
     repairs: &Repairs,
 ) -> impl Iterator<Item = Fact> {
-    let own = consensus.own_record().peer_address;
+    let own = cluster.own_record().peer_address;
     let stored = status.members.get(&status.node_id).map(|member| &member.record);
     // Peer URLs that were set through etcd's API stay in force by design.
     let stored = stored.filter(|stored| stored.former_address != own);
@@ -88,7 +89,7 @@ fn of_members(
             format!("it runs at the peer address {own}, and its cluster knows it at {stored}");
         FactKind::PeerAddressChanged.fact(detail)
     });
-    let founders = consensus.missing_founders().into_iter();
+    let founders = cluster.link_problems().missing_founders.into_iter();
     let founders = founders.map(|it| FactKind::FounderMissing.fact(it.peer_address).about(it.name));
     let away = repairs.members_leaving(REPAIR_ABSENCE).into_iter().map(|id| {
         FactKind::AwayForRepair
@@ -96,7 +97,7 @@ fn of_members(
             .about(id.to_string())
     });
     // A loss is reported until the member that has the writes was removed or replaced.
-    let losses = consensus.read(|store| store.losses().to_vec()).into_iter().filter_map(|loss| {
+    let losses = replica.read(|store| store.losses().to_vec()).into_iter().filter_map(|loss| {
         let RecordedLoss { member, first_revision, last_revision } = loss;
         let lost = LostWrites { shared_index: None, first_revision, last_revision };
         let name = &status.members.get(&member)?.record.name;
@@ -107,13 +108,14 @@ fn of_members(
 }
 
 /// The facts about this node's links to other members, each with the member's name as its subject.
-fn of_links(consensus: &Consensus, status: &Status) -> Vec<Fact> {
+fn of_links(cluster: &Cluster, status: &Status) -> Vec<Fact> {
     let members = &status.members;
-    let failing = consensus.replication_failures().into_iter().filter_map(|failure| {
+    let problems = cluster.link_problems();
+    let failing = problems.replication_failures.into_iter().filter_map(|failure| {
         let name = &members.get(&failure.member)?.record.name;
         Some(FactKind::ReplicationFailing.fact(failure.to_string()).about(name))
     });
-    let former = consensus.former_addresses_in_use().into_iter().filter_map(|(id, former)| {
+    let former = problems.former_addresses_in_use.into_iter().filter_map(|(id, former)| {
         let record = &members.get(&id)?.record;
         let (name, recorded) = (&record.name, &record.peer_address);
         let detail =

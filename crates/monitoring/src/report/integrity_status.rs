@@ -1,15 +1,15 @@
 //! The results of comparison and scrub, in the forms of the API.
 
 use mainstay_api::{DamageReport, Integrity, MemberDamage, Scrubbed, VerifiedPart};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Replica};
 use mainstay_repair::{Repairs, ScrubFailure, ScrubPart, ScrubPass};
 use mainstay_replica::{agreement::MemberIntegrity, damage::Damage};
 
 use crate::milliseconds;
 
 /// The body of `GET /v1/integrity`.
-pub fn of(consensus: &Consensus, repairs: &Repairs) -> Integrity {
-    let status = consensus.integrity();
+pub fn of(cluster: &Cluster, repairs: &Repairs) -> Integrity {
+    let status = cluster.integrity();
     let mut report = Integrity::default();
     report.confirmed_sequence = status.confirmed.map(|confirmed| confirmed.sequence);
     report.confirmed_at_ms = status.confirmed.map(|confirmed| confirmed.wall_ms);
@@ -24,10 +24,10 @@ pub fn of(consensus: &Consensus, repairs: &Repairs) -> Integrity {
 
 /// The body of `POST /v1/scrub`.
 pub fn scrubbed(
-    consensus: &Consensus,
+    replica: &Replica,
     results: &[(ScrubPart, Result<ScrubPass, ScrubFailure>)],
 ) -> Scrubbed {
-    let (mut report, mut found) = (Scrubbed::default(), consensus.damage().all());
+    let (mut report, mut found) = (Scrubbed::default(), replica.damage().all());
     for (part, result) in results {
         let mut pass = verified(*part, result.as_ref().ok());
         pass.failure = result.as_ref().err().map(ScrubFailure::to_string);

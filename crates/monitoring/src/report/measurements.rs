@@ -6,23 +6,23 @@ use mainstay_api::{
     CertificateReport, DiskReport, FormatReport, HeldUpFormat, NodeReport, PeerReport, Span,
     StoreReport,
 };
-use mainstay_consensus::{Consensus, OtherSiteFormat, Status};
+use mainstay_consensus::{Cluster, OtherSiteFormat, Replica, Status};
 use mainstay_kv::Store;
 use mainstay_storage::Storage;
 
-use crate::{MemberNames, VERSION, milliseconds};
+use crate::{MemberNames, MonitoredNode, VERSION, milliseconds};
 
 /// The body of `GET /v1/node`; `free_bytes` is the free space on the disk.
 pub fn of(
-    consensus: &Consensus,
+    MonitoredNode { log, replica, cluster, .. }: MonitoredNode<'_>,
     certificates: Vec<CertificateReport>,
     free_bytes: Option<u64>,
 ) -> NodeReport {
-    let status = consensus.status();
+    let status = cluster.status();
     let names = MemberNames::of(&status);
-    let (protocols, formats) = versions(consensus, &names);
-    let (space, keys) = consensus.read(|store| (Store::space(store), store.key_count()));
-    let counters = consensus.counters();
+    let (protocols, formats) = versions(replica, cluster, &names);
+    let (space, keys) = replica.read(|store| (Store::space(store), store.key_count()));
+    let counters = cluster.counters();
     let peer = |(id, round_trip): (&u64, &Duration)| {
         let versions = counters.peer_versions.get(id);
         PeerReport {
@@ -43,7 +43,7 @@ pub fn of(
         formats: Some(formats),
         // Taken after everything that waits, because the client compares it with its own clock.
         wall_clock_ms: mainstay_world::wall_clock_ms(),
-        disk: disk(&status, consensus.storage().as_ref(), free_bytes),
+        disk: disk(&status, log.storage().as_ref(), free_bytes),
         store: StoreReport {
             bytes: space.bytes,
             quota_bytes: space.quota_bytes,
@@ -70,10 +70,10 @@ fn other_site(format: OtherSiteFormat) -> String {
 }
 
 /// The supported versions of the peer protocol and the replicated format, and the format in force.
-fn versions(consensus: &Consensus, names: &MemberNames) -> (Span, FormatReport) {
-    let versions = consensus.versions();
+fn versions(replica: &Replica, cluster: &Cluster, names: &MemberNames) -> (Span, FormatReport) {
+    let versions = cluster.versions();
     let (oldest, newest) = versions.formats;
-    let held_up = consensus.held_up_format().map(|held| HeldUpFormat {
+    let held_up = cluster.held_up_format().map(|held| HeldUpFormat {
         newest: held.format,
         for_ms: milliseconds(held.since),
         by: held
@@ -83,7 +83,7 @@ fn versions(consensus: &Consensus, names: &MemberNames) -> (Span, FormatReport) 
             .chain(held.other_site.map(other_site))
             .collect(),
     });
-    let in_force = consensus.read(|store| store.settings().format);
+    let in_force = replica.read(|store| store.settings().format);
     (span(versions.protocols), FormatReport { oldest, newest, in_force, held_up })
 }
 

@@ -1,7 +1,7 @@
 //! The rules of the archive and of the pair of sites, for the API.
 
 use mainstay_api::{PairSite, PairStatus};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Replica};
 use mainstay_disaster_recovery::Sites;
 use mainstay_world::wall_clock_ms;
 
@@ -9,8 +9,8 @@ use crate::warnings::option_differences;
 
 /// The rules as this node has them.
 #[must_use]
-pub fn of(consensus: &Consensus, sites: Option<&Sites>) -> PairStatus {
-    let pair = consensus.gate().pair();
+pub fn of(replica: &Replica, cluster: &Cluster, sites: Option<&Sites>) -> PairStatus {
+    let pair = replica.gate().pair();
     let rules = pair.rules.clone();
     let paused_until_ms = sites.and_then(|sites| sites.observations().witness.paused_until_ms);
     let sites = rules.sites.into_iter().map(|stored| {
@@ -20,8 +20,8 @@ pub fn of(consensus: &Consensus, sites: Option<&Sites>) -> PairStatus {
     });
     let mut status = PairStatus::default();
     status.stored = pair.version > 0;
-    status.is_primary = consensus.primary_epoch().is_ok();
-    status.node = consensus.own_record().name;
+    status.is_primary = replica.primary_epoch().is_ok();
+    status.node = cluster.own_record().name;
     status.sites = sites.collect();
     status.archive = rules.agreed.archive;
     status.archive_keys = pair.rules.archive_keys().unwrap_or_default();
@@ -33,6 +33,6 @@ pub fn of(consensus: &Consensus, sites: Option<&Sites>) -> PairStatus {
     status.failover = pair.rules.failover_in_force().as_str().to_owned();
     status.failover_paused_ms = paused_until_ms.map(|ms| ms.saturating_sub(wall_clock_ms()));
     status.permit_ttl_ms = rules.permit_ttl_ms;
-    status.differences = option_differences::of(consensus);
+    status.differences = option_differences::of(replica, cluster);
     status
 }

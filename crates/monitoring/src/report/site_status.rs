@@ -27,12 +27,13 @@ pub fn of(sites: &Sites) -> SiteStatus {
 
 /// The same, and its alarms as facts.
 pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
-    let (consensus, findings) = (sites.consensus(), sites.observations());
-    let (own, site, gate) = (consensus.status(), consensus.site(), consensus.gate());
+    let replica = sites.replica();
+    let findings = sites.observations();
+    let (own, site, gate) = (sites.cluster().status(), replica.site(), replica.gate());
     let is_primary = gate.rules().is_primary(&site);
     let role = match sites.phase() {
         // A restored cluster with `standby_of` keeps its data, like a fenced one.
-        Phase::Joining if consensus.read(Store::revision) > 1 => SiteRole::Fenced,
+        Phase::Joining if replica.read(Store::revision) > 1 => SiteRole::Fenced,
         Phase::Fenced if findings.fenced_by.is_some() => SiteRole::Fenced,
         Phase::Fenced | Phase::Primary => SiteRole::Primary,
         Phase::Draining(_) | Phase::HandingOver(_) | Phase::Deposed => SiteRole::Closed,
@@ -59,12 +60,12 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
         role: role.to_string(),
         // Both sites count the epochs of their chains, whatever those of their clusters are.
         epoch: if site.chain.id == 0 { own.epoch } else { site.chain.epoch },
-        revision: consensus.read(Store::revision),
-        open: consensus.is_site_open(),
+        revision: replica.read(Store::revision),
+        open: replica.is_site_open(),
         leads: own.leader == Some(own.node_id),
         failover: failover.to_string(),
         permit_ms: (is_primary && gate.rules().has_witness).then(|| whole_ms(permit)),
-        lag_ms: consensus.staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms),
+        lag_ms: sites.log().staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms),
         loss_ms_max: sites.loss_ms_max(),
         other: other.map(|other| OtherSite {
             site: other.site.clone(),
@@ -92,7 +93,10 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
                 facts.push(FactKind::Unprotected.fact(PAIR_LEFT));
             }
             if is_primary && gate.stored_pair().is_some() {
-                facts.extend(unprotected(&unmet_protections(rules, &consensus.voter_options())));
+                facts.extend(unprotected(&unmet_protections(
+                    rules,
+                    &sites.cluster().voter_options(),
+                )));
             }
             facts.extend(archive.map(|why| FactKind::Unarchived.fact(why)));
             facts

@@ -1,7 +1,7 @@
 //! The options of this node that differ from the replicated rules, or from those of other voters.
 
 use mainstay_api::OptionDifference;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Replica};
 use mainstay_kv::{PairOptions, PairRules, Settings};
 use mainstay_replica::proposed_options::LeadObstacle;
 
@@ -19,25 +19,25 @@ const OF_KEYS: &str = "To change the keys instead, restart all nodes with a file
     in use; `clear` as its first line ends the encryption.";
 const LOCAL: &str = "Each node follows its own value, so all should have the same.";
 
-pub(crate) fn of(consensus: &Consensus) -> Vec<OptionDifference> {
-    let (own, voters) = (consensus.gate().options(), consensus.voter_options());
+pub(crate) fn of(replica: &Replica, cluster: &Cluster) -> Vec<OptionDifference> {
+    let (own, voters) = (replica.gate().options(), cluster.voter_options());
     let mut found = Vec::new();
-    let obstacle = consensus.lead_obstacle();
-    let stored = consensus.gate().stored_pair();
+    let obstacle = cluster.placement().lead_obstacle;
+    let stored = replica.gate().stored_pair();
     if obstacle == Some(LeadObstacle::NoArchive) {
         let stored = stored.as_ref().and_then(|pair| pair.rules.agreed.archive.clone());
         let archive = stored.or_else(|| voters.most_common(|it| &it.pair.archive));
         found.extend(difference("archive", None, archive, OF_ARCHIVE).map(preventing));
     }
     if let Some(pair) = stored {
-        let name = pair.rules.site_name(consensus.status().cluster_id);
+        let name = pair.rules.site_name(cluster.status().cluster_id);
         found.extend(of_pair(&own.pair, &pair.rules, name, obstacle));
     }
     for (name, value) in &own.settings {
         // What all voters of a primary agree on is about to be put in force.
         let is_agreed = voters.agreed(|it| it.settings.get(name).copied()) == Some(Some(*value));
-        let in_force = Settings::clone(&consensus.settings()).replace(name, *value);
-        if !is_agreed || consensus.primary_epoch().is_err() {
+        let in_force = Settings::clone(&replica.settings()).replace(name, *value);
+        if !is_agreed || replica.primary_epoch().is_err() {
             let text = |value: u64| value.to_string();
             found.extend(difference(name, Some(text(*value)), in_force.map(text), BY_RESTART));
         }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::{ClaimError, Consensus};
+use mainstay_consensus::{ClaimError, LocalNode};
 use mainstay_world::{Instant, sleep};
 use tracing::info;
 
@@ -13,11 +13,11 @@ use super::{JoinError, PAUSE, PAUSE_MAX};
 
 /// Returns when the data directory is in a cluster. Temporary errors are retried for `timeout`.
 pub(crate) async fn claim(
-    consensus: &Consensus,
+    node: &LocalNode,
     peers: &[String],
     timeout: Duration,
 ) -> Result<(), JoinError> {
-    if consensus.status().cluster_id != 0 {
+    if node.cluster.status().cluster_id != 0 {
         return Ok(());
     }
     let give_up = Instant::now() + timeout;
@@ -25,9 +25,9 @@ pub(crate) async fn claim(
     loop {
         let mut reasons = Vec::new();
         for peer in peers {
-            match consensus.claim_reservation(peer).await {
+            match node.claim_reservation(peer).await {
                 Ok(()) => {
-                    let status = consensus.status();
+                    let status = node.cluster.status();
                     info!(cluster = %format_args!("{:016x}", status.cluster_id),
                         member = %format_args!("{:x}", status.node_id),
                         "this node has claimed its member id, and is a learner of the cluster");
@@ -49,7 +49,7 @@ pub(crate) async fn claim(
             );
             return Err(JoinError::TimedOut { waited: timeout, why });
         }
-        consensus.set_unavailable_reason(&format!("this node could not join yet: {why}"));
+        node.set_unavailable_reason(&format!("this node could not join yet: {why}"));
         sleep(pause.min(left)).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }

@@ -10,7 +10,7 @@
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
-use mainstay_consensus::{BootstrapMode, Consensus, MemberStatus, Role};
+use mainstay_consensus::{BootstrapMode, Cluster, MemberStatus, Replica, Role};
 use mainstay_peer::message::{MemberOperation, MemberRequest};
 use mainstay_world::{Instant, sleep_aligned};
 use tracing::{debug, info};
@@ -19,14 +19,14 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const REMOVAL_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until it is dropped.
-pub(crate) async fn run(consensus: &Consensus, mode: &BootstrapMode) -> Infallible {
+pub(crate) async fn run(replica: &Replica, cluster: &Cluster, mode: &BootstrapMode) -> Infallible {
     if !matches!(mode, BootstrapMode::BootstrapOrJoin(..)) {
         return std::future::pending().await;
     }
     let mut silent_since = BTreeMap::new();
     loop {
         sleep_aligned(INTERVAL).await;
-        let (status, settings) = (consensus.status(), consensus.settings());
+        let (status, settings) = (cluster.status(), replica.settings());
         let decides = status.role == Role::Leader && status.has_quorum && settings.autopilot;
         let silent = if decides { removable(&status.members, mode) } else { Vec::new() };
         silent_since.retain(|id, _since| silent.contains(id));
@@ -45,7 +45,7 @@ pub(crate) async fn run(consensus: &Consensus, mode: &BootstrapMode) -> Infallib
             force: false,
             dry_run: false,
         };
-        match consensus.change_members(&request, Instant::now() + REMOVAL_MAX).await {
+        match cluster.change_members(&request, Instant::now() + REMOVAL_MAX).await {
             Ok(change) => {
                 info!(name = change.name, "a silent member that is no founder was removed")
             }

@@ -4,37 +4,27 @@
 //! before the next one begins: its tasks are cancelled, which frees its store, and its files are
 //! closed after their last call.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use mainstay_http::reject_while_starting;
 use mainstay_peer::server::close_connections;
-use mainstay_world::{NodeEvent, SharedListener, TaskGroup, TrackedDisk, World, task_supervisor};
-use parking_lot::Mutex;
+use mainstay_world::{
+    NodeEvent, SharedListener, TaskGroup, TaskSupervisor, TrackedDisk, World, task_supervisor,
+};
 use tracing::info;
 
-use super::{ExitReason, NodeSetup, RunEnd, run_supervised};
+use super::{
+    exit::{ExitReason, RunEnd},
+    run_once,
+    setup::{KeptSockets, NodeSetup, Sockets},
+};
 use crate::{
     listeners::{Listeners, bind_probes, probe_listener},
     run_error::RunError,
 };
 
-/// The sockets of a node; each stays bound while any clone has it.
-#[derive(Clone)]
-pub(super) struct Sockets {
-    pub(super) client: SharedListener,
-    pub(super) peer: SharedListener,
-    pub(super) probes: Option<SharedListener>,
-}
-
-/// Keeps the sockets for the next run, until it is known that there is none.
-pub(super) struct KeptSockets(Mutex<Option<Sockets>>);
-
-impl KeptSockets {
-    /// Lets each socket close when the running node is done with it.
-    pub(super) fn release(&self) -> Option<Sockets> {
-        self.0.lock().take()
-    }
-}
+/// The time limit of the shutdown after a critical task has failed, since any step may hang then.
+const FAILED_STOP_MAX: Duration = Duration::from_secs(3);
 
 /// Runs a node until it ends for another reason than a repair.
 pub(super) async fn run(
@@ -51,8 +41,8 @@ pub(super) async fn run(
         let disks = [&world.log_disk, &world.snapshot_disk].map(TrackedDisk::over);
         let [log_disk, snapshot_disk] = disks.each_ref().map(|disk| Arc::clone(disk) as _);
         let of_run = World { log_disk, snapshot_disk, ..world.clone() };
-        let kept = KeptSockets(Mutex::new(Some(sockets.clone())));
-        let running = Box::pin(run_supervised(of_run, sockets, &kept, &mut setup));
+        let kept = KeptSockets::new(sockets.clone());
+        let running = Box::pin(supervise(of_run, sockets, &kept, &mut setup));
         let old_store = match tasks.run(running).await? {
             RunEnd::Exit(reason) => return Ok(reason),
             RunEnd::Restart(old_store) => old_store,
@@ -68,6 +58,39 @@ pub(super) async fn run(
         }
         info!("the node starts again");
     }
+}
+
+/// Lets the tasks of a node end, however the future of the node does.
+struct ExpectEndsOnDrop(TaskSupervisor);
+
+impl Drop for ExpectEndsOnDrop {
+    fn drop(&mut self) {
+        self.0.expect_ends();
+    }
+}
+
+/// Runs a node once. After a critical task has failed, it gets only a short time to stop.
+async fn supervise(
+    world: World,
+    sockets: Sockets,
+    kept: &KeptSockets,
+    setup: &mut NodeSetup<'_>,
+) -> Result<RunEnd, RunError> {
+    let mut node = Box::pin(run_once(world, sockets, kept, setup));
+    // Declared after `node`, so that it is dropped before the handles whose end makes tasks return.
+    let tasks = ExpectEndsOnDrop(task_supervisor());
+    let failure = tokio::select! {
+        biased;
+        ended = &mut node => match tasks.0.first_critical_failure() {
+            Some(failure) => failure,
+            None => return ended,
+        },
+        failure = tasks.0.critical_failure() => {
+            let _in_time = mainstay_world::timeout(FAILED_STOP_MAX, &mut node).await;
+            failure
+        }
+    };
+    Err(RunError::Task(failure))
 }
 
 /// Closes the files of a run. Returns the reason to end instead of another run.

@@ -3,7 +3,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use mainstay_consensus::{Consensus, OpenedNode, Options, RepairInput, StartError};
+use mainstay_consensus::{LocalNode, OpenedNode, Options, RepairInput, StartError};
 use mainstay_kv::Store;
 use mainstay_repair::{
     Remedy, Repairs, ScrubOptions, StartDamage, StartRepair, StartRepairOptions, Tried, remedy,
@@ -15,13 +15,13 @@ use tokio::sync::mpsc;
 #[derive(Clone)]
 pub struct StartedNode {
     /// Its part in its cluster.
-    pub consensus: Consensus,
+    pub consensus: LocalNode,
     /// Its repair.
     pub repairs: Repairs,
 }
 
-/// Consensus, and the queue through which it passes on its peers' calls about repairs.
-type Started = (Consensus, mpsc::Receiver<RepairInput>);
+/// The node, and the queue through which it passes on its peers' calls about repairs.
+type Started = (LocalNode, mpsc::Receiver<RepairInput>);
 
 /// What a start needs.
 pub(super) struct Start {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::{ArchiveFloor, Consensus};
+use mainstay_consensus::{ArchiveFloor, LocalNode};
 use mainstay_disaster_recovery::{ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_fault_injection::FaultInjector;
@@ -53,14 +53,16 @@ pub(crate) fn access(config: &Config) -> Option<ArchiveAccess> {
 pub(crate) fn start(
     config: &Config,
     world: &World,
-    consensus: &Consensus,
+    LocalNode { log, replica, cluster }: &LocalNode,
     floor: ArchiveFloor,
 ) -> Option<Archiver> {
     let (archive, store) = (config.archive.as_ref()?, world.archive.clone()?);
     info!(archive = store.location(), "every change is archived");
     Some(Archiver::start(ArchiverOptions {
-        consensus: consensus.clone(),
-        store: EncryptedStore::following(store, archive.keys(), consensus.gate().clone()),
+        log: log.clone(),
+        replica: replica.clone(),
+        cluster: cluster.clone(),
+        store: EncryptedStore::following(store, archive.keys(), replica.gate().clone()),
         floor,
         interval: archive.interval,
         buggify: world.buggify.clone(),

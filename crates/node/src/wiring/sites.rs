@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use mainstay_client::Credentials;
-use mainstay_consensus::Consensus;
 use mainstay_disaster_recovery::{Archiver, Sites, SitesOptions};
 use mainstay_world::World;
 
@@ -25,12 +24,10 @@ pub(crate) fn witness_user(config: &Config) -> Result<Option<Credentials>, RunEr
 pub(crate) fn start(
     config: &Config,
     world: &World,
-    consensus: &Consensus,
     archiver: Archiver,
     witness_user: Option<Credentials>,
 ) -> Sites {
     Sites::start(SitesOptions {
-        consensus: consensus.clone(),
         archiver,
         net: Arc::clone(&world.net),
         witness_user,

@@ -6,7 +6,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use mainstay_consensus::{Consensus, StartError};
+use mainstay_consensus::{LocalNode, StartError};
 use mainstay_peer::{
     channel::{RpcChannel, RpcFailure},
     dialer::Dialer,
@@ -161,35 +161,35 @@ impl StartRepair {
 /// Keeps asking the cluster to add this node, which has given up its directory, in the place of the
 /// `former` member. Ends when the node is in the cluster, or the cluster has removed that member.
 pub(crate) async fn rejoin(
-    consensus: Consensus,
+    node: LocalNode,
     world: World,
     state: Arc<RepairState>,
     former: FormerMember,
 ) {
-    let is_in_cluster = || consensus.local_identity().cluster_id != 0;
+    let is_in_cluster = || node.local_identity().cluster_id != 0;
     if is_in_cluster() {
         return;
     }
     let text =
         format!("this node joins its cluster again, in the place of node {}", former.node_id);
     state.enter(RepairPhase::Running, RepairStep::Rejoining, &text);
-    consensus.set_unavailable_reason(&text);
+    node.set_unavailable_reason(&text);
     while !is_in_cluster() {
-        match try_rejoin(&consensus, &world, &former).await {
+        match try_rejoin(&node, &world, &former).await {
             Ok(()) => return,
             Err(_) if is_in_cluster() => return,
             Err(why @ RejoinError::Removed) => {
-                let address = &consensus.own_record().peer_address;
+                let address = &node.cluster.own_record().peer_address;
                 let text = format!(
                     "this node does not join again by itself, since {why}; to add it: mainstay \
                      member add {address}"
                 );
-                consensus.set_unavailable_reason(&text);
+                node.set_unavailable_reason(&text);
                 return state.enter(RepairPhase::GaveUp, RepairStep::GaveUp, &text);
             }
             Err(why) => {
                 let text = format!("this node could not join its cluster again yet: {why}");
-                consensus.set_unavailable_reason(&text);
+                node.set_unavailable_reason(&text);
                 state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
             }
         }
@@ -200,19 +200,19 @@ pub(crate) async fn rejoin(
 /// Asks the `former` member's peers once to add this node under its new id, and on success records
 /// that it belongs to their cluster.
 async fn try_rejoin(
-    consensus: &Consensus,
+    node: &LocalNode,
     world: &World,
     former: &FormerMember,
 ) -> Result<(), RejoinError> {
-    let own = consensus.local_identity();
+    let own = node.local_identity();
     let caller = FormerCaller::open(world, &own, former)
         .await
         .map_err(|error| RejoinError::Directory(error.to_string()))?;
-    let added =
-        caller.ask_to_add(&former.peers, &consensus.own_record().peer_address, own.node_id).await;
+    let added = caller
+        .ask_to_add(&former.peers, &node.cluster.own_record().peer_address, own.node_id)
+        .await;
     let MemberChange { cluster_id, epoch, .. } = added?;
-    consensus
-        .enter_cluster(cluster_id, epoch)
+    node.enter_cluster(cluster_id, epoch)
         .await
         .map_err(|error| RejoinError::Directory(error.to_string()))
 }

@@ -19,7 +19,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Log, Replica};
 use mainstay_kv::{Auth, Store, auth::SEVERAL_USERS};
 use mainstay_world::{
     Buggify, Instant, NodeEvent, WorkerThread, planted, timeout, wall_clock_ms, whole_ms,
@@ -55,7 +55,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The permissions as this node knows them.
 pub(crate) struct Authorizer {
-    consensus: Consensus,
+    log: Log,
+    replica: Replica,
     buggify: Buggify,
     cache: RwLock<Arc<AuthCache>>,
     pub(crate) passwords: PasswordChecker,
@@ -130,9 +131,10 @@ impl Caller {
 }
 
 impl Authorizer {
-    pub(crate) fn new(consensus: Consensus, buggify: Buggify) -> Self {
+    pub(crate) fn new(log: Log, replica: Replica, buggify: Buggify) -> Self {
         Self {
-            consensus,
+            log,
+            replica,
             buggify,
             cache: RwLock::default(),
             passwords: PasswordChecker::new(),
@@ -169,7 +171,7 @@ impl Authorizer {
         context: &RequestContext,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
-        if self.consensus.auth_revision_if_enabled() == 0 {
+        if self.replica.auth_revision_if_enabled() == 0 {
             return Ok(Caller::Anybody);
         }
         self.check_user(context, access)
@@ -190,7 +192,7 @@ impl Authorizer {
 
     /// Waits until this node knows all permissions that were changed before the call.
     pub(crate) async fn catch_up(&self, context: &RequestContext) -> Result<(), ServiceError> {
-        self.consensus.read_index(context.deadline).await.map_err(ServiceError::from)
+        self.log.read_index(context.deadline).await.map_err(ServiceError::from)
     }
 
     async fn authorize_after_catch_up(
@@ -266,7 +268,7 @@ impl Authorizer {
         let Caller::User(before) = caller else { return None };
         let rights = cache.rights(&before.user)?;
         let is_same = rights.stored.login_revision() == before.stored.login_revision();
-        (is_same && rights.allow(access, &self.consensus)).then_some(Caller::User(rights))
+        (is_same && rights.allow(access, &self.replica)).then_some(Caller::User(rights))
     }
 
     /// The name of the user, for records; unverified and so possibly empty.
@@ -284,7 +286,7 @@ impl Authorizer {
     /// The principal under which the store remembers the writes of a client; as unverified as
     /// [`Self::user_name`].
     pub(crate) fn principal(&self, identity: &Identity) -> String {
-        if self.consensus.auth_revision_if_enabled() == 0 {
+        if self.replica.auth_revision_if_enabled() == 0 {
             return String::new();
         }
         self.user_name(identity)
@@ -317,7 +319,7 @@ impl Authorizer {
                 })
                 .ok_or(Denied::WrongPassword)?,
         };
-        match rights.check(access, &self.consensus) {
+        match rights.check(access, &self.replica) {
             Ok(()) => Ok(Caller::User(rights)),
             Err(missing) => Err(Denied::NotPermitted {
                 user: rights.user.clone(),
@@ -328,12 +330,12 @@ impl Authorizer {
 
     /// The users and roles as applied by this node.
     fn auth(&self) -> Arc<Auth> {
-        self.consensus.read(|store| Arc::clone(store.auth()))
+        self.replica.read(|store| Arc::clone(store.auth()))
     }
 
     /// The cache for the present auth revision.
     fn cache(&self) -> Arc<AuthCache> {
-        let in_force = self.consensus.auth_revision_if_enabled();
+        let in_force = self.replica.auth_revision_if_enabled();
         let cache = Arc::clone(&self.cache.read());
         let mut is_current = cache.auth.revision() == in_force;
         planted!(self.buggify, StalePermissions, is_current = true);
@@ -360,7 +362,7 @@ pub(crate) async fn detect_cut_off(
     let mut fresh_at = Instant::now();
     while let Some(cache) = authorizer.upgrade() {
         let is_enabled = *changes.borrow_and_update() != 0;
-        let is_fresh = cache.consensus.staleness().is_some_and(|age| age < CUT_OFF_AFTER);
+        let is_fresh = cache.log.staleness().is_some_and(|age| age < CUT_OFF_AFTER);
         if is_fresh || !is_enabled {
             fresh_at = Instant::now();
         }
@@ -433,7 +435,7 @@ impl AuthCache {
     }
 }
 
-impl LeaseKeys for Consensus {
+impl LeaseKeys for Replica {
     fn with_store(&self, holds: impl FnOnce(&Store) -> bool) -> bool {
         self.read(holds)
     }

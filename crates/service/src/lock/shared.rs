@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Replica;
 use mainstay_kv::{KeyRange, PartlyReadRevision, Store, StoredRevision};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
@@ -46,7 +46,7 @@ pub(crate) type Signal = watch::Receiver<()>;
 
 /// The queues that calls at this node use.
 pub(crate) struct SharedQueues {
-    consensus: Consensus,
+    replica: Replica,
     hub: Arc<WatchHub>,
     by_name: Mutex<BTreeMap<LockName, Weak<SharedQueue>>>,
     /// The last locks for which calls were refused because of a key without a lease. They have no
@@ -81,8 +81,8 @@ struct StoreVersion {
 }
 
 impl SharedQueues {
-    pub(crate) fn new(consensus: Consensus, hub: Arc<WatchHub>) -> Arc<Self> {
-        Arc::new(Self { consensus, hub, by_name: Mutex::default(), blocked: Mutex::default() })
+    pub(crate) fn new(replica: Replica, hub: Arc<WatchHub>) -> Arc<Self> {
+        Arc::new(Self { replica, hub, by_name: Mutex::default(), blocked: Mutex::default() })
     }
 
     /// The names of the locks that were recently found to be blocked by a key without a lease.
@@ -157,7 +157,7 @@ impl SharedQueue {
 
     /// Updates the queue from this node's store, and returns the store's revision.
     fn refresh(&self) -> u64 {
-        self.all.consensus.read(|store| {
+        self.all.replica.read(|store| {
             // A failure wakes all calls, which then meet it themselves.
             drop(self.update(store));
             store.revision()

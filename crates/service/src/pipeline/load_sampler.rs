@@ -19,8 +19,7 @@ const IDLE_SAMPLES: u32 = 4;
 pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
     let (mut resident, mut last_activity, mut idle_samples) = (0, None, 0);
     while let Some(pipeline) = pipeline.upgrade() {
-        let consensus = &pipeline.consensus;
-        let (fixed, cached, format) = consensus.read(|store| {
+        let (fixed, cached, format) = pipeline.replica.read(|store| {
             (store.fixed_memory_bytes(), store.cached_value_bytes(), store.settings().format)
         });
         let stored = fixed + cached;
@@ -35,8 +34,8 @@ pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
         }
         pipeline
             .admission
-            .record_load(MemorySample { resident, stored }, consensus.take_queue_delay());
-        pipeline.fallback.record_staleness(consensus.staleness_across_sites());
+            .record_load(MemorySample { resident, stored }, pipeline.log.take_queue_delay());
+        pipeline.fallback.record_staleness(pipeline.log.staleness_across_sites());
         drop(pipeline);
         world::sleep_aligned(if is_idle { IDLE_INTERVAL } else { SAMPLE_INTERVAL }).await;
     }

@@ -2,7 +2,7 @@
 
 use std::future::ready;
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Replica;
 use mainstay_kv::{LoadedValues, MissingValues, Operation, Site, SiteRole, Store, Txn};
 
 use crate::{
@@ -22,48 +22,48 @@ impl Pipeline {
         context: &RequestContext,
         (operation, access): (&'static str, Access<'_>),
         consistency: Consistency,
-        execute: impl FnOnce(&'a Consensus) -> F,
+        execute: impl FnOnce(&'a Replica) -> F,
     ) -> Result<ReadResult<T>, ServiceError>
     where
         F: Future<Output = Result<(T, u64), ServiceError>>,
     {
-        let consensus = &self.consensus;
-        consensus.check_store()?;
+        let Self { log, replica, .. } = self;
+        replica.check_store()?;
         let cost =
             if consistency == Consistency::Stale { RequestCost::Local } else { RequestCost::Read };
         let permit = self.admit(context, access, cost).await;
         let permit = permit.inspect_err(|error| self.record_error(operation, context, error))?;
         let freshness = match (consistency, context.stale_if_error) {
-            (Consistency::Stale, _) => Freshness::Stale(consensus.staleness_across_sites()),
+            (Consistency::Stale, _) => Freshness::Stale(log.staleness_across_sites()),
             // Only reads of keys may fall back: other responses cannot be marked as degraded.
             (Consistency::Linearizable, Some(staleness_max))
                 if permit.may_fall_back && matches!(access, Access::Read(_)) =>
             {
-                Box::pin(self.fallback.catch_up(consensus, context, staleness_max)).await?
+                Box::pin(self.fallback.catch_up(log, replica, context, staleness_max)).await?
             }
             (Consistency::Linearizable, _) => {
                 let key = if let Access::Read(range) = access { Some(&range.start) } else { None };
-                consensus.read_index_for(key, context.deadline).await?;
+                log.read_index_for(key, context.deadline).await?;
                 Freshness::Linearizable
             }
         };
         if freshness != Freshness::Linearizable {
-            consensus.check_local_read()?;
+            replica.check_local_read()?;
         }
         // Only now does this node know every revocation that preceded the request.
         if !self.is_still_authorized(&permit, access, freshness)? {
             self.authorize(context, operation, access).await?;
         }
         let epoch = self.epoch_to_confirm(freshness)?;
-        let result = execute(consensus).await;
-        consensus.check_store()?;
+        let result = execute(replica).await;
+        replica.check_store()?;
         if let Some(epoch) = epoch {
             let last_release = |store: &Store| match access {
                 Access::Read(range) => store.lock_release_sequence(range),
                 Access::Txn(txn) => lock_release_sequence(store, txn),
                 _ => 0,
             };
-            consensus.confirm_read(epoch, last_release, context.deadline).await?;
+            log.confirm_read(epoch, last_release, context.deadline).await?;
         }
         let (value, revision) = result?;
         Ok(ReadResult { value, revision, freshness })
@@ -77,8 +77,8 @@ impl Pipeline {
         consistency: Consistency,
         read: impl FnOnce(&Store) -> Result<T, ServiceError>,
     ) -> impl Future<Output = Result<ReadResult<T>, ServiceError>> {
-        self.read(context, operation, consistency, |consensus| {
-            ready(consensus.read(|store| Ok((read(store)?, store.revision()))))
+        self.read(context, operation, consistency, |replica| {
+            ready(replica.read(|store| Ok((read(store)?, store.revision()))))
         })
     }
 
@@ -90,12 +90,12 @@ impl Pipeline {
         consistency: Consistency,
         read: impl Fn(&Store, &LoadedValues) -> Result<Result<T, ServiceError>, MissingValues>,
     ) -> impl Future<Output = Result<ReadResult<T>, ServiceError>> {
-        self.read(context, operation, consistency, move |consensus| {
+        self.read(context, operation, consistency, move |replica| {
             let attempt = move |store: &Store, loaded: &LoadedValues| {
                 Ok(read(store, loaded)?.map(|found| (found, store.revision())))
             };
             async move {
-                read_with_values(consensus, &self.in_flight, context.deadline, attempt).await?
+                read_with_values(replica, &self.in_flight, context.deadline, attempt).await?
             }
         })
     }
@@ -111,7 +111,7 @@ impl Pipeline {
         if freshness != Freshness::Linearizable {
             self.authorizer.check_freshness()?;
         }
-        let in_force = self.consensus.auth_revision_if_enabled();
+        let in_force = self.replica.auth_revision_if_enabled();
         Ok(match (&permit.caller, access) {
             (Some(Caller::User(rights)), Access::Read(_)) => rights.auth_revision == in_force,
             _ => in_force == 0,
@@ -123,10 +123,10 @@ impl Pipeline {
     fn epoch_to_confirm(&self, freshness: Freshness) -> Result<Option<u64>, ServiceError> {
         let is_linearizable = freshness == Freshness::Linearizable;
         let has_state = |site: &Site| site.role == SiteRole::Standby || site.is_closed();
-        if !is_linearizable && has_state(&self.consensus.site()) {
+        if !is_linearizable && has_state(&self.replica.site()) {
             return Ok(None);
         }
-        let epoch = self.consensus.primary_epoch()?;
+        let epoch = self.replica.primary_epoch()?;
         Ok(is_linearizable.then_some(epoch))
     }
 }

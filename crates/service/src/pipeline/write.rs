@@ -80,7 +80,7 @@ impl Pipeline {
             Some((number, _without_effect)) => number + 1,
             None => 0,
         };
-        let mut number = self.consensus.read(next_number);
+        let mut number = self.replica.read(next_number);
         for _attempt in 0..ATTEMPTS_MAX {
             proposal.origin = id.origin(number);
             match self.write_checked(context, proposal, sample.take()).await {
@@ -90,7 +90,7 @@ impl Pipeline {
             }
             // This node had not applied the earlier attempts yet.
             self.authorizer.catch_up(context).await?;
-            number = self.consensus.read(next_number).max(number + 1);
+            number = self.replica.read(next_number).max(number + 1);
         }
         Err(ServiceError::OutcomeUnknown { why: "other copies of the request kept overtaking it" })
     }
@@ -130,7 +130,7 @@ impl Pipeline {
     ) -> Result<WriteResult<Outcome>, ServiceError> {
         let command = &proposal.command;
         // Before the checks whose refusals come from the store.
-        self.consensus.check_store()?;
+        self.replica.check_store()?;
         let (mut permit, stopwatch) = {
             let admitted = self.admit(context, Access::Run(command), cost(command)).await;
             let was_throttled = admitted.as_ref().is_ok_and(|permit| permit.was_throttled);
@@ -141,8 +141,8 @@ impl Pipeline {
             // Boxed: rare, and it keeps the futures of writes small.
             return Box::pin(self.dry_run(context, command)).await;
         }
-        if self.consensus.is_alone_with_cold_values() {
-            Box::pin(self.consensus.check_values(command)).await?;
+        if self.log.is_alone_with_cold_values() {
+            Box::pin(self.replica.check_values(command)).await?;
         }
         let handling = ProposeOptions { is_urgent: permit.is_urgent, stopwatch };
         for _attempt in 0..ATTEMPTS_MAX {
@@ -171,22 +171,22 @@ impl Pipeline {
         context: &RequestContext,
         command: &Command,
     ) -> Result<WriteResult<Outcome>, ServiceError> {
-        let consensus = &self.consensus;
-        consensus.check_store()?;
-        let closed = (!consensus.is_site_open()).then_some(ReadOnlyReason::DisasterRecovery);
-        match closed.or_else(|| consensus.read_only_reason()) {
+        let Self { log, replica, .. } = self;
+        replica.check_store()?;
+        let closed = (!replica.is_site_open()).then_some(ReadOnlyReason::DisasterRecovery);
+        match closed.or_else(|| log.read_only_reason()) {
             Some(ReadOnlyReason::DiskReserve) if frees_space(command) => {}
             Some(reason) => return Err(RequestRejection::ReadOnly { reason }.into()),
             None => {}
         }
-        consensus.read_index(context.deadline).await?;
+        log.read_index(context.deadline).await?;
         // The outcome shows data, and only now is every earlier revocation known.
         self.authorizer.authorize(context, Access::Run(command)).await?;
         let attempt = |store: &Store, loaded: &LoadedValues| {
             Ok((store.dry_run_with(command, loaded)?, store.revision(), store.sequence()))
         };
         let (outcome, revision, sequence) =
-            read_with_values(consensus, &self.in_flight, context.deadline, attempt).await?;
+            read_with_values(replica, &self.in_flight, context.deadline, attempt).await?;
         Ok(WriteResult { outcome: outcome?, revision, sequence, repeated: false })
     }
 
@@ -200,11 +200,11 @@ impl Pipeline {
         // Refusing invalid input here avoids a log entry. `apply` checks again with the settings in
         // force then.
         let format = {
-            let settings = self.consensus.settings();
+            let settings = self.replica.settings();
             check(proposal, &settings)?;
             settings.format
         };
-        let applied = self.consensus.propose_as(proposal, handling, deadline).await?;
+        let applied = self.log.propose_as(proposal, handling, deadline).await?;
         self.acknowledged.fetch_max(applied.revision, Ordering::Relaxed);
         let outcome = match applied.result {
             Err(refusal @ Refusal::Auth(AuthRefusal::RevisionChanged)) => {
@@ -234,7 +234,7 @@ impl Pipeline {
             _ => return false,
         };
         delete.range.end == RangeEnd::Single && {
-            let found = self.consensus.read(|store| store.range_of_keys(delete.range.clone(), 0));
+            let found = self.replica.read(|store| store.range_of_keys(delete.range.clone(), 0));
             found.is_ok_and(|found| found.pairs.iter().any(|pair| pair.lease != 0))
         }
     }

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Log, Replica};
 use mainstay_world::Instant;
 use parking_lot::Mutex;
 
@@ -42,22 +42,22 @@ impl StaleFallback {
     /// Waits for a read index, but only briefly if the copy is at most `staleness_max` old.
     pub(crate) async fn catch_up(
         &self,
-        consensus: &Consensus,
+        log: &Log,
+        replica: &Replica,
         context: &RequestContext,
         staleness_max: Duration,
     ) -> Result<Freshness, ServiceError> {
         let started = Instant::now();
-        let soon =
-            started + (LEADER_WAIT_MAX + consensus.commit_time()).min(context.wait_max(started));
-        if !consensus.is_site_open() || consensus.read_index(soon).await.is_err() {
-            let staleness = self.record_staleness(consensus.staleness_across_sites());
+        let soon = started + (LEADER_WAIT_MAX + log.commit_time()).min(context.wait_max(started));
+        if !replica.is_site_open() || log.read_index(soon).await.is_err() {
+            let staleness = self.record_staleness(log.staleness_across_sites());
             if let Some(staleness) = staleness.filter(|staleness| *staleness <= staleness_max) {
                 self.used.fetch_add(1, Relaxed);
                 return Ok(Freshness::Degraded(staleness));
             }
-            consensus.read_index(context.deadline).await?;
+            log.read_index(context.deadline).await?;
         }
-        self.record_staleness(consensus.is_site_open().then(|| started.elapsed()));
+        self.record_staleness(replica.is_site_open().then(|| started.elapsed()));
         Ok(Freshness::Linearizable)
     }
 

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Replica;
 use mainstay_kv::Refusal;
 use mainstay_replica::pinned_history::PinnedKeyHistory;
 
@@ -23,13 +23,13 @@ struct HistoryReaderPermit(Arc<InFlightCounters>);
 
 impl HistoryReader {
     pub(crate) fn begin(
-        consensus: &Consensus,
+        replica: &Replica,
         in_flight: Arc<InFlightCounters>,
     ) -> Result<Self, ServiceError> {
-        consensus.check_local_read()?;
+        replica.check_local_read()?;
         in_flight.history_started()?;
         let permit = HistoryReaderPermit(in_flight);
-        let pinned = consensus.pin_history();
+        let pinned = replica.pin_history();
         if pinned.moment().is_importing() {
             return Err(Refusal::Importing.into());
         }

@@ -129,11 +129,11 @@ impl Service {
     /// [`ServiceError::SnapshotFailed`]; the log is kept until a snapshot succeeds.
     pub async fn snapshot(&self, context: &RequestContext) -> Result<u64, ServiceError> {
         let entry = self.administer(context, "snapshot", "this node".to_owned()).await?;
-        let failure = self.consensus().storage_failure().borrow().clone();
+        let failure = self.log().storage_failure().borrow().clone();
         let taken = match failure {
-            _ if !context.dry_run => self.consensus().take_snapshot().await,
+            _ if !context.dry_run => self.log().take_snapshot().await,
             Some(failure) => Err(io::Error::other(failure)),
-            None => Ok(self.consensus().status().applied_index),
+            None => Ok(self.cluster().status().applied_index),
         };
         let taken = taken.map_err(|error| ServiceError::SnapshotFailed(error.to_string()));
         match &taken {
@@ -170,7 +170,7 @@ impl Service {
     pub fn history(&self, context: &RequestContext) -> Result<HistoryReader, ServiceError> {
         self.0.pipeline.authorize_now(context, "history", Access::Administer)?;
         self.0.pipeline.record_allowed("history", context, None);
-        HistoryReader::begin(self.consensus(), Arc::clone(&self.0.pipeline.in_flight))
+        HistoryReader::begin(self.replica(), Arc::clone(&self.0.pipeline.in_flight))
     }
 
     /// The requests that this node has refused, newest first. It needs no quorum.
@@ -203,9 +203,9 @@ impl Service {
         let subject = format!("to {target}");
         let mut entry = self.administer(context, "transfer_leadership", subject).await?;
         let changed = if context.dry_run {
-            self.consensus().dry_run_hand_over(to).await
+            self.cluster().dry_run_hand_over(to).await
         } else {
-            self.consensus().hand_over(to, context.deadline).await
+            self.cluster().hand_over(to, context.deadline).await
         };
         match &changed {
             Ok(CompletedLeaderTransfer { from, leader, .. }) => {
@@ -237,7 +237,7 @@ impl Service {
         let context = &RequestContext { dry_run, ..context.clone() };
         let subject = self.change_text(request);
         let entry = self.administer(context, "change_members", subject).await?;
-        let changed = self.consensus().change_members(request, context.deadline).await;
+        let changed = self.cluster().change_members(request, context.deadline).await;
         match &changed {
             Ok(_change) => entry.done(),
             Err(MembershipError::OutcomeUnknown) => {}
@@ -312,7 +312,7 @@ impl Service {
     }
 
     fn member_text(&self, id: u64) -> String {
-        match self.consensus().status().members.get(&id) {
+        match self.cluster().status().members.get(&id) {
             Some(member) => format!("{} (node {id})", member.record.name),
             None => format!("node {id}"),
         }

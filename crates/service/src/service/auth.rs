@@ -98,7 +98,7 @@ impl Service {
     /// As [`Service::range`].
     pub async fn auth_status(&self, context: &RequestContext) -> Result<(bool, u64), ServiceError> {
         self.catch_up(context).await?;
-        Ok(self.consensus().read(|store| (store.auth().is_enabled(), store.auth().revision())))
+        Ok(self.replica().read(|store| (store.auth().is_enabled(), store.auth().revision())))
     }
 
     /// Reads users and roles. `access` says which part the response will contain.
@@ -182,7 +182,7 @@ impl Service {
     /// it has begun to serve.
     async fn await_format(&self, context: &RequestContext) {
         let until =
-            context.deadline.min(Instant::now() + FORMAT_WAIT + 2 * self.consensus().commit_time());
+            context.deadline.min(Instant::now() + FORMAT_WAIT + 2 * self.log().commit_time());
         while self.settings().format < AUTH_FORMAT && Instant::now() < until {
             sleep(FORMAT_CHECK).await;
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_kv::Store;
 
 use crate::{
@@ -24,13 +24,14 @@ const LOGIN_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 /// Proof that a request was authorized, and its access to this node's store and consensus.
 ///
 /// The proof does not limit what is read: the handler keeps to the [`Access`] that it has named,
-/// or has checked with [`Authorized::may`]. Code that acts for the node itself needs none: it gets [`Consensus`] at wiring.
+/// or has checked with [`Authorized::may`]. Code that acts for the node itself needs none: it gets
+/// the handles of consensus when it is wired.
 ///
 /// ```
 /// # use mainstay_service::{Access, Service, RequestContext};
 /// async fn key_count(service: &Service, context: &RequestContext) -> Option<u64> {
 ///     let authorized = service.authorize(context, "status", Access::Status).await.ok()?;
-///     Some(authorized.consensus().read(|store| store.key_count()))
+///     Some(authorized.replica().read(|store| store.key_count()))
 /// }
 /// ```
 ///
@@ -39,7 +40,7 @@ const LOGIN_MAX: Duration = Duration::from_secs(12 * 60 * 60);
 /// ```compile_fail,E0624
 /// # use mainstay_service::Service;
 /// fn key_count(service: &Service) -> u64 {
-///     service.consensus().read(|store| store.key_count())
+///     service.replica().read(|store| store.key_count())
 /// }
 /// ```
 ///
@@ -59,13 +60,25 @@ pub struct Authorized<'a> {
 impl<'a> Authorized<'a> {
     /// Reads this node's store under its lock; `read` must be short.
     pub fn store<T>(&self, read: impl FnOnce(&Store) -> T) -> T {
-        self.consensus().read(read)
+        self.replica().read(read)
     }
 
-    /// This node's consensus.
+    /// The replicated log.
     #[must_use]
-    pub fn consensus(&self) -> &'a Consensus {
-        self.service.consensus()
+    pub fn log(&self) -> &'a Log {
+        self.service.log()
+    }
+
+    /// This node's store.
+    #[must_use]
+    pub fn replica(&self) -> &'a Replica {
+        self.service.replica()
+    }
+
+    /// The members and the leader.
+    #[must_use]
+    pub fn cluster(&self) -> &'a Cluster {
+        self.service.cluster()
     }
 
     /// The first `limit` clients that watch `key` on this node, and their total number.
@@ -94,7 +107,7 @@ impl<'a> Authorized<'a> {
     /// [`Denied::CutOff`] if it is too old to trust its permissions.
     pub fn freshness(&self) -> Result<Freshness, Denied> {
         self.service.0.pipeline.authorizer.check_freshness()?;
-        Ok(Freshness::Stale(self.consensus().staleness_across_sites()))
+        Ok(Freshness::Stale(self.log().staleness_across_sites()))
     }
 
     /// Records a login and returns its token, which is never renewed; `None` while authentication

@@ -18,12 +18,12 @@ impl Service {
     /// Whether this node has not been in a cluster with a quorum since its start.
     #[must_use]
     pub fn is_starting(&self) -> bool {
-        self.consensus().is_starting()
+        self.cluster().is_starting()
     }
 
     /// Waits while a leader is being found, at most until `deadline`; returns whether there is one.
     pub async fn wait_for_leader(&self, deadline: Instant) -> bool {
-        self.consensus().wait_for_leader(deadline).await
+        self.cluster().wait_for_leader(deadline).await
     }
 
     /// Whether this node counts towards the quorum, so that another voter may stop.
@@ -31,8 +31,8 @@ impl Service {
     /// # Errors
     /// Why it does not, as a clause that names no other member.
     pub async fn check_votes_and_has_caught_up(&self) -> Result<(), String> {
-        let consensus = self.consensus();
-        let status = consensus.status();
+        let log = self.log();
+        let status = self.cluster().status();
         let Some(own) = status.members.get(&status.node_id).filter(|own| own.voter) else {
             return Err("this node has no vote yet".to_owned());
         };
@@ -42,11 +42,11 @@ impl Service {
             return Err("this node has not replaced its former self yet".to_owned());
         }
         // Under load a follower often has no bound of its staleness, although it keeps up.
-        let lag_max = LAG_MAX + consensus.commit_time();
-        if consensus.staleness().is_some_and(|staleness| staleness <= lag_max) {
+        let lag_max = LAG_MAX + log.commit_time();
+        if log.staleness().is_some_and(|staleness| staleness <= lag_max) {
             return Ok(());
         }
-        let caught_up = consensus.read_index(Instant::now() + lag_max).await;
+        let caught_up = log.read_index(Instant::now() + lag_max).await;
         caught_up.map_err(|error| format!("this node has not caught up with a leader: {error}"))
     }
 
@@ -114,11 +114,11 @@ impl Service {
     /// Whether this node waits for its first data from the primary. A standby that is filled again
     /// serves its earlier data meanwhile.
     fn is_empty_standby(&self) -> bool {
-        let consensus = self.consensus();
+        let replica = self.replica();
         // A new standby has the default role, `Primary`, until it has found the primary's archive.
-        matches!(consensus.site().role, SiteRole::Primary | SiteRole::Filling)
-            && consensus.primary_epoch().is_err()
-            && consensus.read(Store::revision) <= 1
+        matches!(replica.site().role, SiteRole::Primary | SiteRole::Filling)
+            && replica.primary_epoch().is_err()
+            && replica.read(Store::revision) <= 1
     }
 }
 

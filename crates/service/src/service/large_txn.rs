@@ -90,8 +90,8 @@ impl Service {
         let revision = result.revision;
         // Not admitted again: a refusal would come after the write. A follower may lack the write.
         let read = async {
-            if self.consensus().read(Store::revision) < revision {
-                self.consensus().read_index_for(None, context.deadline).await?;
+            if self.replica().read(Store::revision) < revision {
+                self.log().read_index_for(None, context.deadline).await?;
             }
             self.read_planned(context, &plan, &result.outcome, revision, size).await
         };
@@ -109,7 +109,7 @@ impl Service {
         plan: &TxnReadPlan,
         size: PairSize,
     ) -> Result<ChunkedTxnResult, ServiceError> {
-        let read = |consensus| async move {
+        let read = |replica| async move {
             let mut restarts = 0;
             loop {
                 let attempt = |store: &Store, loaded: &LoadedValues| {
@@ -117,7 +117,7 @@ impl Service {
                 };
                 let in_flight = &self.0.pipeline.in_flight;
                 let (outcome, revision) =
-                    read_with_values(consensus, in_flight, context.deadline, attempt).await?;
+                    read_with_values(replica, in_flight, context.deadline, attempt).await?;
                 let outcome = outcome?;
                 match self.read_planned(context, plan, &outcome, revision, size).await {
                     Err(ServiceError::Query(QueryError::Compacted { .. }))
@@ -151,7 +151,7 @@ impl Service {
         let mut parts = Vec::with_capacity(queries.len());
         for query in queries {
             parts.push(match query {
-                Some(query) => Some(reader.read(self.consensus(), &query).await?.0),
+                Some(query) => Some(reader.read(self.replica(), &query).await?.0),
                 None => None,
             });
             tokio::task::yield_now().await;

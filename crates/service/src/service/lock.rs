@@ -10,7 +10,7 @@ mod place;
 use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{Consensus, RequestRejection};
+use mainstay_consensus::{Replica, RequestRejection};
 use mainstay_kv::{
     Compare, Delete, KeyRange, Operand, Operation, OperationOutcome, Origin, RangeQuery, Refusal,
     Relation, SiteRole, Store, StoredPair, Txn, lock_key,
@@ -94,14 +94,14 @@ impl Service {
         let range = KeyRange::prefix(prefix);
         check_range(&range, &self.settings())?;
         let blocked = self.0.locks.blocked();
-        let list = |consensus| list(consensus, &range, blocked, limit, context.deadline);
+        let list = |replica| list(replica, &range, blocked, limit, context.deadline);
         self.0.pipeline.read(context, ("locks", Access::Read(&range)), consistency, list).await
     }
 
     /// Counts the holders and waiters in this node's store, and reports how long its calls waited.
     #[must_use]
     pub fn lock_stats(&self) -> LockStats {
-        self.consensus().read(|store| self.0.lock_waits.stats(store))
+        self.replica().read(|store| self.0.lock_waits.stats(store))
     }
 
     /// Releases the lock that `guard` holds, or takes `guard` out of the queue if it still waits. A
@@ -183,7 +183,7 @@ impl Service {
     /// The deadline for a single read or write that a lock call starts now. The caller's own
     /// deadline is of no use for that, because it includes the time in the queue.
     fn step_deadline(&self) -> Instant {
-        Instant::now() + STEP_TIMEOUT_MIN + self.consensus().commit_time()
+        Instant::now() + STEP_TIMEOUT_MIN + self.log().commit_time()
     }
 
     /// The context for the next read or write of a lock call that has already been admitted. It has
@@ -197,7 +197,7 @@ impl Service {
     /// standby. The delay lets the cluster recover, so that the caller's retry finds a working
     /// node. It has to outlast an election, which takes about as long as three commits.
     fn wait_grace(&self) -> Duration {
-        WAIT_GRACE_MIN.max(WAIT_GRACE_MIN / 3 + 3 * self.consensus().commit_time())
+        WAIT_GRACE_MIN.max(WAIT_GRACE_MIN / 3 + 3 * self.log().commit_time())
     }
 
     /// Validates `name`, and returns the queue that all calls for that lock at this node share.
@@ -247,7 +247,7 @@ impl Service {
         // Refreshes the state of the contact, in case the leader has just returned.
         self.0.contact.now();
         let has_ended = |contact| matches!(contact, LeaderContact::Lost | LeaderContact::Stopping);
-        let mut site = self.consensus().site_changes();
+        let mut site = self.replica().site_changes();
         let became_standby = async {
             drop(site.wait_for(|site| site.role == SiteRole::Standby).await);
             sleep(self.wait_grace()).await;
@@ -334,14 +334,14 @@ impl LockNames {
 /// there may be more, and the store's revision at the start. `blocked` names locks that may have no
 /// key with a lease, and would otherwise not be found.
 async fn list(
-    consensus: &Consensus,
+    replica: &Replica,
     range: &KeyRange,
     blocked: Vec<Bytes>,
     limit: usize,
     deadline: Instant,
 ) -> Result<((Vec<LockState>, bool), u64), ServiceError> {
     let LockNames { mut names, mut has_more, revision } =
-        consensus.read(|store| LockNames::find(store, range, limit));
+        replica.read(|store| LockNames::find(store, range, limit));
     let room = limit.saturating_sub(names.len());
     names.extend(blocked.into_iter().filter(|name| range.contains(name)).take(room));
     let mut locks = Vec::new();
@@ -351,7 +351,7 @@ async fn list(
         let read = |store: &Store| {
             Queue::load(store, name.into()).map(|queue| StoredState::of(store, &queue))
         };
-        let Ok(found) = consensus.read(read) else {
+        let Ok(found) = replica.read(read) else {
             has_more = true;
             continue;
         };

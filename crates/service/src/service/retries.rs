@@ -43,7 +43,7 @@ impl Service {
         id: RequestId,
         mark: u64,
     ) -> Result<(), ServiceError> {
-        let deadline = Instant::now() + MARK_TIMEOUT + self.consensus().commit_time();
+        let deadline = Instant::now() + MARK_TIMEOUT + self.log().commit_time();
         let context = RequestContext { origin: id.origin(mark), deadline, ..context.clone() };
         loop {
             let nothing = Txn { compares: Vec::new(), success: Vec::new(), failure: Vec::new() };
@@ -63,7 +63,7 @@ impl Service {
     pub fn last_mark(&self, context: &RequestContext, id: RequestId) -> Option<u64> {
         let principal = self.principal(context);
         let last = |store: &Store| id.writes(store, &principal).next_back().map(|(mark, _)| mark);
-        self.consensus().read(last)
+        self.replica().read(last)
     }
 
     /// The name under which the store remembers the writes of a client.

@@ -24,25 +24,25 @@ impl Service {
     /// The settings of the store, without waiting for it.
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
-        self.consensus().settings()
+        self.replica().settings()
     }
 
     /// The status of this node, without the members.
     #[must_use]
     pub fn public_status(&self) -> Status {
-        Status { members: Default::default(), ..self.consensus().status() }
+        Status { members: Default::default(), ..self.cluster().status() }
     }
 
     /// The ids that the cluster never admits; `None` until this node has applied anything.
     #[must_use]
     pub fn removed_ids(&self) -> Option<BTreeSet<u64>> {
-        self.consensus().removed_ids()
+        self.replica().removed_ids()
     }
 
     /// The Raft term.
     #[must_use]
     pub fn term(&self) -> u64 {
-        self.consensus().term()
+        self.cluster().term()
     }
 
     /// The revision that this node has applied.
@@ -54,24 +54,24 @@ impl Service {
     /// Whether authentication is enabled, as far as this node has applied.
     #[must_use]
     pub fn is_auth_enabled(&self) -> bool {
-        self.consensus().auth_revision_if_enabled() != 0
+        self.replica().auth_revision_if_enabled() != 0
     }
 
     /// Why this node's storage has failed, if it has.
     #[must_use]
     pub fn storage_failure(&self) -> Option<String> {
-        self.consensus().storage_failure().borrow().clone()
+        self.log().storage_failure().borrow().clone()
     }
 
     /// The unrepaired damage of this node.
     #[must_use]
     pub fn damage(&self) -> Vec<Damage> {
-        self.consensus().damage().all()
+        self.replica().damage().all()
     }
 
     /// Returns when this node's store is damaged, with the error that ends a stream of its data.
     pub fn store_damaged(&self) -> impl Future<Output = ServiceError> + Send + use<> {
-        let damaged = self.consensus().damage().store_damaged();
+        let damaged = self.replica().damage().store_damaged();
         async move { RequestRejection::Damaged(damaged.await).into() }
     }
 
@@ -92,11 +92,11 @@ impl Service {
     /// All conditions from which [`Self::write_mode`] follows.
     #[must_use]
     pub fn write_conditions(&self) -> ReadOnlyConditions {
-        let (is_read_only, is_importing, is_full) = self.consensus().read(|store| {
+        let (is_read_only, is_importing, is_full) = self.replica().read(|store| {
             (store.settings().read_only, store.import_source().is_some(), store.space().full)
         });
-        let (consensus, is_site_open) =
-            (self.consensus().read_only_reason(), self.consensus().is_site_open());
+        let consensus = self.log().read_only_reason();
+        let is_site_open = self.replica().is_site_open();
         ReadOnlyConditions { consensus, is_site_open, is_read_only, is_importing, is_full }
     }
 
@@ -121,7 +121,7 @@ impl Service {
     pub fn load(&self) -> AdmissionLoad {
         AdmissionLoad {
             degraded: self.0.pipeline.fallback.used(),
-            spans_dropped: self.consensus().recorder().spans_dropped(),
+            spans_dropped: self.log().recorder().spans_dropped(),
             ..self.0.pipeline.admission.load()
         }
     }
@@ -146,6 +146,6 @@ impl Service {
     /// Removes and returns the finished spans; at most 16,384.
     #[must_use]
     pub fn take_spans(&self) -> Vec<TraceSpan> {
-        self.consensus().recorder().take_spans()
+        self.log().recorder().take_spans()
     }
 }

@@ -40,7 +40,7 @@ impl Service {
 
     fn empty_set(&self) -> WatchSet {
         let authorizer = Arc::clone(&self.0.pipeline.authorizer);
-        let permits = WatchPermits::new(authorizer, self.consensus().auth_changes());
+        let permits = WatchPermits::new(authorizer, self.replica().auth_changes());
         WatchSet::new(Arc::clone(&self.0.hub), Some(permits))
     }
 
@@ -56,14 +56,14 @@ impl Service {
         mut request: WatchRequest,
     ) -> Result<u64, ServiceError> {
         let (pipeline, access) = (&self.0.pipeline, Access::Read(&request.range));
-        pipeline.consensus.check_local_read()?;
+        pipeline.replica.check_local_read()?;
         pipeline.authorizer.check_freshness()?;
         let caller = pipeline.authorize_now(context, "watch", access)?;
         let admission = AdmissionRequest::new(context, Some(&caller), access, RequestCost::Local);
         pipeline.admission.admit_now(&admission)?;
         check_range(&request.range, &self.settings())?;
         let acknowledged = self.acknowledged_revision();
-        if request.from_revision == 0 && acknowledged > pipeline.consensus.read(Store::revision) {
+        if request.from_revision == 0 && acknowledged > pipeline.replica.read(Store::revision) {
             request.from_revision = acknowledged + 1;
         }
         set.insert(id, &request, caller, context.client)
@@ -75,7 +75,7 @@ impl Service {
     #[must_use]
     pub fn acknowledged_revision(&self) -> u64 {
         let acknowledged = self.0.pipeline.acknowledged.load(Ordering::Relaxed);
-        if self.consensus().site().is_primary() { acknowledged } else { 0 }
+        if self.replica().site().is_primary() { acknowledged } else { 0 }
     }
 
     /// The revision up to which changes were put into the queues of watches; see

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use mainstay_consensus::Consensus;
+use mainstay_consensus::Replica;
 use mainstay_kv::{KeyRange, PartlyReadRevision, QueryError, StoredChanges, StoredRevision};
 use mainstay_replica::feed::{AppliedBatch, FeedSubscription};
 use mainstay_world::{Buggify, planted};
@@ -33,7 +33,7 @@ pub(crate) trait ChangeSource: Send + Sync + 'static {
     fn follow_changes(&self) -> FeedSubscription;
 }
 
-impl ChangeSource for Consensus {
+impl ChangeSource for Replica {
     fn changes_of(
         &self,
         range: &KeyRange,

@@ -17,7 +17,7 @@ use openraft::{
 
 use crate::{
     leader::KnownLeader,
-    node::{peer_server::LOG_IS_FORKED, raft_node::RaftNode, wait_for_change},
+    node::{peer_server::LOG_IS_FORKED, raft_node::RaftNode, signals::wait_for_change},
     propose::priority_lanes::ProposeOptions,
     raft::{
         messages::{Convert, append_response, for_voter},

@@ -107,7 +107,7 @@ impl Command {
             Self::Scrub => start_job(node, &dry_run, JobRequest::Scrub).await,
             Self::CancelJob(id) => cancel_job(node, &dry_run, &id).await,
             Self::Leader(id) => {
-                let status = authorized.consensus().status();
+                let status = authorized.cluster().status();
                 let member = status.members.get(&id).ok_or("there is no such member")?;
                 let name = &member.record.name;
                 let obstacle = match status.leader {
@@ -164,7 +164,7 @@ impl Command {
             Self::Leader(id) => {
                 let done = service.transfer_leadership(context, Some(id)).await?;
                 let name =
-                    MemberNames::of(&authorized.consensus().status()).display_name(done.leader);
+                    MemberNames::of(&authorized.cluster().status()).display_name(done.leader);
                 Ok(format!("{name} leads, in term {}", done.term))
             }
             Self::Promote(id) => {

@@ -107,7 +107,7 @@ async fn history(authorized: &Authorized<'_>, newest: KeyValue, address: Option<
     let (mut next, mut versions) = (Some(newest), Vec::new());
     while let Some(pair) = next.take_if(|_pair| versions.len() < VERSIONS) {
         let earlier = if pair.version > 1 { before(authorized, &pair).await } else { Ok(None) };
-        let author = authorized.consensus().author(pair.mod_revision);
+        let author = authorized.replica().author(pair.mod_revision);
         versions.push(html! { li {
             p {
                 a href=[at(pair.mod_revision)] { "Version " (pair.version) }

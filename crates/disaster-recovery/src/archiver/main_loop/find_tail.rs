@@ -53,7 +53,7 @@ impl ArchiverLoop {
     }
 
     pub(super) fn is_poll_due(&self) -> bool {
-        let is_needed = self.consensus.gate().needs_contact(self.site.chain.epoch)
+        let is_needed = self.replica.gate().needs_contact(self.site.chain.epoch)
             || self.chain.state.tail().is_none();
         let interval =
             if is_needed && self.is_admitted() && self.is_own_chain() && !self.has_ended() {
@@ -211,25 +211,22 @@ impl ArchiverLoop {
     /// Whether the segment ends as this node's log does there, unless that part is purged.
     async fn matches_log(&mut self, segment: &Segment) -> Result<bool, ArchivingError> {
         let last = segment.to.position.index;
-        let purged = self.consensus.raft_position().purged.unwrap_or(0);
+        let purged = self.log.raft_position().purged.unwrap_or(0);
         let theirs = segment.entries();
         let theirs = &theirs[theirs.len().saturating_sub(COMPARED_MAX)..];
         let theirs = &theirs[theirs.partition_point(|entry| entry.index <= purged)..];
         let Some(first) = theirs.first().map(|entry| entry.index) else { return Ok(true) };
         let mut is_confirmed = false;
         let ours: Vec<LogEntry> = loop {
-            match self.consensus.applied_entries(first..last + 1, 2 * SEGMENT_BYTES_MAX).await {
+            match self.log.applied_entries(first..last + 1, 2 * SEGMENT_BYTES_MAX).await {
                 Ok(ours) if ours.len() == theirs.len() || is_confirmed => break ours,
                 Ok(_fewer) => {}
                 Err(AppliedLogError::Purged { .. }) => return Ok(true),
                 Err(AppliedLogError::NotReady) => return Err(ArchivingError::NoQuorum),
                 Err(error) => return Err(ArchivingError::Log(error)),
             }
-            let deadline = Instant::now() + READ_INDEX_TIMEOUT + self.consensus.commit_time();
-            self.consensus
-                .read_index(deadline)
-                .await
-                .map_err(|_no_leader| ArchivingError::NoQuorum)?;
+            let deadline = Instant::now() + READ_INDEX_TIMEOUT + self.log.commit_time();
+            self.log.read_index(deadline).await.map_err(|_no_leader| ArchivingError::NoQuorum)?;
             is_confirmed = true;
         };
         let states =

@@ -29,13 +29,13 @@ const REPORT_WAIT_MAX: Duration = Duration::from_secs(5);
 
 impl ArchiverLoop {
     pub(super) fn site_record(&self) -> SiteRecord {
-        let own = identity(&self.consensus).expect("a node with a chain is in a cluster");
+        let own = identity(&self.cluster).expect("a node with a chain is in a cluster");
         self.shared.site_record(&self.site, own)
     }
 
     /// Takes the next steps towards a record; returns whether the chain may be written.
     pub(super) async fn register(&mut self, archive: &Archive) -> Result<bool, ArchivingError> {
-        let has_witness = self.consensus.gate().rules().has_witness;
+        let has_witness = self.replica.gate().rules().has_witness;
         if has_witness && !self.inputs.has_queried_witness {
             return Ok(false);
         }
@@ -75,7 +75,7 @@ impl ArchiverLoop {
     /// Records the rules if they have changed. The first segment of a chain has no new witness, and
     /// does not wait for this.
     pub(super) async fn record_rules(&mut self, archive: &Archive) -> Result<(), ArchivingError> {
-        let Some(pair) = self.consensus.gate().stored_pair() else { return Ok(()) };
+        let Some(pair) = self.replica.gate().stored_pair() else { return Ok(()) };
         let is_due = |record: &RulesRecord| {
             self.chain.state.tail().is_some() && self.recorded_rules.as_ref() != Some(record)
         };
@@ -105,7 +105,7 @@ impl ArchiverLoop {
         let change = world::random_u64();
         self.recorded_rules = None;
         self.chain.registration = BucketRegistration::Reporting { change, since: Instant::now() };
-        if self.consensus.gate().rules().has_witness {
+        if self.replica.gate().rules().has_witness {
             self.publish(|state| state.store_change = Some(change));
             self.update_gate(|facts| facts.contact_at = None);
         }
@@ -122,7 +122,7 @@ impl ArchiverLoop {
         });
         if self.is_leader && matches!(self.chain.state, ChainState::NoTail { .. }) {
             // Every segment has an entry, so no number exceeds the log index.
-            let applied = self.consensus.raft_position().applied.unwrap_or(0);
+            let applied = self.log.raft_position().applied.unwrap_or(0);
             let bound = if applied < SEGMENT_NUMBER_MAX / 2 { applied } else { 0 };
             self.chain.state = ChainState::Restarting { number: bound.max(used) + 1, base: None };
             self.begin_store_change();

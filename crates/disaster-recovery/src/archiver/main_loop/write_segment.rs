@@ -45,13 +45,13 @@ const GAP_AFTER: Duration = Duration::from_secs(35);
 impl ArchiverLoop {
     /// Whether this node is to write the next segment.
     pub(super) fn should_write(&mut self) -> bool {
-        if self.consensus.check_store().is_err() {
+        if self.replica.check_store().is_err() {
             return false;
         }
         let (Some(tail), Some(polled_at)) = (self.chain.state.tail(), self.chain.polled_at) else {
             return self.is_leader && self.chain.polled_at.is_some();
         };
-        let has_entries = self.consensus.raft_position().purged <= Some(tail.to.position.index);
+        let has_entries = self.log.raft_position().purged <= Some(tail.to.position.index);
         let (newest, is_behind) = (tail.number, !has_entries || self.is_behind());
         let stall = &mut self.chain.stall;
         let stalled_for = polled_at.since(stall.observe(newest, is_behind, Instant::now()));
@@ -60,7 +60,7 @@ impl ArchiverLoop {
         stall.set_standing_in(stands_in);
         if self.is_leader && !has_entries {
             let gap_after = GAP_AFTER + self.shared.interval();
-            return stalled_for > gap_after || self.consensus.status().members.len() == 1;
+            return stalled_for > gap_after || self.cluster.status().members.len() == 1;
         }
         self.is_leader || stands_in
     }
@@ -93,7 +93,7 @@ impl ArchiverLoop {
             return Ok(interval - waited);
         }
         let range = after + 1..applied + 1;
-        let mut entries = match self.consensus.applied_entries(range, SEGMENT_BYTES).await {
+        let mut entries = match self.log.applied_entries(range, SEGMENT_BYTES).await {
             Ok(entries) => entries,
             // Purged since; the next step closes the gap.
             Err(AppliedLogError::Purged { .. }) => return Ok(Duration::ZERO),
@@ -133,7 +133,7 @@ impl ArchiverLoop {
         }
         // A wrong hash in a segment would fail every restore through it. Waiting clients go first.
         if !self.facts().is_awaited() {
-            let confirmed = self.consensus.confirm_state(to.position.index);
+            let confirmed = self.replica.confirm_state(to.position.index);
             world::timeout(CONFIRMATION_WAIT_MAX, confirmed).await.unwrap_or(Ok(()))?;
         }
         let segment = ChainTail::next(self.chain.state.tail(), identity, from, to, entries);
@@ -155,11 +155,12 @@ impl ArchiverLoop {
     /// Proposes an empty entry, because only a segment shows where a chain ends. Returns the time
     /// until the next step.
     fn propose_tick(&self) -> Duration {
-        let (consensus, deadline) = (self.consensus.clone(), Instant::now() + STEP_INTERVAL_MAX);
+        let log = self.log.clone();
+        let deadline = Instant::now() + STEP_INTERVAL_MAX;
         // Its acknowledgement may wait for this task. If it fails, the next step asks again.
         #[expect(clippy::disallowed_methods, reason = "a task for one proposal")]
         world::spawn(async move {
-            drop(consensus.propose(&Proposal::by_system(Command::Tick), deadline).await);
+            drop(log.propose(&Proposal::by_system(Command::Tick), deadline).await);
         });
         PAUSE_MIN
     }
@@ -243,7 +244,7 @@ impl ArchiverLoop {
         archive: &Archive,
         identity: Identity,
     ) -> Result<RestorePoint, ArchivingError> {
-        let purged = self.consensus.raft_position().purged.unwrap_or(0);
+        let purged = self.log.raft_position().purged.unwrap_or(0);
         let is_kept = |point: &RestorePoint| point.position.index >= purged;
         let tail = self.chain.state.tail();
         if let Some(from) =
@@ -255,7 +256,7 @@ impl ArchiverLoop {
         let next = self.chain.state.next_number();
         // Another leader may have written the base, and no segment after it.
         let newest = archive.newest_base().await?;
-        let applied = self.consensus.raft_position().applied;
+        let applied = self.log.raft_position().applied;
         let usable = newest.filter(|base| {
             let index = Some(base.at.position.index);
             is_kept(&base.at)

@@ -173,7 +173,7 @@ impl PrimaryReporter {
         }
         if bound.disregards_lag {
             assert_eq!(report.loss_ms_max, None, "the witness learns of an unbounded lag first");
-            let gate = self.sites.consensus().gate();
+            let gate = self.sites.replica().gate();
             gate.note(view.gate_epoch(), |facts| facts.unbounded_in = Some(view.term));
         }
         // The archiver waits until the witness knows which store this site uses.
@@ -243,7 +243,7 @@ impl PrimaryReporter {
     /// Whether the archive has all entries up to `sequence`: in this site's own chain, or because they
     /// are from before this site became the primary.
     fn is_archived(&self, view: &SiteView, sequence: u64) -> bool {
-        self.sites.consensus().gate().facts(view.gate_epoch()).archived >= sequence
+        self.sites.replica().gate().facts(view.gate_epoch()).archived >= sequence
             || view.site.opened_at.is_some_and(|at| at.sequence >= sequence)
     }
 
@@ -258,7 +258,7 @@ impl PrimaryReporter {
         end_may_appear: bool,
     ) -> LossBound {
         let led_for = self.leadership(view).since.elapsed();
-        let gate = self.sites.consensus().gate();
+        let gate = self.sites.replica().gate();
         let facts = gate.facts(view.gate_epoch());
         let ack = view.pair.rules.archive_ack;
         let was_unbounded = last.is_some_and(|last| last.loss_ms_max.is_none());
@@ -344,16 +344,15 @@ impl PrimaryReporter {
     /// every acknowledged write.
     fn should_yield(&self, view: &SiteView, state: &WitnessState) -> bool {
         let Some(standby) = state.standby_in(view.chain.epoch) else { return false };
-        let consensus = self.sites.consensus();
         let standby_has_all = match view.pair.rules.archive_ack {
             // Under this rule, the primary takes writes without the archive.
             ArchiveAck::Before => return false,
-            ArchiveAck::Bounded => standby.revision >= consensus.read(Store::revision),
+            ArchiveAck::Bounded => standby.revision >= self.sites.replica().read(Store::revision),
             ArchiveAck::After => true,
         };
         planted!(self.sites.options.buggify, KeepPermit, return false);
         standby_has_all
-            && consensus.gate().facts(view.gate_epoch()).is_stalled(Instant::now())
+            && self.sites.replica().gate().facts(view.gate_epoch()).is_stalled(Instant::now())
             && state.shares_store() == Some(true)
             && self.sites.observations.borrow().standby_within(STANDBY_SILENCE_MAX).is_some()
     }

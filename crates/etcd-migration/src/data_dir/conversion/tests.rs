@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, io, path::Path, sync::atomic::AtomicUsize};
 
 use futures_util::future::join_all;
-use mainstay_consensus::{BootstrapMode, Consensus, Options};
+use mainstay_consensus::{BootstrapMode, LocalNode, Options};
 use mainstay_kv::{RangeQuery, command::KeyRange};
 use mainstay_replica::{memory_limit::MemoryLimit, values::load::load_values};
 use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
@@ -109,7 +109,7 @@ impl Node {
     }
 
     /// Converts the directory, and starts consensus from what is on the disk.
-    async fn start(&mut self) -> Consensus {
+    async fn start(&mut self) -> LocalNode {
         self.convert(self.disk()).await.expect("converts");
         let MemberRecord { name, peer_address, client_urls, zone, site, version, .. } =
             self.record();
@@ -139,18 +139,18 @@ impl Node {
             buggify: Buggify::none(),
         };
         let listener = self.listener.take().expect("is stopped");
-        Scope::production().run(Consensus::start(options, world, listener)).await.expect("starts")
+        Scope::production().run(LocalNode::start(options, world, listener)).await.expect("starts")
     }
 }
 
 /// Checks that all have the same store, with the history of [`EtcdMember`] between the revisions.
-async fn assert_converted(nodes: Vec<Consensus>, compacted: u64, revision: u64) {
-    let (hash, own_id) = (nodes[0].read(Store::hash), nodes[0].status().cluster_id);
+async fn assert_converted(nodes: Vec<LocalNode>, compacted: u64, revision: u64) {
+    let (hash, own_id) = (nodes[0].replica.read(Store::hash), nodes[0].cluster.status().cluster_id);
     for (id, node) in (1..).zip(&nodes) {
-        assert_eq!((node.status().cluster_id, node.status().node_id), (own_id, id));
-        let removed = node.removed_ids().expect("it has read its snapshot");
+        assert_eq!((node.cluster.status().cluster_id, node.cluster.status().node_id), (own_id, id));
+        let removed = node.replica.removed_ids().expect("it has read its snapshot");
         assert_eq!(cluster_id::for_clients(own_id, &removed), CLUSTER_ID);
-        node.read(|store| {
+        node.replica.read(|store| {
             assert_eq!((store.compact_revision(), store.revision()), (compacted, revision));
             assert_eq!(store.hash(), hash);
             for at in compacted.max(2)..=revision {
@@ -266,9 +266,9 @@ async fn values_beyond_the_cache_go_to_value_files_also_those_of_another_member(
     let mut nodes = cluster(&[9, 34], |etcd| etcd.value = value).await;
     let running = join_all(nodes.iter_mut().map(Node::start)).await;
     for node in &running {
-        assert!(node.read(Store::cold_value_bytes) > 0);
-        assert_eq!(node.read(Store::hash), running[1].read(Store::hash));
-        let oldest = node.read(|store| store.value_at((2, 0))).expect("is there");
+        assert!(node.replica.read(Store::cold_value_bytes) > 0);
+        assert_eq!(node.replica.read(Store::hash), running[1].replica.read(Store::hash));
+        let oldest = node.replica.read(|store| store.value_at((2, 0))).expect("is there");
         let oldest = oldest.as_cold().expect("is cold");
         assert_eq!(oldest.reference().compressed_len, None, "compression lengthens the pause");
         let loaded = load_values(&[oldest].into_iter().collect()).await.expect("is read");

@@ -22,10 +22,10 @@ pub(super) async fn get(
     Query(NewestEntriesQuery { limit }): Query<NewestEntriesQuery>,
 ) -> JsonResult<Autopilot> {
     let authorized = state.service.authorize(&context, "autopilot", Access::Status).await?;
-    let consensus = authorized.consensus();
-    let autopilot = consensus.autopilot(limit.0 as usize, context.deadline).await;
+    let cluster = authorized.cluster();
+    let autopilot = cluster.autopilot(limit.0 as usize, context.deadline).await;
     let autopilot = autopilot.map_err(|error| membership_problem(&error))?;
-    let names = MemberNames::of(&consensus.status());
+    let names = MemberNames::of(&cluster.status());
     Ok(Json(report(autopilot, &names)))
 }
 

@@ -3,7 +3,7 @@
 use axum::extract::State;
 use http::StatusCode;
 use mainstay_api::{Backup, BackupPoint, BaseList, ErrorCode, LostWritePage};
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Replica};
 use mainstay_disaster_recovery::Archiver;
 use mainstay_monitoring::archive_status::{point, report};
 use mainstay_service::Access;
@@ -27,7 +27,7 @@ pub(super) async fn get(
     if let Some(archiver) = state.archiver() {
         archiver.take_inventory().await;
     }
-    let mut backup = report(state.archiver(), authorized.consensus());
+    let mut backup = report(state.archiver(), authorized.cluster());
     state.add_archive_access(&mut backup);
     Ok(Json(backup))
 }
@@ -53,7 +53,7 @@ pub(super) async fn archive_base(
     }
     let entry = state.service.administer(&context, "backup", "archive a base".to_owned()).await?;
     let base = if context.dry_run {
-        foresee_base(archiver, authorized.consensus()).await
+        foresee_base(archiver, authorized.replica(), authorized.cluster()).await
     } else {
         archiver.write_base().await.map(|base| point(base.at)).map_err(|error| with_causes(&error))
     };
@@ -70,11 +70,15 @@ pub(super) async fn archive_base(
 }
 
 /// The point that a base would have, if this site writes the archive and has no trouble with it.
-async fn foresee_base(archiver: &Archiver, consensus: &Consensus) -> Result<BackupPoint, String> {
-    consensus.primary_epoch().map_err(|closed| closed.to_string())?;
+async fn foresee_base(
+    archiver: &Archiver,
+    replica: &Replica,
+    cluster: &Cluster,
+) -> Result<BackupPoint, String> {
+    replica.primary_epoch().map_err(|closed| closed.to_string())?;
     archiver.take_inventory().await;
-    let log_index = consensus.status().applied_index;
-    let point = consensus.read(|store| {
+    let log_index = cluster.status().applied_index;
+    let point = replica.read(|store| {
         let (revision, sequence) = (Some(store.revision()), store.sequence());
         BackupPoint { time_ms: store.wall_ms(), revision, sequence, log_index }
     });

@@ -17,10 +17,7 @@ pub(super) async fn get(
     _: NoQuery,
 ) -> JsonResult<Cluster<AllSettings>> {
     let authorized = state.service.authorize(&context, "cluster", Access::Status).await?;
-    Ok(Json(cluster_status::of(
-        state.observed(authorized.consensus()),
-        &state.metrics.certificates(),
-    )))
+    Ok(Json(cluster_status::of(state.observed_by(&authorized), &state.metrics.certificates())))
 }
 
 /// `POST /v1/cluster/snapshot`.

@@ -20,7 +20,7 @@ pub(super) async fn get(
     Query(NewestEntriesQuery { limit }): Query<NewestEntriesQuery>,
 ) -> JsonResult<FailureDetector> {
     let authorized = state.service.authorize(&context, "failure_detector", Access::Status).await?;
-    let report = detector_status::of(authorized.consensus(), limit.0 as usize);
+    let report = detector_status::of(authorized.cluster(), limit.0 as usize);
     let detail = "this node is not in a cluster yet: it watches nobody";
     report.map(Json).ok_or_else(|| Problem::unavailable(ErrorCode::NotReady, detail))
 }

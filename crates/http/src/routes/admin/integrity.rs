@@ -18,7 +18,7 @@ pub(super) async fn get(
     _: NoQuery,
 ) -> JsonResult<Integrity> {
     let authorized = state.service.authorize(&context, "integrity", Access::Status).await?;
-    Ok(Json(integrity_status::of(authorized.consensus(), &state.repairs)))
+    Ok(Json(integrity_status::of(authorized.cluster(), &state.repairs)))
 }
 
 /// `POST /v1/scrub`. It takes as long as it needs, and ends when the client goes away.
@@ -29,8 +29,7 @@ pub(super) async fn scrub(
     _: NoBody,
 ) -> JsonResult<Scrubbed> {
     let entry = state.service.administer(&context, "scrub", "this node".to_owned()).await?;
-    let consensus =
-        state.service.authorize(&context, "scrub", Access::Administer).await?.consensus();
+    let replica = state.service.authorize(&context, "scrub", Access::Administer).await?.replica();
     let results = if context.dry_run {
         Ok(Vec::new())
     } else {
@@ -40,5 +39,5 @@ pub(super) async fn scrub(
         Ok(_results) => entry.done(),
         Err(rejection) => entry.refused(rejection),
     }
-    Ok(Json(integrity_status::scrubbed(consensus, &results.map_err(ServiceError::from)?)))
+    Ok(Json(integrity_status::scrubbed(replica, &results.map_err(ServiceError::from)?)))
 }

@@ -37,7 +37,7 @@ pub(super) async fn get(
     Query(query): Query<KeyUseQuery>,
 ) -> JsonResult<KeyUse> {
     let authorized = state.service.authorize(&context, "key_use", Access::Administer).await?;
-    authorized.consensus().check_local_read().map_err(ServiceError::from)?;
+    authorized.replica().check_local_read().map_err(ServiceError::from)?;
     if let Some(plus) = query.key.plus("key", KeyRange::key) {
         plus.check(&state.service, &context, Consistency::Stale, 0).await?;
     }
@@ -70,7 +70,7 @@ fn authors<'a>(
             .pairs
             .first()?
             .mod_revision;
-        let author = authorized.consensus().author(revision)?;
+        let author = authorized.replica().author(revision)?;
         Some(KeyAuthor { revision, user: author.principal, at_ms: author.second * 1_000 })
     };
     std::iter::successors(author_at(0), move |later| author_at(later.revision - 1))

@@ -29,7 +29,7 @@ pub(super) async fn get(
 ) -> StoreResult<Member> {
     let authorized = state.service.authorize(&context, "members", Access::Status).await?;
     let confirmation = state.service.read_settings(&context, consistency.into()).await?;
-    let status = authorized.consensus().status();
+    let status = authorized.cluster().status();
     let leader = status.leader.and_then(|id| status.members.get(&id));
     let leader = leader.ok_or(ServiceError::from(RequestRejection::NoLeader))?;
     Ok((ResponseRevision::of_read(&confirmation), Json(cluster_status::member(leader, &status))))
@@ -44,7 +44,7 @@ pub(super) async fn transfer(
 ) -> JsonResult<LeaderChange> {
     let authorized =
         state.service.authorize(&context, "transfer_leadership", Access::Status).await?;
-    let member_names = || MemberNames::of(&authorized.consensus().status());
+    let member_names = || MemberNames::of(&authorized.cluster().status());
     let names = member_names();
     if names.is_empty() {
         return Err(transfer_problem(&HandOverError::NotReady, &names));

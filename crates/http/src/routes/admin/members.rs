@@ -46,7 +46,7 @@ pub(super) async fn list(
     _: NoQuery,
 ) -> JsonResult<Members> {
     let authorized = state.service.authorize(&context, "members", Access::Status).await?;
-    let status = authorized.consensus().status();
+    let status = authorized.cluster().status();
     let members = status
         .members
         .values()
@@ -62,7 +62,7 @@ pub(super) async fn get(
     Path(MemberPath { id }): Path<MemberPath>,
 ) -> JsonResult<Member> {
     let authorized = state.service.authorize(&context, "members", Access::Status).await?;
-    let status = authorized.consensus().status();
+    let status = authorized.cluster().status();
     let known = status.members.get(&member(&id, &MemberNames::of(&status))?);
     let unknown = || membership_problem(&MembershipError::UnknownMember { word: id });
     Ok(Json(mainstay_monitoring::report::cluster_status::member(
@@ -121,7 +121,7 @@ async fn change(
     wish: impl FnOnce(&MemberNames) -> Result<MemberOperation, Problem>,
 ) -> JsonResult<mainstay_api::MemberChange> {
     let authorized = state.service.authorize(context, "change_members", Access::Status).await?;
-    let names = MemberNames::of(&authorized.consensus().status());
+    let names = MemberNames::of(&authorized.cluster().status());
     if names.is_empty() {
         return Err(membership_problem(&MembershipError::NotReady));
     }

@@ -23,9 +23,13 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<NodeReport> {
-    let consensus = state.service.authorize(&context, "node", Access::Status).await?.consensus();
-    let free_bytes = consensus.free_bytes().await;
-    Ok(Json(measurements::of(consensus, state.metrics.certificates(), free_bytes)))
+    let authorized = state.service.authorize(&context, "node", Access::Status).await?;
+    let free_bytes = authorized.log().free_bytes().await;
+    Ok(Json(measurements::of(
+        state.observed_by(&authorized),
+        state.metrics.certificates(),
+        free_bytes,
+    )))
 }
 
 /// `GET /v1/node/report`.
@@ -34,18 +38,18 @@ pub(super) async fn report(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<Report<AllSettings>> {
-    let consensus = state.service.authorize(&context, "report", Access::Status).await?.consensus();
+    let authorized = state.service.authorize(&context, "report", Access::Status).await?;
     let audit = async {
         if let Some(archiver) = state.archiver() {
             archiver.take_inventory().await;
         }
     };
     let (free_bytes, _audited) = tokio::join!(
-        mainstay_world::timeout(WAIT_MAX, consensus.free_bytes()),
+        mainstay_world::timeout(WAIT_MAX, authorized.log().free_bytes()),
         mainstay_world::timeout(WAIT_MAX, audit),
     );
     let (certificates, free_bytes) = (state.metrics.certificates(), free_bytes.ok().flatten());
-    let mut report = report::of(state.observed(consensus), certificates, free_bytes);
+    let mut report = report::of(state.observed_by(&authorized), certificates, free_bytes);
     state.add_archive_access(&mut report.backup);
     Ok(Json(report))
 }

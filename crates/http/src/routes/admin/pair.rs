@@ -22,7 +22,7 @@ pub(super) async fn get(
     _: NoQuery,
 ) -> JsonResult<PairStatus> {
     let authorized = state.service.authorize(&context, "pair_status", Access::Status).await?;
-    Ok(Json(pair_status::of(authorized.consensus(), state.sites.as_ref())))
+    Ok(Json(pair_status::of(authorized.replica(), authorized.cluster(), state.sites.as_ref())))
 }
 
 /// `POST /v1/dr/pair/apply`.

@@ -68,7 +68,7 @@ impl<'a> KeyedRoleChange<'a> {
 
     fn earlier_result(&self, sites: &Sites) -> Result<Option<RoleChangePlan>, RoleChangeError> {
         let Some(epoch) = self.service.last_mark(self.context, self.id) else { return Ok(None) };
-        result_of_mark(self.change, epoch, &sites.consensus().site())
+        result_of_mark(self.change, epoch, &sites.replica().site())
     }
 }
 

@@ -14,7 +14,7 @@ use http::{
     header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE},
 };
 use mainstay_api::ErrorCode;
-use mainstay_consensus::Consensus;
+use mainstay_consensus::{Cluster, Log};
 use mainstay_disaster_recovery::{SnapshotFileHead, SnapshotFileWriter};
 use mainstay_replica::values::snapshots::{MemorySnapshot, PortableSnapshot};
 use mainstay_storage::{Identity, LogPosition};
@@ -59,26 +59,29 @@ pub(super) async fn get(
     if method == Method::HEAD {
         return Ok((at, headers, Body::empty()));
     }
-    let consensus = read.value.consensus();
-    let (last, source) = match consensus.snapshot_of_failed_node() {
+    let log = read.value.log();
+    let (last, source) = match log.snapshot_of_failed_node() {
         Some(pinned) => {
             let (last, memory) = pinned.map_err(|error| failed(error.to_string()))?;
             (last, SnapshotSource::Memory(Box::new(memory)))
         }
         None => {
             state.service.snapshot(&context).await?;
-            SnapshotSource::newest_file(consensus).await?
+            SnapshotSource::newest_file(log).await?
         }
     };
-    let pieces = stream::unfold(Some(SnapshotDownload::begin(consensus, last, source)), next_piece);
+    let pieces = stream::unfold(
+        Some(SnapshotDownload::begin(read.value.cluster(), last, source)),
+        next_piece,
+    );
     Ok((at, headers, Body::from_stream(pieces.map(Ok::<_, Infallible>))))
 }
 
 impl SnapshotSource {
     /// Opens the newest snapshot, and returns it with its last entry.
-    async fn newest_file(consensus: &Consensus) -> Result<(LogPosition, Self), Problem> {
+    async fn newest_file(log: &Log) -> Result<(LogPosition, Self), Problem> {
         let none = || failed("this node has no snapshot yet; ask another one".to_owned());
-        let storage = consensus.storage().ok_or_else(none)?;
+        let storage = log.storage().ok_or_else(none)?;
         let reader = storage.snapshot_reader().await.map_err(|error| failed(error.to_string()))?;
         let reader = PortableSnapshot::from(reader.ok_or_else(none)?);
         let last = reader.info().last.ok_or_else(none)?;
@@ -94,12 +97,12 @@ impl SnapshotSource {
 }
 
 impl SnapshotDownload {
-    fn begin(consensus: &Consensus, last: LogPosition, source: SnapshotSource) -> Self {
-        let status = consensus.status();
+    fn begin(cluster: &Cluster, last: LogPosition, source: SnapshotSource) -> Self {
+        let status = cluster.status();
         let written_by = Identity {
             cluster_id: status.cluster_id,
             node_id: status.node_id,
-            epoch: consensus.site_epoch(),
+            epoch: cluster.site_epoch(),
         };
         let (writer, head) = SnapshotFileWriter::begin(&SnapshotFileHead { written_by, last });
         Self { source, writer, head: Some(head) }

@@ -16,5 +16,5 @@ pub(super) async fn get(
     _: NoQuery,
 ) -> JsonResult<Warnings> {
     let authorized = state.service.authorize(&context, "warnings", Access::Status).await?;
-    Ok(Json(state.reliability.warnings(authorized.consensus())))
+    Ok(Json(state.reliability.warnings(authorized.replica(), authorized.cluster())))
 }

@@ -22,7 +22,7 @@ use serde::Deserialize;
 use self::{
     event_writer::{EventOptions, EventWriter},
     initial_state::InitialPages,
-    position::{HISTORY_ID, Resumption, settled_history},
+    position::{HISTORY_ID, HistorySource, Resumption},
 };
 use crate::{
     extract::{
@@ -106,11 +106,11 @@ pub(super) async fn get(
     if let Some(plus) = plus.filter(|_plus| from_now) {
         plus.check(service, &context, consistency, 0).await?;
     }
-    let consensus = authorized.consensus();
+    let history = HistorySource::of(&authorized);
     // After a restore the old revisions are compacted, which the watch reports by itself.
     let is_replaced = !has_initial
         && !from_now
-        && resumption.is_of_other_history(consensus)?
+        && resumption.is_of_other_history(&history)?
         && wanted.from_revision >= authorized.store(Store::compact_revision);
     let mut initial = None;
     if has_initial {
@@ -124,7 +124,7 @@ pub(super) async fn get(
     let revision =
         if from_now { watch.from_revision() - 1 } else { authorized.store(Store::revision) };
     // The first events can be as stale as this node.
-    let freshness = Freshness::Stale(consensus.staleness());
+    let freshness = Freshness::Stale(authorized.log().staleness());
     // Clients resume elsewhere after a stream that ends without a last event.
     let damaged = PollWhenWoken::new(state.service.store_damaged());
     let form = EventOptions {
@@ -132,7 +132,7 @@ pub(super) async fn get(
         consistency,
         once,
         as_text: query::switch(&uri, "text")?,
-        view_of: keeps_view.then(|| consensus.clone()),
+        view_of: keeps_view.then(|| history.clone()),
     };
     let mut writer = EventWriter::new(service.clone(), watch, initial, form);
     if is_replaced {
@@ -140,7 +140,7 @@ pub(super) async fn get(
     } else if is_event_source && (keeps_view || from_now) && !has_initial {
         writer.begin_with_position();
     }
-    let history = settled_history(consensus).map(|id| (HISTORY_ID, id.to_string()));
+    let history = history.settled_id().map(|id| (HISTORY_ID, id.to_string()));
     let headers = UNBUFFERED.iter().map(|(name, value)| (name.clone(), (*value).to_owned()));
     let headers = AppendHeaders(headers.chain(history).collect());
     let parts = stream::unfold(Box::new(writer), async |mut it| Some((it.next_part().await?, it)));

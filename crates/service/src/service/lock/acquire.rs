@@ -279,7 +279,7 @@ impl Acquisition {
     /// lease. Returns the error for the caller. An error that would advise a retry to find the key
     /// becomes [`LockError::Abandoned`], since no retry can find it.
     async fn abandon(&mut self, error: LockError) -> LockError {
-        let deadline = Instant::now() + self.service.consensus().commit_time() + REVOKE_TIMEOUT;
+        let deadline = Instant::now() + self.service.log().commit_time() + REVOKE_TIMEOUT;
         let context = RequestContext { deadline, ..self.service.next_step(&self.context) };
         let has_left = self.leave(&context).await.is_ok();
         match error {
@@ -304,7 +304,7 @@ impl Acquisition {
             // A node that is cut off cannot check permissions, but that may pass.
             let is_cut_off = error == Denied::CutOff.into();
             let is_denied = matches!(error, ServiceError::Denied(_)) && !is_cut_off;
-            let is_standby = self.service.consensus().site().role == SiteRole::Standby;
+            let is_standby = self.service.replica().site().role == SiteRole::Standby;
             if is_denied || is_standby || Instant::now() >= until {
                 return;
             }

@@ -30,7 +30,7 @@ impl Attempt {
     ) -> Option<Self> {
         let request = context.request_id(&("acquire", name, limit, lease))?;
         let principal = service.principal(context);
-        let number = service.consensus().read(|store| {
+        let number = service.replica().read(|store| {
             let last_leave = request.part(&"leave").last_change(store, &principal);
             last_leave.map_or(0, |write| write.sequence)
         });

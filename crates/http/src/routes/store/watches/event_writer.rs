@@ -12,7 +12,6 @@ use std::{collections::VecDeque, fmt::Display};
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use mainstay_api::{CancelReason, Cancelled, EventForm, StartCompacted, WatchProgress};
-use mainstay_consensus::Consensus;
 use mainstay_kv::{Event, QueryError};
 use mainstay_service::{
     Consistency, EventEncoding, LeaderContact, Service, ServiceError, Watch, WatchEventBatch,
@@ -21,7 +20,7 @@ use mainstay_service::{
 use mainstay_world::{Instant, PollWhenWoken, sleep_until};
 use serde::Serialize;
 
-use super::{initial_state::InitialPages, position::history_for_ids};
+use super::{initial_state::InitialPages, position::HistorySource};
 use crate::{event_source::RETRY, key_text};
 
 /// The most bytes of one revision that are copied at a time.
@@ -37,7 +36,7 @@ pub(super) struct EventOptions {
     pub(super) once: Option<Instant>,
     pub(super) as_text: bool,
     /// The cluster of which the client keeps a view, if it is an `EventSource` with `initial=true`.
-    pub(super) view_of: Option<Consensus>,
+    pub(super) view_of: Option<HistorySource>,
 }
 
 /// The response of one watch.
@@ -209,8 +208,8 @@ impl EventWriter {
 
     /// The message that gives a view an id with the history; empty for other watches.
     fn position(&mut self) -> Vec<u8> {
-        let Some(consensus) = &self.options.view_of else { return Vec::new() };
-        self.history_id = self.history_id.or_else(|| history_for_ids(consensus));
+        let Some(history) = &self.options.view_of else { return Vec::new() };
+        self.history_id = self.history_id.or_else(|| history.id_for_events());
         let revision = self.next_revision - 1;
         let id = self.history_id.map(|history| format!("{revision}@{history}"));
         id.map(|id| message("position", Some(&id), &self.progress(revision))).unwrap_or_default()

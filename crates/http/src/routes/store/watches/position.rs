@@ -7,8 +7,8 @@
 use axum::extract::FromRequestParts;
 use http::{HeaderName, request::Parts};
 use mainstay_api::ErrorCode;
-use mainstay_consensus::Consensus;
-use mainstay_disaster_recovery::history_id;
+use mainstay_consensus::{Cluster, Replica};
+use mainstay_service::Authorized;
 
 use crate::{event_source::is_event_source, extract::context, problem::Problem};
 
@@ -50,28 +50,42 @@ impl<S: Sync> FromRequestParts<S> for Resumption {
 
 impl Resumption {
     /// Whether the client's revisions are those of another history.
-    pub(super) fn is_of_other_history(&self, consensus: &Consensus) -> Result<bool, Problem> {
-        if self.history_id.is_none_or(|known| known == history_id(consensus)) {
+    pub(super) fn is_of_other_history(&self, history: &HistorySource) -> Result<bool, Problem> {
+        if self.history_id.is_none_or(|known| known == history.cluster.history_id()) {
             return Ok(false);
         }
         let detail = "this node cannot tell yet whether it continues the history of that watch; ask \
                       another node, or retry";
-        settled_history(consensus)
+        history
+            .settled_id()
             .map(|_other| true)
             .ok_or(Problem::unavailable(ErrorCode::NotReady, detail))
     }
 }
 
-/// The id of this cluster's history; `None` while the cluster may still become the standby of another.
-pub(super) fn settled_history(consensus: &Consensus) -> Option<u64> {
-    let is_settled = consensus.site().chain.id != 0 || consensus.is_site_open();
-    Some(history_id(consensus)).filter(|id| is_settled && *id != 0)
+/// Tells which history this cluster holds.
+#[derive(Clone)]
+pub(super) struct HistorySource {
+    replica: Replica,
+    cluster: Cluster,
 }
 
-/// The history to name in event ids; `None` while a member of an earlier release would reject them.
-pub(super) fn history_for_ids(consensus: &Consensus) -> Option<u64> {
-    let format = consensus.read(|store| store.settings().format);
-    (format >= HISTORY_IN_ID_FORMAT).then(|| settled_history(consensus))?
+impl HistorySource {
+    pub(super) fn of(authorized: &Authorized<'_>) -> Self {
+        Self { replica: authorized.replica().clone(), cluster: authorized.cluster().clone() }
+    }
+
+    /// The id of the history; `None` while the cluster may still become the standby of another.
+    pub(super) fn settled_id(&self) -> Option<u64> {
+        let is_settled = self.replica.site().chain.id != 0 || self.replica.is_site_open();
+        Some(self.cluster.history_id()).filter(|id| is_settled && *id != 0)
+    }
+
+    /// The id to name in event ids; `None` while a member of an earlier release would reject them.
+    pub(super) fn id_for_events(&self) -> Option<u64> {
+        let format = self.replica.read(|store| store.settings().format);
+        (format >= HISTORY_IN_ID_FORMAT).then(|| self.settled_id())?
+    }
 }
 
 /// The revision in an event id, and its history.

@@ -17,14 +17,18 @@ use mainstay_world::{self as world, BoxFuture, Instant};
 use crate::{
     leader::KnownLeader,
     network::leader_call::CalledLeader,
-    node::{Consensus, PAUSE, raft_node::RaftNode, wait_for_change},
+    node::{
+        cluster::Cluster,
+        raft_node::RaftNode,
+        signals::{PAUSE, wait_for_change},
+    },
 };
 
 /// How long a request waits for the replicated format that it needs. A new cluster raises its format
 /// within about a second.
 const FORMAT_WAIT_MAX: Duration = Duration::from_secs(3);
 
-impl Consensus {
+impl Cluster {
     /// Transfers leadership to `to`, or to the most suitable voter. A follower forwards the
     /// request.
     ///
@@ -96,9 +100,9 @@ impl Consensus {
                     return Err(MembershipError::ShuttingDown);
                 }
                 let outcome = self.try_change_members(request, deadline).await;
-                let may_repeat = matches!(outcome, Err(MembershipError::NoLeader));
+                let may_retry = matches!(outcome, Err(MembershipError::NoLeader));
                 leadership.borrow_and_update();
-                if !may_repeat || !wait_for_change(&mut leadership, deadline).await {
+                if !may_retry || !wait_for_change(&mut leadership, deadline).await {
                     return outcome;
                 }
             }
@@ -108,7 +112,7 @@ impl Consensus {
     /// Waits briefly for the format, unless a member is known not to support it.
     async fn wait_for_reservations_format(&self, deadline: Instant) -> Result<(), MembershipError> {
         let running = self.core.running().ok_or(MembershipError::NotReady)?;
-        let give_up = deadline.min(Instant::now() + FORMAT_WAIT_MAX + 2 * self.commit_time());
+        let give_up = deadline.min(Instant::now() + FORMAT_WAIT_MAX + 2 * self.core.commit_time());
         while self.core.store.format().now() < RESERVATIONS_FORMAT {
             let peers = running.peers.links.peer_versions().all();
             let formats = peers.values().map(|peer| peer.formats).chain([self.versions().formats]);
@@ -128,6 +132,7 @@ impl Consensus {
         Ok(())
     }
 
+    /// Runs a membership change on this node if it leads, or else sends it to the leader once.
     async fn try_change_members(
         &self,
         request: &MemberRequest,
@@ -175,8 +180,8 @@ impl Consensus {
         })
     }
 
-    /// Sends a request to the leader at the other end of `link`, and awaits the response until
-    /// shortly after that node is deposed.
+    /// Sends a request to the leader at the other end of `link`, and waits for the response. It
+    /// gives up at the deadline, or shortly after that node has stopped leading.
     async fn call_leader(
         &self,
         link: &PeerLink,

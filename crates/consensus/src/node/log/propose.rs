@@ -19,12 +19,14 @@ use mainstay_kv::{
     COMPRESSION_FORMAT, Command, ENVELOPE_BYTES_MAX, Origin, Proposal, Refusal, outcome::Applied,
 };
 use mainstay_peer::message::ProposalFailure;
-use mainstay_replica::values::load::{ValueError, load_values};
 use mainstay_world::{self as world, Instant, NodeEvent, with_causes};
 
 use crate::{
     error::{ProposeError, RequestRejection},
-    node::{Consensus, PAUSE, wait_for_change},
+    node::{
+        log::Log,
+        signals::{PAUSE, wait_for_change},
+    },
     propose::priority_lanes::ProposeOptions,
     status::ReadOnlyReason,
     write_trace::WriteRecorder,
@@ -46,7 +48,7 @@ const WRAPPING_BYTES_MAX: usize = 1024;
 /// A longer proposal takes more than a quarter of a millisecond, and is compressed on another thread.
 const COMPRESSED_IN_PLACE_MAX: usize = 64 * 1024;
 
-impl Consensus {
+impl Log {
     /// Commits and applies `proposal`, through the leader if that is another node, and returns the
     /// outcome from the leader's store.
     ///
@@ -63,7 +65,10 @@ impl Consensus {
         self.propose_as(proposal, &ProposeOptions::default(), deadline).await
     }
 
-    /// As [`Self::propose`], for a proposal that may be urgent or timed.
+    /// Like [`Self::propose`], for a proposal that may be urgent or timed.
+    ///
+    /// Where another site may take over, a write that may acquire a lock succeeds only after a
+    /// [barrier](Self::barrier), so that a failover cannot give the lock to a second holder.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -73,24 +78,27 @@ impl Consensus {
         handling: &ProposeOptions,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
-        let _pending = PendingProposalGuard::count(&self.counters.pending);
-        let may_lock = self.gate().rules().guards_locks() && proposal.command.attaches_lease();
-        let epoch = may_lock.then(|| self.primary_epoch()).transpose()?;
+        let _pending = PendingProposalGuard::count(&self.core.counters.pending);
+        let may_lock =
+            self.replica.gate().rules().guards_locks() && proposal.command.attaches_lease();
+        let lock_epoch = may_lock.then(|| self.replica.primary_epoch()).transpose()?;
         let mut outcome = self.try_propose(proposal, handling, deadline).await;
-        if proposal.origin != Origin::Unnumbered
+        let is_applied_at_most_once = proposal.origin != Origin::Unnumbered;
+        if is_applied_at_most_once
             && outcome.as_ref().is_err_and(|error| *error == ProposalFailure::Unknown.into())
         {
             // Boxed: rare, and it keeps the futures of writes small.
             outcome = Box::pin(self.retry(proposal, handling, deadline)).await.map_or(outcome, Ok);
         }
-        if let (Some(epoch), Ok(Applied { result: Ok(_), .. })) = (epoch, &outcome)
+        if let Some(epoch) = lock_epoch
+            && matches!(outcome, Ok(Applied { result: Ok(_), .. }))
             && self.barrier(epoch, deadline).await.is_err()
         {
             outcome = Err(ProposeError::UNARCHIVED);
         }
         match &outcome {
-            Ok(_applied) => self.counters.committed.fetch_add(1, Relaxed),
-            Err(_error) => self.counters.failed.fetch_add(1, Relaxed),
+            Ok(_applied) => self.core.counters.committed.fetch_add(1, Relaxed),
+            Err(_error) => self.core.counters.failed.fetch_add(1, Relaxed),
         };
         outcome
     }
@@ -111,23 +119,15 @@ impl Consensus {
     }
 
     /// Whether this node is the sole voter and has cold values. An entry that needs a damaged one
-    /// could never be applied then, so [check](Self::check_values) a command before proposing it.
+    /// could never be applied then, so check a command with
+    /// [`Replica::check_values`](crate::Replica::check_values) before proposing it.
     #[must_use]
     pub fn is_alone_with_cold_values(&self) -> bool {
         let is_alone = self.core.signals.leadership.borrow().alone;
         is_alone && self.core.store.read(|store| store.cold_value_bytes() > 0)
     }
 
-    /// Reads the cold values that `command` needs.
-    ///
-    /// # Errors
-    /// [`ValueError`]: one cannot be read.
-    pub async fn check_values(&self, command: &Command) -> Result<(), ValueError> {
-        let needed = self.core.store.read(|store| store.values_needed_by(command));
-        if needed.is_empty() { Ok(()) } else { load_values(&needed).await.map(drop) }
-    }
-
-    /// Times the stages of writes.
+    /// The recorder that times the stages of writes.
     #[must_use]
     pub fn recorder(&self) -> &Arc<WriteRecorder> {
         &self.core.signals.recorder
@@ -141,7 +141,9 @@ impl Consensus {
         running.proposals.delay.take().max(running.forwarding.delay.take())
     }
 
-    pub(crate) async fn try_propose(
+    /// Submits `proposal` to the leader and waits for its outcome. It is submitted again only while
+    /// it is certain that no leader has appended it.
+    pub(super) async fn try_propose(
         &self,
         proposal: &Proposal,
         handling: &ProposeOptions,
@@ -197,7 +199,8 @@ impl Consensus {
         }
     }
 
-    /// The bytes of `proposal`, with its large values compressed if that is allowed and gains.
+    /// The bytes of `proposal`, with its large values compressed if that is allowed and makes
+    /// it shorter.
     async fn encode(&self, proposal: &Proposal) -> Result<Bytes, RequestRejection> {
         let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
         let len = check_len(mainstay_codec::encoded_len(proposal), is_wrapped)?;
@@ -209,6 +212,7 @@ impl Consensus {
         Ok(plain.into())
     }
 
+    /// The bytes of `proposal` with compressed values; `None` if it is to be sent as it is.
     async fn compressed(&self, proposal: &Proposal, plain_len: usize) -> Option<Bytes> {
         let len_min = self.core.options().storage.values.compress_len_min?;
         if plain_len < len_min || self.core.store.format().now() < COMPRESSION_FORMAT {
@@ -223,6 +227,7 @@ impl Consensus {
         }
     }
 
+    /// Checks that this node accepts proposals.
     fn check_open(&self) -> Result<(), RequestRejection> {
         if *self.core.signals.stopping.borrow() {
             return Err(RequestRejection::ShuttingDown);
@@ -230,8 +235,8 @@ impl Consensus {
         if self.core.is_storage_failed() {
             return Err(RequestRejection::ReadOnly { reason: ReadOnlyReason::StorageFailed });
         }
-        self.check_store()?;
-        if self.is_disputed() {
+        self.replica.check_store()?;
+        if self.core.is_disputed() {
             return Err(RequestRejection::ReadOnly { reason: ReadOnlyReason::Disputed });
         }
         Ok(())
@@ -268,10 +273,12 @@ impl Drop for PendingProposalGuard<'_> {
     }
 }
 
-/// The length of a proposal without compression, if it fits into a log entry.
+/// The length of a proposal without compression, if it fits into a log entry. `is_wrapped` means
+/// that a standby has wrapped it around an entry of its primary.
 fn check_len(len: Result<usize, EncodeError>, is_wrapped: bool) -> Result<usize, RequestRejection> {
     let len = len.map_err(|error| unencodable(&error))?;
-    if len > PROPOSAL_BYTES_MAX + if is_wrapped { WRAPPING_BYTES_MAX } else { 0 } {
+    let wrapping = if is_wrapped { WRAPPING_BYTES_MAX } else { 0 };
+    if len > PROPOSAL_BYTES_MAX + wrapping {
         return Err(RequestRejection::TooLarge { len, limit: PROPOSAL_BYTES_MAX });
     }
     Ok(len)

@@ -1,0 +1,120 @@
+//! Whether a node has a leader with a quorum and accepts writes, for its status and its requests.
+
+use std::time::Duration;
+
+use crate::{
+    leader::KnownLeader,
+    log::disk_space::LowDiskWritePolicy,
+    node::{raft_node::RaftNode, state::NodeState},
+    status::{LogFault, ReadOnlyReason},
+};
+
+impl NodeState {
+    /// Why this node rejects writes, as far as quorum and disks are concerned.
+    pub(super) fn read_only_reason(
+        &self,
+        leadership: KnownLeader,
+        running: Option<&RaftNode>,
+    ) -> Option<ReadOnlyReason> {
+        if self.is_storage_failed() {
+            return Some(ReadOnlyReason::StorageFailed);
+        }
+        let running = running?;
+        if self.is_disputed() {
+            return Some(ReadOnlyReason::Disputed);
+        }
+        if rejects_for_disk_space(leadership, running) {
+            return Some(ReadOnlyReason::DiskReserve);
+        }
+        let lacks_quorum = !has_quorum(leadership, running) && !is_electing(leadership, running);
+        lacks_quorum.then_some(ReadOnlyReason::NoQuorum)
+    }
+
+    /// Whether this node or its leader refuses writes because no majority of the voters has the
+    /// same store.
+    pub(super) fn is_disputed(&self) -> bool {
+        let agreement = self.store.agreement();
+        let leader = self.signals.leadership.borrow().leader;
+        agreement.is_disputed() || leader.is_some_and(|leader| agreement.is_disputed_at(leader))
+    }
+
+    /// Why the log does not advance on this node. A failed storage and a damaged or disputed store
+    /// are reported by themselves, and not here.
+    pub(super) fn log_fault(&self) -> Option<LogFault> {
+        if self.is_storage_failed()
+            || self.store.damage().of_store().is_some()
+            || self.is_disputed()
+        {
+            return None;
+        }
+        let leadership = *self.signals.leadership.borrow();
+        self.running()?.log_health.fault(leadership)
+    }
+
+    /// The time that a commit takes if nothing fails; zero without a cluster.
+    pub(super) fn commit_time(&self) -> Duration {
+        self.running().map_or(Duration::ZERO, |running| running.peers.timeouts().commit())
+    }
+}
+
+/// Whether this node knows of a leader that a quorum has acknowledged within its lease.
+pub(super) fn has_quorum(leadership: KnownLeader, running: &RaftNode) -> bool {
+    let timeouts = running.peers.timeouts();
+    let is_within = |age_ms, lease| Duration::from_millis(age_ms) <= lease;
+    if leadership.leads {
+        // Until its first append is acknowledged, the votes of its election count.
+        let is_new = leadership.changed_within(timeouts.lease());
+        return running.pong().quorum_age_ms.map_or(is_new, |age| is_within(age, timeouts.lease()));
+    }
+    let Some(leader) = responsive_leader(leadership, Some(running)) else { return false };
+    let pong = running.peers.links.find(leader).and_then(|link| link.last_heartbeat().pong);
+    // The leader's links to its quorum may be slower than this node's links. So a leader that
+    // hears a majority of the voters gets the longest lease.
+    let voters = running.peers.membership.borrow().voter_ids().count() as u64;
+    let health = running.detector.peer_health(leader);
+    let hears_quorum = health.is_some_and(|health| 2 * health.faults.unheard < voters);
+    let lease = if hears_quorum { timeouts.lease_max() } else { timeouts.lease() };
+    // A leader that was just elected has not contacted a quorum yet.
+    pong.is_some_and(|pong| pong.quorum_age_ms.is_none_or(|age| is_within(age, lease)))
+}
+
+/// The leader, if it is this node or responds. openraft reports the last leader until there is
+/// another one, and after a restart the one that this node voted for.
+pub(super) fn responsive_leader(
+    leadership: KnownLeader,
+    running: Option<&RaftNode>,
+) -> Option<u64> {
+    leadership.leader.filter(|leader| {
+        let link = running.and_then(|running| running.peers.links.find(*leader));
+        leadership.leads
+            || link.is_some_and(|link| link.may_lead(leadership.term, leadership.changed_at))
+    })
+}
+
+/// Whether an election is probably under way, which does not make the node read-only. A node waits
+/// one lease for it. Slow links or disks need longer, so it waits for a whole election timeout if it
+/// hears enough voters for a quorum.
+fn is_electing(leadership: KnownLeader, running: &RaftNode) -> bool {
+    let peers = &running.peers;
+    let timeouts = peers.timeouts();
+    let leader = leadership.leader.and_then(|leader| peers.links.find(leader));
+    let responded_at = leader.and_then(|link| link.last_heartbeat().sent_at);
+    // Appends arrive more often than a follower sends its heartbeats, so they count too.
+    let heard_at =
+        responded_at.map(|at| running.detector.last_append().map_or(at, |last| last.max(at)));
+    let has_just_lost_leader = leadership.changed_within(timeouts.election())
+        || heard_at.is_some_and(|at| at.elapsed() <= timeouts.election());
+    let is_within_lease = !leadership.leads && leadership.changed_within(timeouts.lease());
+    is_within_lease || (has_just_lost_leader && peers.hears_quorum())
+}
+
+/// Whether the leader, which may be this node, refuses requests that need disk space.
+fn rejects_for_disk_space(leadership: KnownLeader, running: &RaftNode) -> bool {
+    if leadership.leads {
+        return *running.disk_space.write_policy().borrow() != LowDiskWritePolicy::All;
+    }
+    let peer_health = leadership.leader.and_then(|leader| running.detector.peer_health(leader));
+    peer_health.is_some_and(|peer_health| {
+        peer_health.leads && peer_health.faults.disk_pressure.rejects_writes
+    })
+}
