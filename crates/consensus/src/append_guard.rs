@@ -25,6 +25,9 @@ use crate::raft::{
     type_config::{TypeConfig, position},
 };
 
+/// Why a node whose log is forked rejects Raft's calls.
+pub(crate) const LOG_IS_FORKED: &str = "this node has committed entries that its leader lacks";
+
 /// Compares what leaders send with this node's committed log.
 pub struct AppendGuard {
     storage: Storage,

@@ -90,14 +90,15 @@ struct PendingLocalRead {
     key: Option<Bytes>,
 }
 
-pub(crate) struct ReadTask {
-    pub(crate) node: NodeHandle,
+struct ReadTask {
+    node: NodeHandle,
 }
 
 impl ReadQueue {
     /// Spawns the task that serves read requests in rounds, and returns its queue. The task ends
     /// when the last clone of the queue is dropped.
-    pub(crate) fn start(task: ReadTask) -> Self {
+    pub(crate) fn start(node: NodeHandle) -> Self {
+        let task = ReadTask { node };
         let (queue, waiting) = mpsc::channel(READERS_MAX);
         let task = Arc::new(task);
         world::spawn_critical("read-index", serve_rounds(Arc::clone(&task), waiting));

@@ -23,7 +23,7 @@ use tracing::{debug, info, warn};
 
 use crate::{
     error::{EnterError, StartError},
-    node::{options::BootstrapMode, state::NodeState},
+    node::{options::BootstrapMode, signals::Trouble, state::NodeState},
 };
 
 /// The interval at which peers are asked during the creation of a cluster.
@@ -36,7 +36,7 @@ const CHECKS_BEFORE_REPORT: u32 = 20;
 /// Founders that start within this time of each other are not reported as missing.
 const WAIT_BEFORE_REPORT: Duration = Duration::from_secs(1);
 
-/// Refuses a directory of another cluster than the one that the listed nodes are in.
+/// Checks that this node's data directory belongs to the cluster that the listed founders are in.
 ///
 /// The membership changes while the list stays the same, so the list is wrong only if one of its
 /// nodes is in another cluster and none is in this one. Nodes that do not respond prove nothing.
@@ -59,42 +59,32 @@ pub(crate) async fn check_cluster(
     }
 }
 
-/// Creates this node's cluster, or reports why that is impossible. Ends when the node is in a
-/// cluster.
+/// Polls the other founders in `list` until the cluster is initialised on this node. The first
+/// founder creates the cluster when all are ready. Meanwhile each reports what it waits for.
 pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
-    let founder = list.first().is_some_and(|first| first.name == core.options().name);
+    let is_first_founder = list.first().is_some_and(|first| first.name == core.options().name);
     let others = channels(&core, &list);
-    let (mut checks, started) = (0, world::Instant::now());
+    let started = world::Instant::now();
+    let mut checks = 0;
     while !core.is_initialised().await {
         let responses = query_all(&others).await;
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
             checks += 1;
             planted!(core.world().buggify, ReuseWipedId, drop(enter(&core, member).await));
-            let joins = matches!(core.options().bootstrap, BootstrapMode::BootstrapOrJoin(..));
-            if joins {
-                // A cluster is initialised only after all founders have stored its id. So this
-                // node's directory was lost, or the list is that of another cluster.
-                let runs =
-                    |state: &&BootstrapState| belongs_elsewhere(&core, state) && state.initialised;
-                let members: Vec<_> = responses.iter().filter(runs).collect();
-                if !members.is_empty() {
-                    let urls = members.iter().flat_map(|it| it.record.client_urls.first());
-                    core.signals
-                        .excluded_from_bootstrap
-                        .send_replace(Some(urls.cloned().collect()));
-                }
-            } else if founder || checks >= CHECKS_BEFORE_REPORT && member.initialised {
+            if matches!(core.options().bootstrap, BootstrapMode::BootstrapOrJoin(..)) {
+                request_join(&core, &responses);
+            } else if is_first_founder || (checks >= CHECKS_BEFORE_REPORT && member.initialised) {
                 report_new_directory(&core, member);
             }
         } else if responses.iter().any(|state| state.initialised) {
             // The cluster exists, and this node was added to it: the leader will send the log.
             debug!("the cluster exists already");
-        } else if founder
+        } else if is_first_founder
             && responses.len() == others.len()
             && same_list(&core, &list, &responses)
             && same_oldest_format(&core, &responses)
         {
-            found(&core, &others, &responses).await;
+            create_cluster(&core, &others, &responses).await;
         } else if started.elapsed() >= WAIT_BEFORE_REPORT {
             report_missing(&core, &list, &responses);
         }
@@ -102,17 +92,31 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     }
 }
 
-/// Enters the cluster of `member`, which a new directory must never do by itself.
+/// Enters the cluster of `member` without being admitted. Only a planted bug calls this.
 async fn enter(core: &Arc<NodeState>, member: &BootstrapState) -> Result<(), EnterError> {
-    let (cluster_id, founders) = (member.cluster_id, BTreeMap::new());
-    core.enter(&ClusterAssignment { cluster_id, epoch: 1, founders }).await
+    let cluster_id = member.cluster_id;
+    core.enter(&ClusterAssignment { cluster_id, epoch: 1, founders: BTreeMap::new() }).await
 }
 
-/// The peer is in a cluster and this node in another or none.
+/// Whether the peer is in a cluster that this node is not in.
 fn belongs_elsewhere(core: &NodeState, peer: &BootstrapState) -> bool {
     peer.cluster_id != 0 && peer.cluster_id != core.local_identity().cluster_id
 }
 
+/// Tells the node's life cycle to join through the founders whose cluster runs without this node.
+///
+/// A cluster is initialised only after all founders have stored its id. So this node's directory was
+/// lost, or the list is that of another cluster.
+fn request_join(core: &NodeState, responses: &[BootstrapState]) {
+    let runs = |state: &&BootstrapState| belongs_elsewhere(core, state) && state.initialised;
+    let members: Vec<_> = responses.iter().filter(runs).collect();
+    if !members.is_empty() {
+        let urls = members.iter().flat_map(|member| member.record.client_urls.first());
+        core.signals.excluded_from_bootstrap.send_replace(Some(urls.cloned().collect()));
+    }
+}
+
+/// Reports that this node has a new directory, although `peer` is in a cluster already.
 fn report_new_directory(core: &NodeState, peer: &BootstrapState) {
     core.set_unavailable_reason(&format!(
         "the data directory of {} is new, and {} is in cluster {} already: this node casts no vote and changes nothing; \
@@ -121,7 +125,7 @@ fn report_new_directory(core: &NodeState, peer: &BootstrapState) {
     ));
 }
 
-/// Names the founders that do not respond.
+/// Reports the founders in `list` that do not respond, or clears that report if all do.
 fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapState]) {
     let responds = |name: &String| {
         *name == core.options().name || responses.iter().any(|state| state.record.name == *name)
@@ -132,18 +136,19 @@ fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[Bootstr
         return;
     }
     if !missing.is_empty() {
-        let each = missing.iter().map(|it| format!("{}={}", it.name, it.peer_address));
+        let each = missing.iter().map(|peer| format!("{}={}", peer.name, peer.peer_address));
         let each = each.collect::<Vec<_>>().join(", ");
         core.set_trouble(
             &format!("this node waits for founders that do not respond: {each}"),
             missing,
         );
     } else {
-        let is_outdated = |it: &mut super::signals::Trouble| !it.missing_founders.is_empty();
+        let is_outdated = |trouble: &mut Trouble| !trouble.missing_founders.is_empty();
         core.signals.trouble.send_if_modified(|reason| reason.take_if(is_outdated).is_some());
     }
 }
 
+/// Whether all founders were started with the same bootstrap list. A difference is reported.
 fn same_list(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapState]) -> bool {
     let other = responses.iter().find(|state| state.list != list);
     if let Some(other) = other {
@@ -155,8 +160,8 @@ fn same_list(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapSta
     other.is_none()
 }
 
-/// A new cluster starts with the oldest format that its founders support, so that must be the same
-/// for all. Later it may differ.
+/// Whether all founders support the same oldest format, with which a new cluster starts. A difference
+/// is reported. Once the cluster exists, the formats of its members may differ.
 fn same_oldest_format(core: &NodeState, responses: &[BootstrapState]) -> bool {
     let ours = core.options().versions.formats;
     let other = responses.iter().find(|state| state.formats.0 != ours.0);
@@ -172,8 +177,13 @@ fn same_oldest_format(core: &NodeState, responses: &[BootstrapState]) -> bool {
     other.is_none()
 }
 
-/// Creates the cluster. Every step can be repeated.
-async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[BootstrapState]) {
+/// Chooses the cluster id, has every founder store it, and then initialises Raft. After a failure it
+/// can be called again.
+async fn create_cluster(
+    core: &Arc<NodeState>,
+    others: &[RpcChannel],
+    responses: &[BootstrapState],
+) {
     let mut founders: BTreeMap<_, _> =
         responses.iter().map(|state| (state.node_id, state.record.clone())).collect();
     let myself = core.bootstrap_state();
@@ -213,7 +223,7 @@ async fn found(core: &Arc<NodeState>, others: &[RpcChannel], responses: &[Bootst
     }
 }
 
-/// The responses of the peers that respond, in order.
+/// Asks the other founders for their state; those that do not respond are left out.
 async fn query_all(others: &[RpcChannel]) -> Vec<BootstrapState> {
     let queries = others.iter().map(|other| other.call(&PeerRequest::BootstrapQuery));
     let responses = join_all(queries).await.into_iter();
@@ -225,6 +235,7 @@ async fn query_all(others: &[RpcChannel]) -> Vec<BootstrapState> {
         .collect()
 }
 
+/// Opens a channel to each other founder in `list`.
 fn channels(core: &NodeState, list: &[BootstrapPeer]) -> Vec<RpcChannel> {
     let own = core.local_identity();
     let others = list.iter().filter(|peer| peer.name != own.name);

@@ -13,7 +13,12 @@ use tokio::sync::mpsc;
 use crate::{
     error::StartError,
     members::relocation,
-    node::{LocalNode, bootstrap, member_record, options::Options, peer_server, state::NodeState},
+    node::{
+        LocalNode, bootstrap, member_record,
+        options::Options,
+        peer_server,
+        state::{NodeState, OpenedStorage},
+    },
     repair_queue::{RepairInput, RepairQueue},
 };
 
@@ -46,7 +51,7 @@ impl OpenedNode {
             let own = core.local_identity();
             let loaded = relocation::load(core.world(), &own, &core.options().peer_address).await;
             loaded.map_err(|refusal| StartError::Preparation(Box::new(refusal)))?;
-            let (storage, had_torn_tail) = core.open_storage().await?;
+            let OpenedStorage { storage, had_torn_tail } = core.open_storage().await?;
             Ok(Self { core, repair_inputs, storage: Some(storage), had_torn_tail })
         })
     }

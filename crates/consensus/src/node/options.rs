@@ -116,13 +116,13 @@ pub enum BootstrapMode {
     Bootstrap(Vec<BootstrapPeer>),
     /// Join the cluster of the nodes that serve clients at these URLs, which commas separate. The
     /// caller sends the request to join, and then calls
-    /// [`Consensus::enter_cluster`](crate::Consensus::enter_cluster).
+    /// [`LocalNode::enter_cluster`](crate::LocalNode::enter_cluster).
     Join(String),
     /// Either of both: the founders create the cluster if all of them are new. A node whose
     /// directory is new while they are in a cluster, or that is no founder, joins through the URLs.
     BootstrapOrJoin(Vec<BootstrapPeer>, String),
     /// Take the member id that is reserved for this node in the cluster with these peer addresses.
-    /// The caller calls [`Consensus::claim_reservation`](crate::Consensus::claim_reservation).
+    /// The caller calls [`LocalNode::claim_reservation`](crate::LocalNode::claim_reservation).
     Claim(Vec<String>),
     /// Continue with the cluster in the data directory.
     Resume,

@@ -21,6 +21,7 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use crate::{
+    append_guard::LOG_IS_FORKED,
     apply::{SnapshotData, snapshot_meta},
     node::{claim, state::NodeState},
     raft::{
@@ -31,9 +32,6 @@ use crate::{
     },
     repair_queue::RepairInput,
 };
-
-/// Why a node whose log is forked refuses Raft's calls.
-pub(super) const LOG_IS_FORKED: &str = "this node has committed entries that its leader lacks";
 
 /// Accepts peers until the future is dropped; their connections outlast it.
 pub(super) async fn accept(core: &Arc<NodeState>, listener: &mut dyn Listener) -> Infallible {
@@ -82,6 +80,7 @@ impl PeerHandler for NodeState {
         self.running().map(|running| Arc::clone(&running.peers.links))
     }
 
+    /// Whether another member is recorded at this node's peer address.
     fn replaces_a_member(&self) -> bool {
         let own = self.local_identity().node_id;
         let membership = self.signals.membership.borrow();
@@ -133,6 +132,8 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
     running.handle(peer, call).await
 }
 
+/// Serves a leader's log stream: passes its appends to openraft and returns the responses in order.
+/// The stream is closed when an append is rejected, so that the leader connects and probes again.
 async fn serve_log(
     core: &Arc<NodeState>,
     caller: &Hello,
@@ -140,8 +141,8 @@ async fn serve_log(
     mut writer: FrameWriter,
 ) -> Result<(), FrameError> {
     let Some(running) = core.running() else { return Ok(()) };
-    let (peer, takes_progress) =
-        (caller.node_id, caller.speaks(PROGRESS_SINCE, core.options().versions));
+    let peer = caller.node_id;
+    let takes_progress = caller.speaks(PROGRESS_SINCE, core.options().versions);
     let appends_max = core.store.memory_limit().received_entry_bytes() / REPLICATION_BYTES_MAX;
     let (requests, appends) = mpsc::channel::<AppendEntriesRequest<TypeConfig>>(appends_max);
     let input = stream::unfold(appends, |mut appends| async move {
@@ -167,6 +168,7 @@ async fn serve_log(
             arrival = next_arrival(&mut reader), if requests.capacity() > 0 => {
                 let frame = match arrival? {
                     Arrival::Frame(frame) if frame.kind != LOG_PING => frame,
+                    // After a ping or a part of a large frame, tell the leader that bytes arrive.
                     _ping_or_part => {
                         if takes_progress {
                             writer.push(PROGRESS, |_empty| ())?;
@@ -194,6 +196,7 @@ async fn serve_log(
     }
 }
 
+/// Receives a snapshot from a leader, installs it, and replies with the outcome.
 async fn serve_snapshot(
     core: &Arc<NodeState>,
     mut reader: FrameReader,
@@ -240,6 +243,7 @@ async fn serve_snapshot(
     Ok(snapshot_stream::reply(&mut writer, &response).await?)
 }
 
+/// Logs that a snapshot could not be received, and returns the reply that tells the leader.
 fn not_received(error: &std::io::Error) -> SnapshotReply {
     warn!(error = %with_causes(error), "a snapshot could not be received");
     SnapshotReply::Failed(with_causes(error))

@@ -54,10 +54,10 @@ use crate::{
         auto_compaction::AutoCompaction,
         batcher::{BatchCounters, BatchingTask, ProposalQueue},
         format_upgrade::{FormatUpgradeStatus, FormatUpgradeTask},
-        forwarding::{ForwardingTask, ProposalForwarder},
+        forwarding::ProposalForwarder,
     },
     raft::{log_store::LogStore, runtime::with_timeouts},
-    read::{ReadQueue, ReadTask},
+    read::ReadQueue,
     repair_queue::RepairQueue,
     write_trace::WriteRecorder,
 };
@@ -117,26 +117,26 @@ impl RaftNode {
         storage: Storage,
         local_identity: Arc<LocalIdentity>,
     ) -> Result<Arc<Self>, StartError> {
-        let wiring =
+        let spawner =
             TaskSpawner::begin(options, world, signals, store, storage, local_identity).await?;
         let batch_counters = Arc::new(BatchCounters::default());
-        let proposals = wiring.proposals(Arc::clone(&batch_counters));
-        let reads = wiring.reads();
-        let retention = wiring.retention();
-        wiring.compact(&proposals);
-        let log_health = LogHealth::new(wiring.node.clone(), wiring.detector.clone());
-        let source = wiring.fact_source(&log_health);
-        let notice = Arc::clone(&wiring.transfer_notice);
+        let proposals = spawner.start_batcher(Arc::clone(&batch_counters));
+        let reads = ReadQueue::start(spawner.node.clone());
+        let retention = spawner.start_retention();
+        spawner.start_compaction(&proposals);
+        let log_health = LogHealth::new(spawner.node.clone(), spawner.detector.clone());
+        let source = spawner.fact_source(&log_health);
+        let notice = Arc::clone(&spawner.transfer_notice);
         let transfer = LeaderTransfer::new(source.clone(), proposals.clone(), notice);
-        let member_changes = wiring.member_changes(&transfer);
-        let autopilot = wiring.autopilot(&member_changes);
-        let campaigns = wiring.leadership(&transfer, source);
-        let apply_lag = wiring.heartbeats(&log_health);
-        wiring.exchanges();
-        let format = wiring.format(&proposals);
-        let forwarding = wiring.forwarding();
-        let secret = wiring.secret();
-        let TaskSpawner { node, detector, elections, disk_space, known_options, .. } = wiring;
+        let member_changes = spawner.member_changes(&transfer);
+        let autopilot = spawner.start_autopilot(&member_changes);
+        let campaigns = spawner.start_leadership(&transfer, source);
+        let apply_lag = spawner.start_heartbeats(&log_health);
+        spawner.start_exchanges();
+        let format = spawner.start_format_upgrade(&proposals);
+        let forwarding = ProposalForwarder::start(spawner.node.clone());
+        let secret = spawner.start_secret_distribution();
+        let TaskSpawner { node, detector, elections, disk_space, known_options, .. } = spawner;
         let NodeHandle { peers, raft, storage, store, leadership, buggify } = node;
         let append_guard = Arc::new(AppendGuard::new(storage.clone(), store.clone()));
         Ok(Arc::new(Self {
@@ -172,7 +172,7 @@ impl RaftNode {
 }
 
 impl<'a> TaskSpawner<'a> {
-    /// Starts openraft, and the task that observes its metrics.
+    /// Replays the committed log, then starts openraft and the task that observes its metrics.
     async fn begin(
         options: &'a Options,
         world: &'a World,
@@ -264,7 +264,8 @@ impl<'a> TaskSpawner<'a> {
         })
     }
 
-    fn proposals(&self, counters: Arc<BatchCounters>) -> ProposalQueue {
+    /// Starts the leader's task that batches proposals, and returns its queue.
+    fn start_batcher(&self, counters: Arc<BatchCounters>) -> ProposalQueue {
         let task = BatchingTask {
             node: self.node.clone(),
             epoch: self.local_identity.epoch,
@@ -279,14 +280,13 @@ impl<'a> TaskSpawner<'a> {
         task.start(self.disk_space.write_policy())
     }
 
-    fn reads(&self) -> ReadQueue {
-        ReadQueue::start(ReadTask { node: self.node.clone() })
-    }
-
-    fn retention(&self) -> Arc<LogRetention> {
+    /// Starts the task that takes snapshots and purges the log.
+    fn start_retention(&self) -> Arc<LogRetention> {
         let detector = self.detector.clone();
         let is_member_full = move |id| {
-            detector.peer_health(id).is_some_and(|it| it.faults.disk_pressure.is_nearly_full)
+            detector
+                .peer_health(id)
+                .is_some_and(|health| health.faults.disk_pressure.is_nearly_full)
         };
         LogRetention::start(RetentionTask {
             node: self.node.clone(),
@@ -297,7 +297,8 @@ impl<'a> TaskSpawner<'a> {
         })
     }
 
-    fn compact(&self, proposals: &ProposalQueue) {
+    /// Starts the task that compacts old revisions.
+    fn start_compaction(&self, proposals: &ProposalQueue) {
         let task = AutoCompaction {
             node: self.node.clone(),
             proposals: proposals.clone(),
@@ -306,6 +307,7 @@ impl<'a> TaskSpawner<'a> {
         world::spawn_critical("compaction", task.run());
     }
 
+    /// The source of the facts from which elections and leadership transfers are decided.
     fn fact_source(&self, log_health: &LogHealth) -> FactSource {
         FactSource {
             node: self.node.clone(),
@@ -320,6 +322,7 @@ impl<'a> TaskSpawner<'a> {
         }
     }
 
+    /// The executor of membership changes.
     fn member_changes(&self, transfer: &Arc<LeaderTransfer>) -> MembershipChanger {
         MembershipChanger::new(MembershipChangeContext {
             node: self.node.clone(),
@@ -328,7 +331,8 @@ impl<'a> TaskSpawner<'a> {
         })
     }
 
-    fn autopilot(&self, changes: &MembershipChanger) -> AutopilotHistory {
+    /// Starts the task that changes the members automatically, and returns its history.
+    fn start_autopilot(&self, changes: &MembershipChanger) -> AutopilotHistory {
         let record = AutopilotHistory::new(Arc::clone(&self.world.history));
         let task = Autopilot {
             node: self.node.clone(),
@@ -341,8 +345,13 @@ impl<'a> TaskSpawner<'a> {
     }
 
     /// Starts the task that requests elections and transfers. Returns the counter of its pre-votes.
-    fn leadership(&self, transfer: &Arc<LeaderTransfer>, source: FactSource) -> Arc<AtomicU64> {
-        let (node, detector, campaigns) = (&self.node, &self.detector, Arc::new(AtomicU64::new(0)));
+    fn start_leadership(
+        &self,
+        transfer: &Arc<LeaderTransfer>,
+        source: FactSource,
+    ) -> Arc<AtomicU64> {
+        let Self { node, detector, .. } = self;
+        let campaigns = Arc::new(AtomicU64::new(0));
         let task = LeadershipTask {
             node: node.clone(),
             source,
@@ -354,7 +363,8 @@ impl<'a> TaskSpawner<'a> {
         campaigns
     }
 
-    fn heartbeats(&self, log_health: &LogHealth) -> ApplyLag {
+    /// Starts the task that sends heartbeats, and returns the samples of the commit index that it takes.
+    fn start_heartbeats(&self, log_health: &LogHealth) -> ApplyLag {
         let apply_lag = ApplyLag::default();
         let task = HeartbeatTask {
             node: self.node.clone(),
@@ -370,8 +380,9 @@ impl<'a> TaskSpawner<'a> {
     }
 
     /// Starts the tasks by which the members learn each other's latencies and options.
-    fn exchanges(&self) {
-        let (node, zone) = (&self.node, self.options.preferred_zone.clone());
+    fn start_exchanges(&self) {
+        let node = &self.node;
+        let zone = self.options.preferred_zone.clone();
         let reports = placement_exchange::run(node.clone(), self.detector.clone(), zone);
         world::spawn_critical("placement", reports);
         let options = self.known_options.clone();
@@ -381,7 +392,8 @@ impl<'a> TaskSpawner<'a> {
         );
     }
 
-    fn format(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {
+    /// Starts the task that raises the replicated format, and returns its status.
+    fn start_format_upgrade(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {
         let record = FormatUpgradeStatus::default();
         let options = self.known_options.clone();
         let task = FormatUpgradeTask {
@@ -396,18 +408,15 @@ impl<'a> TaskSpawner<'a> {
     }
 
     /// Starts the task by which the members agree on the secret of the cluster.
-    fn secret(&self) -> ClusterSecret {
+    fn start_secret_distribution(&self) -> ClusterSecret {
         let secret = self.local_identity.secret.clone();
         let task = SecretDistributor { node: self.node.clone(), secret: secret.clone() };
         world::spawn_critical("peer-secret", task.run());
         secret
     }
-
-    fn forwarding(&self) -> ProposalForwarder {
-        ProposalForwarder::start(ForwardingTask { node: self.node.clone() })
-    }
 }
 
+/// openraft's configuration for a cluster with these settings.
 fn raft_config(settings: &Settings) -> Result<Config, StartError> {
     let config = Config {
         cluster_name: "mainstay".to_owned(),

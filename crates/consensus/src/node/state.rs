@@ -28,7 +28,7 @@ use crate::{
     node::{
         options::{BootstrapMode, Options},
         raft_node::RaftNode,
-        signals::NodeWatchSenders,
+        signals::{NodeWatchSenders, Trouble},
     },
     planted_bugs,
     repair_queue::RepairQueue,
@@ -51,6 +51,13 @@ pub(crate) struct NodeState {
     pub(crate) in_flight: Arc<InFlightRequests>,
     pub(crate) log_throttle: LogThrottle,
     pub(super) counters: RequestCounters,
+}
+
+/// The storage of a node after its recovery.
+pub(super) struct OpenedStorage {
+    pub(super) storage: Storage,
+    /// Whether the log ended in a torn write, which was cut.
+    pub(super) had_torn_tail: bool,
 }
 
 /// Counts the proposals and read indexes that this node was asked for.
@@ -113,7 +120,8 @@ impl NodeState {
         self.running.get().cloned()
     }
 
-    /// The same; a founder waits for its cluster until `deadline`, unless it knows what prevents it.
+    /// Like [`Self::running`], but a founder waits until `deadline` for its cluster to be created. It
+    /// stops waiting when it finds a reason why that cannot happen.
     pub(crate) async fn running_by(&self, deadline: Instant) -> Option<Arc<RaftNode>> {
         if let Some(running) = self.running() {
             return Some(running);
@@ -129,7 +137,7 @@ impl NodeState {
         self.running()
     }
 
-    /// The same, however long that takes.
+    /// Waits until the node is in a cluster and Raft runs.
     pub(crate) async fn wait_until_running(&self) -> Arc<RaftNode> {
         let mut trouble = self.signals.trouble.subscribe();
         loop {
@@ -167,8 +175,9 @@ impl NodeState {
         self.set_trouble(text, Vec::new());
     }
 
+    /// Sets the reason why this node cannot take part, and logs it if it is new.
     pub(super) fn set_trouble(&self, text: &str, missing_founders: Vec<BootstrapPeer>) {
-        let new = Some(super::signals::Trouble { text: text.into(), missing_founders });
+        let new = Some(Trouble { text: text.into(), missing_founders });
         let changed = (self.signals.trouble)
             .send_if_modified(|trouble| std::mem::replace(trouble, new.clone()) != new);
         // Two causes can alternate, so each is logged only once a minute.
@@ -226,7 +235,8 @@ impl NodeState {
         self.enter_as(None, notice).await
     }
 
-    /// The same; a directory without a cluster takes the `claimed` id in the place of its own.
+    /// Like [`Self::enter`]. If the directory is in no cluster yet, the `claimed` member id replaces
+    /// its own.
     pub(crate) async fn enter_as(
         self: &Arc<Self>,
         claimed: Option<u64>,
@@ -255,12 +265,12 @@ impl NodeState {
         if is_new && opened.is_err() {
             world::spawn_critical_job("storage-retry", Arc::clone(self).retry_first_start());
         }
-        let (storage, _was_torn) = opened.map_err(EnterError::Start)?;
+        let storage = opened.map_err(EnterError::Start)?.storage;
         self.start_raft_on(storage).await.map_err(EnterError::Start)
     }
 
-    /// Starts consensus on a new member that could not create its files, as on a full disk. Its
-    /// directory is in the cluster already, so nobody else is bound to try again.
+    /// Keeps trying to start consensus on a new member that could not create its files, for example
+    /// on a full disk. Its directory already records the cluster, so no join will be attempted again.
     async fn retry_first_start(self: Arc<Self>) {
         loop {
             world::sleep(FIRST_START_PAUSE).await;
@@ -268,7 +278,7 @@ impl NodeState {
             if self.running.get().is_some() || *self.signals.stopping.borrow() {
                 return;
             }
-            let started = async { self.start_raft_on(self.open_storage().await?.0).await };
+            let started = async { self.start_raft_on(self.open_storage().await?.storage).await };
             let Err(error) = Box::pin(started).await else { return };
             self.set_unavailable_reason(&format!(
                 "this node is a member now, but cannot start yet and tries again: {}",
@@ -277,8 +287,8 @@ impl NodeState {
         }
     }
 
-    /// Opens the storage of a directory that is in a cluster; with whether a torn write was cut.
-    pub(super) async fn open_storage(&self) -> Result<(Storage, bool), StartError> {
+    /// Opens and recovers the storage of a directory that is in a cluster.
+    pub(super) async fn open_storage(&self) -> Result<OpenedStorage, StartError> {
         let local_identity = self.local_identity();
         let identity = local_identity.owner();
         let world = &self.world;
@@ -301,7 +311,7 @@ impl NodeState {
             committed_index = recovered.committed.map(|committed| committed.index),
             vote_term = recovered.vote.map(|vote| vote.term),
             voted_for = recovered.vote.map(|vote| vote.node_id),
-            snapshot_index = recovered.snapshot.as_ref().and_then(|it| Some(it.last?.index)),
+            snapshot_index = recovered.snapshot.as_ref().and_then(|info| Some(info.last?.index)),
             "the data directory was recovered"
         );
         if let Some(tail) = &recovered.torn_tail {
@@ -322,7 +332,7 @@ impl NodeState {
             let saved = storage.save_vote(own).await;
             saved.map_err(|failure| StartError::DirectoryWrite(std::io::Error::other(failure)))?;
         }
-        Ok((storage, recovered.torn_tail.is_some()))
+        Ok(OpenedStorage { storage, had_torn_tail: recovered.torn_tail.is_some() })
     }
 
     /// Starts openraft and all tasks.
@@ -350,7 +360,7 @@ impl NodeState {
         self.watch_storage(&running);
         self.watch_removal(&running);
         self.watch_new_addresses(&running);
-        assert!(self.running.set(running).is_ok(), "a node takes part once");
+        assert!(self.running.set(running).is_ok(), "Raft is started once in a run");
         self.signals.trouble.send_replace(None);
         Ok(())
     }
@@ -386,7 +396,8 @@ impl NodeState {
         });
     }
 
-    /// Forgets the new addresses of members, if there are any, when the cluster has stored them.
+    /// If an operator has given this node new addresses for other members, starts the task that deletes
+    /// this local copy once the cluster's membership has them.
     fn watch_new_addresses(&self, running: &RaftNode) {
         let moved = self.local_identity().moved.clone();
         if !moved.all().is_empty() {
@@ -400,6 +411,7 @@ impl NodeState {
     }
 }
 
+/// Gives an empty data directory its record, with a random node id and no cluster.
 async fn new_directory(options: &Options, world: &World) -> Result<NodeRecord, StartError> {
     let mut node_id = world::random_u64().max(1);
     planted!(world.buggify, ReuseWipedId, node_id = planted_bugs::id_of_name(&options.name));

@@ -66,15 +66,15 @@ pub(crate) struct ProposalForwarder {
     pub(crate) delay: QueueDelay,
 }
 
-pub(crate) struct ForwardingTask {
-    pub(crate) node: NodeHandle,
+struct ForwardingTask {
+    node: NodeHandle,
 }
 
 impl ProposalForwarder {
     /// Spawns the task that forwards the urgent and the ordinary lane, and returns its queue. The
     /// task ends when the last clone of the queue is dropped.
-    pub(crate) fn start(task: ForwardingTask) -> Self {
-        let task = Arc::new(task);
+    pub(crate) fn start(node: NodeHandle) -> Self {
+        let task = Arc::new(ForwardingTask { node });
         let delay = QueueDelay::new();
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);

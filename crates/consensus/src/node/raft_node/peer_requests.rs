@@ -16,8 +16,9 @@ use openraft::{
 };
 
 use crate::{
+    append_guard::LOG_IS_FORKED,
     leader::KnownLeader,
-    node::{peer_server::LOG_IS_FORKED, raft_node::RaftNode, signals::wait_for_change},
+    node::{raft_node::RaftNode, signals::wait_for_change},
     propose::priority_lanes::ProposeOptions,
     raft::{
         messages::{Convert, append_response, for_voter},
@@ -142,10 +143,12 @@ impl RaftNode {
         self.raft.server_metrics().borrow_watched().vote
     }
 
-    /// Whether this node has ended the lease of a leader that turned out to be alive. openraft does
-    /// not renew the lease in the same term, so without this check any voter could depose that leader.
+    /// Whether this node suspected its leader and ended the leader's lease early, but now receives
+    /// appends from it again. openraft does not renew an ended lease in the same term, so without this
+    /// check it would grant any pre-vote, and any voter could depose a healthy leader.
     fn hears_leader_after_false_alarm(&self) -> bool {
-        let (seen, lease) = (*self.leadership.borrow(), self.peers.timeouts().lease());
+        let seen = *self.leadership.borrow();
+        let lease = self.peers.timeouts().lease();
         planted!(self.buggify, LeaseStaysEnded, return false);
         *self.detector.ended_lease().borrow() == Some(seen.term)
             && seen.leader.is_some_and(|leader| !self.peers.links.has_crashed(leader))
@@ -185,15 +188,16 @@ impl RaftNode {
         has_room && self.append_guard.admits(request).await
     }
 
-    /// Notes an append that a peer sent under `vote`.
+    /// Tells the failure detector that `peer` has sent an append, unless its term is outdated.
     pub(crate) fn note_append(&self, peer: u64, vote: &Vote) {
         if vote.leader_id.term >= self.leadership.borrow().term {
             self.detector.append_arrived(peer, vote.leader_id.term);
         }
     }
 
-    /// Proposes the record of a loss. The leader judges the format, because the member that reports
-    /// applies nothing any more, and may have stopped before the format was raised.
+    /// Proposes an entry that records acknowledged writes which a member has found to be lost. The
+    /// leader checks that the format allows this entry, because the reporting member has stopped
+    /// applying and may not know that the format was raised.
     async fn record_loss(&self, loss: RecordedLoss) -> PeerResponse {
         if self.store.format().now() < PAIR_FORMAT {
             return PeerResponse::Refused("the format in force cannot record a loss".to_owned());
@@ -260,8 +264,9 @@ impl RaftNode {
         }
     }
 
-    /// Waits while this leader's lease has only just run out, as it does when the round trip leaps.
-    /// openraft rejects writes then, and a follower's retry would cost another round trip.
+    /// If this leader's lease has only just expired, waits briefly for a quorum to renew it. That
+    /// happens when round trips suddenly get slower. openraft rejects writes without a lease, and a
+    /// follower's retry would cost another round trip.
     async fn await_lease(&self) {
         let mut leadership = self.leadership.clone();
         while matches!(
@@ -269,7 +274,8 @@ impl RaftNode {
             KnownLeader { leads: true, alone: false, .. }
         ) {
             let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
-            let (Some(acked), timeouts) = (acked, self.peers.timeouts()) else { return };
+            let Some(acked) = acked else { return };
+            let timeouts = self.peers.timeouts();
             let give_up = acked.0 + timeouts.leader_progress();
             if acked.0.elapsed() < timeouts.lease()
                 || !wait_for_change(&mut leadership, give_up).await
