@@ -10,3 +10,8 @@ pub mod disk;
 pub(crate) mod failing_calls;
 pub mod network;
 pub mod trace;
+
+/// The simulated time since the start of the run in milliseconds; 0 outside a simulated host.
+pub(crate) fn now_ms() -> u64 {
+    turmoil::sim_elapsed().map_or(0, mainstay_world::whole_ms)
+}

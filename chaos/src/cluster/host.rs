@@ -12,7 +12,7 @@ use mainstay_consensus::{BootstrapMode, LocalNode, Status};
 use mainstay_node::{Config, Listeners, RunError, StartedNode, StorageOptions, run_observed};
 use mainstay_repair::Repairs;
 use mainstay_replica::versions::Versions;
-use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World, whole_ms};
+use mainstay_world::{MemoryHistory, NodeClock, Rng, Scope, World};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{mpsc, oneshot};
 
@@ -25,7 +25,7 @@ use crate::{
     simulated::{
         addresses::EPOCH_MS, bucket::SimulatedBucket, buggify_hook::BuggifyHook,
         connections::Connections, cpu::SimulatedCpu, disk::SimulatedDisk,
-        failing_calls::FailingCalls, network::SimulatedNet, trace::Trace,
+        failing_calls::FailingCalls, network::SimulatedNet, now_ms, trace::Trace,
     },
 };
 
@@ -128,7 +128,7 @@ impl Host {
         let (commands, mut waiting) = mpsc::unbounded_channel();
         let clock = {
             let mut process = self.state.process.lock();
-            let now_ms = turmoil::sim_elapsed().map_or(0, whole_ms);
+            let now_ms = now_ms();
             let wall_ms = (EPOCH_MS + now_ms).saturating_add_signed(process.wall_offset_ms);
             let rate = per_mille_to_rate(process.rate_per_mille);
             let clock = Arc::new(NodeClock::simulated(wall_ms, rate));

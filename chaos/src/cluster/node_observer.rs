@@ -275,17 +275,11 @@ impl NodeObserver {
             return;
         }
         self.first_term = 0;
-        // openraft counts a new leader's entries as committed as soon as it has accepted them. While a
-        // vote is being synced, the log may still hold older entries at their indexes. Storage is told
-        // of the commit only after those have been replaced, and nothing is applied before that.
-        let told =
-            consensus.log.storage().and_then(|storage| storage.committed()).map(|last| last.index);
-        let stored_commit = told.max(standing.applied).max(standing.snapshot);
         let state = ObservedRaftState {
             role: role(standing.role),
             term: standing.term,
             last: standing.last,
-            committed: standing.committed.min(stored_commit),
+            committed: standing.committed,
             applied: standing.applied,
             snapshot: standing.snapshot,
             purged: standing.purged,

@@ -23,8 +23,7 @@ pub(super) struct SlowTakeover {
 
 impl SlowTakeover {
     pub(super) fn new(file: &ScenarioFile) -> Self {
-        let round_trips_ms = file.topology.round_trips_ms.iter().map(|(_one, _other, ms)| *ms);
-        Self { lead_ms: 2 * round_trips_ms.max().unwrap_or(0) + MARGIN_MS, witness_clock_ms: 0 }
+        Self { lead_ms: 2 * file.topology.longest_round_trip_ms() + MARGIN_MS, witness_clock_ms: 0 }
     }
 
     /// Aims the standby's read at the expiry. A renewal moves the expiry, and so does an election at the

@@ -11,14 +11,14 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_world::{
-    BoxFuture, MemoryObjectStore, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore, sleep,
-    whole_ms,
+    BoxFuture, MemoryObjectStore, ObjectEntry, ObjectError, ObjectErrorKind, ObjectStore, Rng,
+    sleep,
 };
 use parking_lot::Mutex;
 
 use self::stores::ObjectStoresByHost;
 pub(crate) use self::stores::{InitialStoreContent, StoreId};
-use mainstay_world::Rng;
+use super::now_ms;
 
 /// How long a put that takes effect late may take, in milliseconds.
 const LATE_MS_MAX: u64 = 15_000;
@@ -243,11 +243,6 @@ impl SimulatedBucket {
     fn objects_of(&self, store: StoreId) -> Arc<MemoryObjectStore> {
         self.state.lock().stores.objects(store)
     }
-}
-
-fn now_ms() -> u64 {
-    let elapsed = turmoil::sim_elapsed().unwrap_or_default();
-    whole_ms(elapsed)
 }
 
 fn lost() -> ObjectError {

@@ -11,10 +11,10 @@ use std::{
     time::Duration,
 };
 
-use mainstay_world::{Bug, BugInjector, Buggify, CrashPoint, NodeEvent, Rng, StoreFault, whole_ms};
+use mainstay_world::{Bug, BugInjector, Buggify, CrashPoint, NodeEvent, Rng, StoreFault};
 use parking_lot::Mutex;
 
-use crate::simulated::cpu::SimulatedCpu;
+use crate::{simulated::cpu::SimulatedCpu, simulated::now_ms};
 
 /// How long a task blocks at a crash point: longer than any scenario lasts.
 const BLOCKED: Duration = Duration::from_secs(3600);
@@ -157,7 +157,7 @@ impl BugInjector for BuggifyHook {
             return Some(BLOCKED);
         }
         if let Some((_site, period_ms)) = state.hold.as_ref().filter(|(held, _ms)| *held == site) {
-            let now_ms = turmoil::sim_elapsed().map_or(0, whole_ms);
+            let now_ms = now_ms();
             if period_ms.contains(&now_ms) {
                 return Some(Duration::from_millis(period_ms.end - now_ms));
             }

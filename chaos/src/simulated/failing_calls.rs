@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
-use mainstay_world::{Rng, whole_ms};
+use mainstay_world::Rng;
 use parking_lot::Mutex;
+
+use super::now_ms;
 
 /// Longer than all attempts of one call to a witness take, in milliseconds.
 const WHOLE_CALL_MS: u64 = 2_100;
@@ -45,7 +47,7 @@ impl FailingCalls {
     /// Whether the connection breaks at this request or response.
     pub(super) fn breaks_now(&self) -> bool {
         let FailingCallsState { rng, per_mille, until_ms, .. } = &mut *self.0.lock();
-        let now_ms = turmoil::sim_elapsed().map_or(0, whole_ms);
+        let now_ms = now_ms();
         let breaks = rng.per_mille(*per_mille / 2);
         if breaks && now_ms >= *until_ms && rng.percent(20) {
             *until_ms = now_ms + WHOLE_CALL_MS;

@@ -98,12 +98,11 @@ impl ScenarioFile {
             let all = self.amounts(fault).map(|by| by.end().unsigned_abs());
             all.filter(|ms| *ms > SMALL_FAULT_MS).max().unwrap_or(0)
         };
-        let distance_ms = self.topology.round_trips_ms.iter().map(|(_one, _other, ms)| *ms).max();
         let delay_ms = 2 * (largest_ms(Fault::Delay) + largest_ms(Fault::ClientDelay));
         let usual_sync_ms = self.simulation.sync_times_ms.values().map(|ms| *ms.end()).max();
         let sync_ms = usual_sync_ms.unwrap_or(0) + largest_ms(Fault::SlowDisk);
         let sync_ms = sync_ms.min(SUPPORTED_MS_MAX);
-        (distance_ms.unwrap_or(0) + delay_ms.min(SUPPORTED_MS_MAX), sync_ms)
+        (self.topology.longest_round_trip_ms() + delay_ms.min(SUPPORTED_MS_MAX), sync_ms)
     }
 
     /// Every fault that may be played, with its line.

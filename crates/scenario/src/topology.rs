@@ -80,6 +80,12 @@ impl Default for Topology {
 }
 
 impl Topology {
+    /// The longest round trip between two zones in milliseconds; 0 if the file gives none.
+    #[must_use]
+    pub fn longest_round_trip_ms(&self) -> u64 {
+        self.round_trips_ms.iter().map(|(_one, _other, ms)| *ms).max().unwrap_or(0)
+    }
+
     /// `founders` is the number of nodes that the options of a node list.
     pub(crate) fn read(file: &Table<'_>, founders: Option<u32>) -> Parsed<Self> {
         let keys =

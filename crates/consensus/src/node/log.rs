@@ -117,7 +117,7 @@ impl Log {
     #[must_use]
     pub fn raft_position(&self) -> RaftPosition {
         let leadership = *self.core.signals.leadership.borrow();
-        let mut raft_position = RaftPosition {
+        let mut position = RaftPosition {
             role: leadership.role,
             term: leadership.term,
             leader: leadership.leader,
@@ -129,20 +129,25 @@ impl Log {
         };
         if let Some(running) = self.core.running() {
             // openraft's last written state, which may be older than what a peer has reported.
-            raft_position.term = running.raft.server_metrics().borrow_watched().vote.leader_id.term;
+            position.term = running.raft.server_metrics().borrow_watched().vote.leader_id.term;
             let metrics = running.raft.data_metrics();
             let metrics = metrics.borrow_watched();
             let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
-            raft_position.committed = index(&metrics.local_committed);
-            // A follower knows a new entry as committed while its append still waits for a vote's sync.
-            let accepted = index(&metrics.last_log).min(raft_position.committed);
-            raft_position.last = running.storage.last().map(|last| last.index).max(accepted);
-            raft_position.applied = index(&metrics.last_applied);
-            raft_position.snapshot =
+            position.applied = index(&metrics.last_applied);
+            position.snapshot =
                 running.storage.snapshot().and_then(|info| info.last).map(|last| last.index);
-            raft_position.purged = running.storage.purged().map(|purged| purged.index);
+            position.purged = running.storage.purged().map(|purged| purged.index);
+            // openraft counts a new leader's entries as committed as soon as it has accepted them.
+            // While a vote is being synced, storage may lack them or hold older entries in their
+            // place. It is told of the commit only after they have been written.
+            let accepted_commit = index(&metrics.local_committed);
+            let stored_commit = running.storage.committed().map(|last| last.index);
+            let stored_commit = stored_commit.max(position.applied).max(position.snapshot);
+            position.committed = accepted_commit.min(stored_commit);
+            let accepted_last = index(&metrics.last_log).min(accepted_commit);
+            position.last = running.storage.last().map(|last| last.index).max(accepted_last);
         }
-        raft_position
+        position
     }
 
     /// Why this node rejects writes, as far as quorum and disks are concerned.
