@@ -1,7 +1,7 @@
 //! `mainstay doctor`: diagnoses a cluster, or the data directory of a stopped node, and says what to
 //! do about each problem.
 //!
-//! The checks are in `mainstay_client::doctor`. With `--data-dir` it verifies a whole directory:
+//! The checks are in `mainstay_diagnosis::doctor`. With `--data-dir` it verifies a whole directory:
 //! every frame, every chunk of the snapshot, every entry. In both cases it changes nothing. Exit
 //! code 1 means that a check failed.
 
