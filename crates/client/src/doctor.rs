@@ -18,7 +18,7 @@ use mainstay_diagnosis::{
 use mainstay_world::{BoxFuture, whole_ms};
 
 pub use self::examination::{Examination, examine};
-use crate::{Backup, Client, Cluster, Endpoint, FailureDetector, NodeReport};
+use crate::{Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, NodeReport};
 
 /// The responses of all nodes.
 #[derive(Debug)]
@@ -93,6 +93,25 @@ impl ClusterProbe {
 /// to respond.
 pub fn probe_cluster(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, ClusterProbe> {
     Box::pin(async move { probing::ask_members(client, endpoints).await.0 })
+}
+
+/// What one node has said, in the forms that programs and the diagnosis take.
+struct NodeResponse {
+    observation: NodeObservation,
+    view: NodeView,
+}
+
+/// Whether the node has said that its version has no such route.
+fn lacks_route(error: &CallError) -> bool {
+    error.problem().is_some_and(|problem| problem.status == 404)
+}
+
+/// Why a call has failed, without saying that it had no effect.
+fn reason(error: &CallError) -> String {
+    match &error.failure {
+        Failure::Unreachable { source, .. } => source.to_string(),
+        failure => failure.to_string(),
+    }
 }
 
 #[cfg(test)]

@@ -240,6 +240,12 @@ pub struct FailedCheck {
 }
 
 impl Site {
+    /// Whether this site should take writes, and rejects them.
+    pub(crate) fn is_closed_primary(&self) -> bool {
+        matches!(self.role, SiteRole::Primary | SiteRole::Single)
+            && self.read_only == Some(ReadOnly::DisasterRecovery)
+    }
+
     /// The mode of failover of a standby that does not take over by itself.
     #[must_use]
     pub fn manual_failover(&self) -> Option<&str> {

@@ -6,7 +6,7 @@ pub(crate) mod new_cluster;
 
 use std::{fs, io, path::Path, sync::Arc};
 
-use mainstay_world::{Disk, ReadOnlyDisk};
+use mainstay_world::{Disk, Owner, ReadOnlyDisk};
 
 /// Receives the progress of long offline operations.
 pub trait ProgressReporter: Send + Sync {
@@ -42,4 +42,10 @@ pub(crate) fn readable_bytes(path: &Path) -> u64 {
 pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     fs::File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
+}
+
+/// The user to whom root gives a new directory; `None` if it stays with this process.
+fn owner_for(into: &Path, source: Option<&Path>) -> Option<Owner> {
+    let owners = [into].into_iter().chain(source).filter_map(Owner::of_nearest);
+    owners.filter(|_owner| Owner::of_process().is_root()).find(|owner| !owner.is_root())
 }

@@ -92,7 +92,7 @@ pub async fn inspect(
         (Some(marker), DirectoryOwner::Node { .. }) => {
             // Inside `member`, a node has the guard until the fence stands. Without both, somebody has
             // put the database back.
-            let is_in_member = files::exists(&data_dir.join(layout::NODE_DIR).join(marker::NAME))?;
+            let is_in_member = files::exists(&data_dir.join(layout::NODE_DIR).join(files::MARKER))?;
             let is_put_back =
                 is_finished && is_in_member && !files::exists(&data_dir.join(fence::GUARD))?;
             if has_database

@@ -17,6 +17,7 @@ pub(crate) mod hub;
 mod inbox;
 mod index;
 mod interval_tree;
+mod large_revisions;
 mod memory;
 pub(crate) mod permit;
 mod queue;

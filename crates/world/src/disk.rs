@@ -17,6 +17,7 @@ pub(crate) mod ownership;
 mod paced_removal;
 pub(crate) mod read_only;
 pub(crate) mod real;
+pub(crate) mod space;
 pub(crate) mod tracked;
 
 use std::{future::Future, io, pin::Pin};

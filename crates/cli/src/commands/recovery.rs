@@ -8,6 +8,7 @@ pub(crate) mod import_etcd;
 pub(crate) mod lost_writes;
 mod node_job;
 mod original_node;
+pub(crate) mod progress_bar;
 pub(crate) mod recover;
 pub(crate) mod restore;
 pub(crate) mod restore_keys;

@@ -4,8 +4,7 @@ use mainstay_diagnosis::{Fact, FactKind, NodeView, Unanswered, doctor::Observati
 use mainstay_world::{Instant, wall_clock_ms};
 
 use super::{
-    ClusterProbe, EndpointProbe, NodeObservation, clock_offset,
-    probing::{NodeResponse, lacks_route, reason},
+    ClusterProbe, EndpointProbe, NodeObservation, NodeResponse, clock_offset, lacks_route, reason,
 };
 use crate::{CallError, Client, Cluster, ErrorCode, Member, Response};
 

@@ -5,14 +5,11 @@ use std::collections::BTreeSet;
 use mainstay_diagnosis::{NodeView, Unanswered, doctor::Observation};
 use mainstay_world::{Instant, spawn, wall_clock_ms};
 
-use super::{ClusterProbe, EndpointProbe, NodeObservation, clock_offset, older_nodes};
-use crate::{CallError, Client, Endpoint, Failure};
-
-/// What one node has said, in the forms that programs and the diagnosis take.
-pub(super) struct NodeResponse {
-    pub(super) observation: NodeObservation,
-    pub(super) view: NodeView,
-}
+use super::{
+    ClusterProbe, EndpointProbe, NodeObservation, NodeResponse, clock_offset, lacks_route,
+    older_nodes, reason,
+};
+use crate::{CallError, Client, Endpoint};
 
 /// Asks these endpoints, and every member that any of them knows.
 pub(super) async fn ask_members(
@@ -83,17 +80,4 @@ async fn ask(client: &Client, endpoint: String) -> Result<NodeResponse, CallErro
         backup: Some(report.backup),
     };
     Ok(NodeResponse { observation, view })
-}
-
-/// Whether the node has said that its version has no such route.
-pub(super) fn lacks_route(error: &CallError) -> bool {
-    error.problem().is_some_and(|problem| problem.status == 404)
-}
-
-/// Why a call has failed, without saying that it had no effect.
-pub(super) fn reason(error: &CallError) -> String {
-    match &error.failure {
-        Failure::Unreachable { source, .. } => source.to_string(),
-        failure => failure.to_string(),
-    }
 }

@@ -56,12 +56,6 @@ fn reported((site, alarm): (&Site, &Fact)) -> String {
     format!("{} reports: {}.", capitalised(&site.label()), alarm.detail)
 }
 
-/// Whether a site that should take writes refuses them.
-pub(super) fn is_closed_primary(site: &Site) -> bool {
-    matches!(site.role, SiteRole::Primary | SiteRole::Single)
-        && site.read_only == Some(ReadOnly::DisasterRecovery)
-}
-
 fn lacks_archive(site: &Site) -> bool {
     site.warnings.values().flat_map(|warnings| &warnings.options).any(|it| it.prevents_leading)
 }
@@ -180,7 +174,7 @@ impl<'a> SiteRules<'a> {
             self.take_kind(kind);
         }
         let failed_steps = self.take_kind(FactKind::SiteError);
-        let (severity, writes) = if self.deployment.sites.iter().any(is_closed_primary) {
+        let (severity, writes) = if self.deployment.sites.iter().any(Site::is_closed_primary) {
             (Severity::Critical, "The primary cannot prove its role, and refuses writes.")
         } else {
             (Severity::Warning, "The primary goes on, but its writes wait for the archive.")
@@ -309,7 +303,7 @@ impl<'a> SiteRules<'a> {
         // Everything else that two sites exchange passes through the archive.
         self.take(|_site, _alarm| true);
         let sites = &self.deployment.sites;
-        let is_closed = sites.iter().any(is_closed_primary)
+        let is_closed = sites.iter().any(Site::is_closed_primary)
             || sites.iter().any(|site| site.role == SiteRole::Closed)
                 && self.with_role(SiteRole::Primary).is_none_or(|site| !site.responded());
         let is_urgent = is_closed || archive.status.lag_ms > ARCHIVE_LAG_MS_CRITICAL;
@@ -364,7 +358,7 @@ impl<'a> SiteRules<'a> {
     fn unexplained(&mut self) -> Option<Condition> {
         let alarms = self.take(|_site, _alarm| true);
         let has = |kind: FactKind| alarms.iter().any(|(_site, alarm)| kind.is(alarm));
-        let closed = self.deployment.sites.iter().find(|site| is_closed_primary(site));
+        let closed = self.deployment.sites.iter().find(|site| site.is_closed_primary());
         let closed = closed.filter(|site| site.leader.is_some());
         let site = closed.or(alarms.first().map(|(site, _alarm)| *site))?;
         let label = capitalised(&site.label());

@@ -5,7 +5,6 @@
 
 use mainstay_api::{FailoverState, ReadOnly};
 
-use super::sites::is_closed_primary;
 use crate::{
     condition::{Advice, Condition},
     deployment::{Deployment, Site, SiteRole},
@@ -80,7 +79,7 @@ fn writes_without_archive(deployment: &Deployment) -> Option<Advice> {
     let can_prove_role =
         |site: &Site| site.status.as_ref().is_some_and(|it| it.permit_ms != Some(0));
     let is_held_up = |site: &Site| {
-        is_closed_primary(site)
+        site.is_closed_primary()
             && site.leader.is_some()
             && can_prove_role(site)
             && !raises(site, FactKind::Forked)

@@ -20,7 +20,7 @@ use mainstay_storage::{
 use mainstay_world::DirectoryForOwner;
 use tracing::info;
 
-use crate::offline::{new_cluster::owner_for, sync_parent};
+use crate::offline::{owner_for, sync_parent};
 
 /// The most directories with earlier files.
 const BEFORE_MAX: u32 = 1_000;

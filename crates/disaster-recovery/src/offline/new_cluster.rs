@@ -23,7 +23,9 @@ use mainstay_world::{
     RealDisk, Scope, free_bytes,
 };
 
-use crate::offline::{ProgressReporter, exchange, read_only, readable_bytes, sync_parent};
+use crate::offline::{
+    ProgressReporter, exchange, owner_for, read_only, readable_bytes, sync_parent,
+};
 
 /// The suffix of the new directory's name until it is complete.
 const UNFINISHED: &str = ".unfinished";
@@ -162,12 +164,6 @@ pub(crate) async fn create(
     let new = create_at(&exchange::staging_directory(directory), owner, seed, progress).await?;
     exchange::complete(directory).map_err(not_exchanged)?;
     Ok(new)
-}
-
-/// The user to whom root gives a new directory; `None` if it stays with this process.
-pub(crate) fn owner_for(into: &Path, source: Option<&Path>) -> Option<Owner> {
-    let owners = [into].into_iter().chain(source).filter_map(Owner::of_nearest);
-    owners.filter(|_owner| Owner::of_process().is_root()).find(|owner| !owner.is_root())
 }
 
 /// Writes the cluster into the directory `into`, which must be free.

@@ -33,6 +33,9 @@ use crate::{
     },
 };
 
+/// The node's file that records how far a conversion has come.
+pub(super) const MARKER: &str = "etcd-conversion";
+
 /// The directory with all of etcd's files, and what it contains.
 pub(super) const MEMBER: &str = "member";
 pub(super) const DATABASE: &str = "member/snap/db";

@@ -29,8 +29,7 @@ use tracing::{info, warn};
 pub use self::error::LayoutError;
 use crate::data_dir::{
     fence,
-    files::MEMBER,
-    marker,
+    files::{MARKER, MEMBER},
     steps::{self, Step, exists},
 };
 
@@ -42,7 +41,7 @@ const UNFINISHED: &str = "member/mainstay.moving";
 
 /// The beginnings of the names of what a node keeps besides its storage and its history.
 const KEPT_BY_THE_NODE: [&str; 6] = [
-    marker::NAME,
+    MARKER,
     start_count::NAME,
     FORCED_MARKER,
     BEFORE_FORCED_PREFIX,
@@ -196,7 +195,7 @@ impl NodeFiles {
             {
                 Self::Identified
             }
-            PEER_SECRET_FILE | marker::NAME => Self::Traces,
+            PEER_SECRET_FILE | MARKER => Self::Traces,
             name if is_state_file(name) && name.starts_with("values-") => Self::Traces,
             name if is_state_file(name) => Self::Identified,
             _ => Self::None,
@@ -227,7 +226,7 @@ impl Contents {
             // A copy of `member` that was made meanwhile has neither lock.
             is_partly_moved: has(UNFINISHED)?
                 && (has(LOCK_FILE)? || exists(&data_dir.join(UNFINISHED).join(LOCK_FILE))?),
-            is_converted: has(marker::NAME)?,
+            is_converted: has(MARKER)?,
             is_member: has("snap/db")? || fence::is_fence(&data_dir.join("snap")),
             is_member_a_data_dir: has("member/member")? || has("member/folder")?,
             is_overlaid: start_count::is_overlaid(&data_dir.join(NODE_DIR))?

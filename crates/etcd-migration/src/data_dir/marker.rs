@@ -7,9 +7,8 @@ use std::{io, path::Path, sync::Arc};
 use mainstay_world::Disk;
 use serde::{Deserialize, Serialize};
 
-use crate::data_dir::{copy::Choices, error::ConversionError, fence, layout};
+use crate::data_dir::{copy::Choices, error::ConversionError, fence, files::MARKER, layout};
 
-pub(super) const NAME: &str = "etcd-conversion";
 const TEMPORARY: &str = "etcd-conversion.tmp";
 
 /// The format that this program reads and writes.
@@ -55,7 +54,7 @@ impl Marker {
         disk: &Arc<dyn Disk>,
     ) -> Result<Option<Self>, ConversionError> {
         let read = async {
-            let file = match disk.open(NAME).await {
+            let file = match disk.open(MARKER).await {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
                 opened => opened?,
             };
@@ -64,7 +63,7 @@ impl Marker {
             disk.sync_directory().await?;
             bytes.map(Some)
         };
-        let path = || layout::find_node_dir(data_dir).unwrap_or_default().join(NAME);
+        let path = || layout::find_node_dir(data_dir).unwrap_or_default().join(MARKER);
         let Some(bytes) =
             read.await.map_err(|source| ConversionError::Read { path: path(), source })?
         else {
@@ -95,7 +94,7 @@ impl Marker {
             disk.write_at(file, 0, serde_json::to_vec(self)?.into()).await?;
             disk.sync_data(file).await?;
             disk.close(file).await?;
-            disk.rename(TEMPORARY, NAME).await?;
+            disk.rename(TEMPORARY, MARKER).await?;
             disk.sync_directory().await
         };
         write.await.map_err(ConversionError::writing(data_dir, "file etcd-conversion"))

@@ -19,7 +19,7 @@ use std::{
 };
 
 use crate::{
-    disk::real::free_bytes, process_limits::open_files_max,
+    disk::space::free_bytes, process_limits::open_files_max,
     task::supervision::spawn_critical_thread,
 };
 

@@ -17,14 +17,13 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
-use rustix::fs::statvfs;
 #[cfg(target_os = "linux")]
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use tokio::sync::oneshot;
 
 use crate::disk::{
     Disk, DiskFuture, FileId, data_dir_lock::FILE_MODE, directory::DiskDirectory,
-    paced_removal::PacedRemoval,
+    paced_removal::PacedRemoval, space::free_bytes,
 };
 
 /// The zeros that are written per call to allocate a file.
@@ -375,24 +374,6 @@ fn sync_data(file: &File) -> io::Result<()> {
 #[cfg(not(target_os = "linux"))]
 fn sync_data(file: &File) -> io::Result<()> {
     file.sync_data()
-}
-
-/// The bytes that an unprivileged process can still write to the file system of `path`.
-///
-/// # Errors
-/// The error of `statvfs`.
-pub fn free_bytes(path: &Path) -> io::Result<u64> {
-    let stat = statvfs(path)?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
-}
-
-/// The size of the file system of `path` in bytes.
-///
-/// # Errors
-/// The error of `statvfs`.
-pub fn capacity_bytes(path: &Path) -> io::Result<u64> {
-    let stat = statvfs(path)?;
-    Ok(stat.f_blocks.saturating_mul(stat.f_frsize))
 }
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ use mainstay_world::DataDirLock;
 use serde_json::json;
 
 use crate::{
-    commands::recovery::recover::RecoveryProgressBar,
+    commands::recovery::progress_bar::RecoveryProgressBar,
     exit::{CommandRefused, Exit},
     output::{Output, stdio},
 };

@@ -19,7 +19,9 @@ use mainstay_world::{Instant, sleep};
 use serde_json::json;
 
 use crate::{
-    commands::recovery::{archive_access::ArchiveAccess, node_job, recover::RecoveryProgressBar},
+    commands::recovery::{
+        archive_access::ArchiveAccess, node_job, progress_bar::RecoveryProgressBar,
+    },
     exit::Exit,
     output::{
         Output,

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use mainstay_client::{Client, Job, JobProgress, JobState};
 use mainstay_disaster_recovery::ProgressReporter as _;
 
-use crate::commands::recovery::recover::RecoveryProgressBar;
+use crate::commands::recovery::progress_bar::RecoveryProgressBar;
 
 /// How long one request waits for the end of the job, and so how often the progress is updated.
 const POLL: Duration = Duration::from_millis(500);

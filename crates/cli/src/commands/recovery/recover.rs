@@ -19,7 +19,6 @@ use std::{
 
 use clap::Args;
 use futures_util::future::join_all;
-use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, ClientOptions, Endpoint};
 use mainstay_disaster_recovery::{
     Destination, ProgressReporter,
@@ -27,13 +26,12 @@ use mainstay_disaster_recovery::{
 };
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_world::Net;
-use parking_lot::Mutex;
 
 use self::findings::RecoveryPlan;
 use crate::{
     commands::recovery::{
         archive_comparison::ArchiveComparison, backup::KeyFileArgument,
-        original_node::OriginalNodeArguments,
+        original_node::OriginalNodeArguments, progress_bar::RecoveryProgressBar,
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::cluster::ClusterArguments,
@@ -279,48 +277,6 @@ pub(crate) fn is_confirmed(what: &str) -> anyhow::Result<bool> {
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
     Ok(answer.trim() == "yes")
-}
-
-/// A progress bar on standard error, reused for one task after the other.
-#[derive(Default)]
-pub(crate) struct RecoveryProgressBar(Mutex<Option<ProgressBar>>);
-
-impl RecoveryProgressBar {
-    fn with(&self, act: impl FnOnce(&mut Option<ProgressBar>)) {
-        act(&mut self.0.lock());
-    }
-}
-
-impl ProgressReporter for RecoveryProgressBar {
-    fn begin(&self, what: String, bytes: u64) {
-        let style = ProgressStyle::with_template("{msg} [{bar:40}] {bytes} of {total_bytes}")
-            .expect("the template is a constant");
-        let bar = ProgressBar::new(bytes).with_style(style).with_message(what);
-        self.with(|current| *current = Some(bar));
-    }
-
-    fn begin_steps(&self, what: String, steps: u64) {
-        let style = ProgressStyle::with_template("{msg} [{bar:40}] {pos} of {len}, {eta} left")
-            .expect("the template is a constant");
-        let bar = ProgressBar::new(steps).with_style(style).with_message(what);
-        self.with(|current| *current = Some(bar));
-    }
-
-    fn advance(&self, bytes: u64) {
-        self.with(|bar| {
-            if let Some(bar) = bar {
-                bar.inc(bytes);
-            }
-        });
-    }
-
-    fn end(&self) {
-        self.with(|bar| {
-            if let Some(bar) = bar.take() {
-                bar.finish_and_clear();
-            }
-        });
-    }
 }
 
 #[cfg(test)]

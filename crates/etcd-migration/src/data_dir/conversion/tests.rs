@@ -15,9 +15,9 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::data_dir::{
-    DataDirKind, complete,
+    DataDirKind, complete, files,
     fixture::{CLUSTER_ID, EtcdMember, put_request},
-    inspect, marker,
+    inspect,
 };
 
 /// Fails every call after some that change or open names, as if the process had ended.
@@ -292,7 +292,7 @@ async fn a_member_that_lost_its_files_does_not_convert_again_beside_running_ones
     Scope::production().run(running[0].shutdown()).await;
     let node = &mut nodes[0];
     node.listener = Some(RealNet.bind("127.0.0.1:0").await.expect("binds"));
-    remove_all_but(node.path(), &["member", marker::NAME]);
+    remove_all_but(node.path(), &["member", files::MARKER]);
     assert!(matches!(node.inspect(true).await, Err(ConversionError::Lost { .. })));
     remove_all_but(node.path(), &["member"]);
     let refused = node.convert(node.disk()).await;
@@ -311,9 +311,9 @@ async fn etcds_files_are_never_ignored() {
         let refused = node.inspect(may_convert).await;
         assert!(matches!(refused, Err(ConversionError::EtcdRanAgain { .. })));
     }
-    fs::write(node.path().join(marker::NAME), "{").expect("is written");
+    fs::write(node.path().join(files::MARKER), "{").expect("is written");
     assert!(matches!(node.inspect(true).await, Err(ConversionError::Marker { .. })));
-    fs::remove_file(node.path().join(marker::NAME)).expect("is removed");
+    fs::remove_file(node.path().join(files::MARKER)).expect("is removed");
     assert!(matches!(node.inspect(true).await, Err(ConversionError::Unrelated { .. })));
     fs::remove_dir_all(node.path().join("member/snap")).expect("is removed");
     assert_eq!(node.inspect(true).await.expect("may start"), DataDirKind::Native);

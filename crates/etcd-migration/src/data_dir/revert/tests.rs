@@ -3,7 +3,7 @@
 use super::*;
 use crate::data_dir::{
     fence::tests::{etcd_directory, etcd_fails, write},
-    marker,
+    files,
 };
 
 fn read(path: &Path) -> Option<String> {
@@ -20,7 +20,7 @@ fn is_completed_after(done: usize, keeps_writes: bool, has_wal_dir: bool, node_d
     let data_dir = directory.path();
     let log = data_dir.join(if has_wal_dir { "elsewhere" } else { LOG });
     let node_dir = data_dir.join(node_dir);
-    for path in [node_dir.join("folder"), node_dir.join(marker::NAME), data_dir.join("foreign")] {
+    for path in [node_dir.join("folder"), node_dir.join(files::MARKER), data_dir.join("foreign")] {
         write(&path, "");
     }
     for name in ["0-0.wal", "1-9.wal"] {
@@ -48,7 +48,7 @@ fn is_completed_after(done: usize, keeps_writes: bool, has_wal_dir: bool, node_d
     steps::run(&steps[..done]).expect("runs");
     let context = format!("after {done} of {steps:?}");
     assert!(etcd_fails(data_dir) || is_whole(), "{context}");
-    let is_untouched = node_dir.join("folder").exists() && node_dir.join(marker::NAME).exists();
+    let is_untouched = node_dir.join("folder").exists() && node_dir.join(files::MARKER).exists();
     let is_refused = is_interrupted(data_dir).expect("is read");
     assert!(is_refused || is_untouched || done == steps.len(), "a node would start {context}");
     if is_refused {

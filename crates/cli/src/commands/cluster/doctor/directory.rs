@@ -7,7 +7,7 @@ use mainstay_client::doctor::Finding;
 use mainstay_disaster_recovery::{OfflineCheck, ProgressReporter};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 
-use crate::commands::recovery::recover::RecoveryProgressBar;
+use crate::commands::recovery::progress_bar::RecoveryProgressBar;
 
 /// Reads everything in the directory. Returns a finding for each part, or a single one if an error
 /// ended the check.
