@@ -6,7 +6,7 @@ use mainstay_consensus::BootstrapMode;
 use mainstay_etcd_migration::data_dir::{DataDirKind, layout::data_dir_of};
 use mainstay_fault_injection::FaultInjector;
 use mainstay_monitoring::{SledHistory, record_last_run};
-use mainstay_storage::StorageOptions;
+use mainstay_storage::{StorageOptions, entry_names::HISTORY_DIR};
 use mainstay_world::{Buggify, Net, RealNet, World};
 use tracing::warn;
 
@@ -60,7 +60,7 @@ pub(super) async fn run(
     if etcd_data::check(&mut config, &log_disk).await? == DataDirKind::Native {
         sole_member::bootstrap_by_default(&mut config, &log_disk).await;
     }
-    let history = Arc::new(SledHistory::open(&node_dir.join("history")).await);
+    let history = Arc::new(SledHistory::open(&node_dir.join(HISTORY_DIR)).await);
     record_last_run(history.as_ref(), last_run);
     let world = World {
         log_disk,

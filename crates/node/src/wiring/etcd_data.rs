@@ -128,8 +128,11 @@ pub(crate) async fn convert_if_due(
     Ok(store.map(Box::new))
 }
 
-/// Also where there never was an etcd: one that came with the same flags would found an empty
-/// cluster. The node must have its record, since a fence without one counts as a part of a copy.
+/// Keeps etcd from starting on this directory; does nothing if the fence is there already.
+///
+/// A converted directory is fenced before consensus starts. A directory that etcd never used needs the
+/// fence too, because an etcd with the same flags would found an empty cluster there. It is fenced after
+/// the start, when it has its node record, since a fence without one is taken for a partial copy.
 pub(crate) fn fence_etcd_off(config: &Config) -> Result<(), RunError> {
     if config.etcd_data == EtcdData::Convert {
         fence::raise(&config.data_dir, config.etcd_wal_dir.as_deref())?;
