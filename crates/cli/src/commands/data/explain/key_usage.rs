@@ -4,9 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_client::{
-    CallError, Client, ErrorCode, KeyAuthor, KeyUse, KeyWatcher, command::RangeEnd,
-};
+use mainstay_client::{Client, KeyAuthor, KeyUse, KeyWatcher, command::RangeEnd};
 use mainstay_world::spawn;
 use serde::Serialize;
 
@@ -41,7 +39,10 @@ impl KeyUsage {
             let (client, key) = (endpoint.map(|endpoint| client.only(endpoint)), key.to_owned());
             let question = spawn(async move {
                 let client = client.ok_or("it has no address for clients")?;
-                client.key_use(key.as_bytes(), limit).await.map_err(|error| reason(&error))
+                client
+                    .key_use(key.as_bytes(), limit)
+                    .await
+                    .map_err(|error| error.failure.to_string())
             });
             questions.push((member.name, question));
         }
@@ -88,15 +89,6 @@ impl KeyUsage {
             lines.extend((more > 0).then(|| format!("  on {name}  {more} more")));
         }
         lines.join("\n") + "\n"
-    }
-}
-
-fn reason(error: &CallError) -> String {
-    match error.error_code() {
-        Some(ErrorCode::NotPermitted) => {
-            "authors and watchers are shown to the role root".to_owned()
-        }
-        _ => error.failure.to_string(),
     }
 }
 
