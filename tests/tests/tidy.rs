@@ -6,6 +6,7 @@
 //! the files `clippy.toml`.
 
 mod builds;
+mod handles;
 mod imports;
 mod packages;
 mod public_items;
