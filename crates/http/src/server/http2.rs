@@ -17,6 +17,7 @@ use futures_util::{FutureExt as _, future::Fuse};
 use h2::{Ping, PingPong, RecvStream, server::Builder};
 use http::{Request, Response, StatusCode};
 use mainstay_world::{self as world, Instant, PollWhenWoken};
+use tokio::io::{Join, join};
 
 use self::{
     connection_task::{ConnectionTask, RunningRequests},
@@ -73,10 +74,10 @@ const DRAIN_AGE_MIN: Duration = Duration::from_secs(1);
 /// resume their watches on another one.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
-type Connection<'a> = h2::server::Connection<
-    PacedStream<'a, CoalescingStream<AuthorityStream<MeteredStream>>>,
-    Bytes,
->;
+type ClientStream = CoalescingStream<AuthorityStream<MeteredStream>>;
+
+type Connection<'a> =
+    h2::server::Connection<Join<PacedStream<'a, ClientStream>, ClientStream>, Bytes>;
 
 /// Serves the requests of `client` until the connection ends or the client has vanished. After
 /// `shutdown`, or when it belongs at another site, the client is told to send no new ones.
@@ -99,7 +100,7 @@ pub(super) async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_window_size(WINDOW_BYTES)
         .max_send_buffer_size(UNSENT_BYTES_MAX)
-        .handshake(PacedStream::new(stream.clone(), &budget))
+        .handshake(join(PacedStream::new(stream.clone(), &budget), stream.clone()))
         .await?;
     let pings = connection.ping_pong().expect("they are taken only here");
     let mut ping_timeout = PollWhenWoken::new(ping_timeout(pings, &client.open));

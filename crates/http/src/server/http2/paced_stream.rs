@@ -3,16 +3,16 @@
 //! h2 reads for as long as bytes are available, and only then lets requests run. After a pause of
 //! the node, it would decode the whole backlog of a client at once, and close the connection
 //! because too much of it is waiting. Here reading is interrupted after [`READ_BUDGET_BYTES`], so the
-//! backlog stays in the socket, where TCP slows the client down. Writes are not limited.
+//! backlog stays in the socket, where TCP slows the client down. Writes bypass this stream.
 
 use std::{
-    io::{self, IoSlice},
+    io,
     pin::Pin,
     sync::atomic::{AtomicUsize, Ordering},
     task::{Context, Poll, ready},
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, ReadBuf};
 
 /// The most bytes that are read in one poll of the connection.
 pub(super) const READ_BUDGET_BYTES: usize = 32 * 1024;
@@ -63,36 +63,6 @@ impl<S: AsyncRead + Unpin> AsyncRead for PacedStream<'_, S> {
         }
         self.budget.0.store(read + buffer.filled().len() - before, Ordering::Relaxed);
         Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for PacedStream<'_, S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(context)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        parts: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, parts)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
     }
 }
 
