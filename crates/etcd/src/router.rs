@@ -6,7 +6,6 @@
 
 pub(crate) mod client_versions;
 mod methods;
-mod stream_end;
 
 use std::{
     future::ready,
@@ -19,13 +18,14 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::{Request, Response, request};
+use http::{HeaderMap, Request, Response, request};
+use http_body_util::BodyExt as _;
 use mainstay_etcd_protocol::schema::{self, METHODS};
 use mainstay_replica::histogram::{DurationCounts, DurationHistogram};
 use mainstay_world::Instant;
 use tonic::{Code, Status, body::Body};
 
-use self::{methods::handler, stream_end::CountedStream};
+use self::methods::handler;
 use crate::{
     error,
     grpc::{
@@ -52,11 +52,11 @@ pub(crate) struct GrpcRouter {
 }
 
 /// A call whose response has not ended. Dropping it counts the call as handled.
-pub(crate) struct RunningCall {
+struct RunningCall {
     method: Arc<GrpcRoute>,
     started: Instant,
     /// The status code: cancelled, unless the response has ended.
-    pub(crate) code: Code,
+    code: Code,
 }
 
 /// A method with its counts.
@@ -121,7 +121,7 @@ impl GrpcRouter {
         };
         let status = Status::from_header_map(response.headers()).map(error::from_tonic);
         if running.is_stream() && status.is_none() {
-            return response.map(|body| Body::new(CountedStream::new(body, running)));
+            return response.map(|body| running.until_end_of(body));
         }
         running.code = status.as_ref().map_or(Code::Ok, Status::code);
         match status {
@@ -247,6 +247,18 @@ impl RunningCall {
 
     fn is_stream(&self) -> bool {
         self.method.kind != UNARY
+    }
+
+    /// Keeps the call counted as running until its streamed response ends.
+    fn until_end_of(mut self, body: Body) -> Body {
+        Body::new(body.inspect_frame(move |frame| self.note_trailers(frame.trailers_ref())))
+    }
+
+    /// The status code of a stream is in its trailers.
+    fn note_trailers(&mut self, trailers: Option<&HeaderMap>) {
+        if let Some(status) = trailers.and_then(Status::from_header_map) {
+            self.code = status.code();
+        }
     }
 }
 

@@ -3,13 +3,9 @@
 //! A stopping node waits for running calls. Streams have no end of their own, so they end with an
 //! error that makes clients continue on another node.
 
-use std::{
-    future::Future,
-    pin::Pin,
-    task::{Context, Poll},
-};
+use std::{future::Future, pin::Pin, task::Poll};
 
-use futures_util::{FutureExt as _, Stream};
+use futures_util::{FutureExt as _, Stream, stream::poll_fn};
 use mainstay_world::PollWhenWoken;
 use tokio::sync::watch;
 use tonic::Status;
@@ -44,32 +40,19 @@ pub(crate) fn until_damaged<T: 'static>(
 
 /// Ends `stream` with the error that `end` returns.
 pub(crate) fn until<T: 'static>(
-    stream: ResponseStream<T>,
+    mut stream: ResponseStream<T>,
     end: impl Future<Output = Status> + Send + 'static,
 ) -> ResponseStream<T> {
-    Box::pin(ShutdownAwareStream { stream, end: PollWhenWoken::new(end), ended: false })
-}
-
-struct ShutdownAwareStream<T> {
-    stream: ResponseStream<T>,
-    end: PollWhenWoken<'static, Status>,
-    ended: bool,
-}
-
-impl<T> Stream for ShutdownAwareStream<T> {
-    type Item = Result<T, Status>;
-
-    fn poll_next(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<T, Status>>> {
-        if self.ended {
+    let mut end = PollWhenWoken::new(end);
+    let mut has_ended = false;
+    Box::pin(poll_fn(move |context| {
+        if has_ended {
             return Poll::Ready(None);
         }
-        if let Poll::Ready(status) = Pin::new(&mut self.end).poll(context) {
-            self.ended = true;
+        if let Poll::Ready(status) = end.poll_unpin(context) {
+            has_ended = true;
             return Poll::Ready(Some(Err(status)));
         }
-        self.stream.as_mut().poll_next(context)
-    }
+        stream.as_mut().poll_next(context)
+    }))
 }
