@@ -15,7 +15,7 @@ use tower::BoxError;
 use crate::{
     alarms::{AlarmGate, refresh_periodically},
     error,
-    gateway::{Gateway, refusal},
+    gateway::{self, refusal},
     grpc::{
         body_budget::BudgetedRequestBody,
         fast_path::{
@@ -46,7 +46,6 @@ const CALLS: [&str; 4] = ["/etcdserverpb.", "/v3lockpb.", "/v3electionpb.", "/gr
 pub struct EtcdApi {
     state: Arc<ApiState>,
     router: GrpcRouter,
-    gateway: Gateway,
     client_requests: Arc<ClientVersionCounters>,
 }
 
@@ -76,8 +75,7 @@ impl EtcdApi {
             request_bytes_max,
         ));
         let router = GrpcRouter::new(Arc::clone(&state));
-        let gateway = Gateway::new(router.clone());
-        Self { state, router, gateway, client_requests: Arc::default() }
+        Self { state, router, client_requests: Arc::default() }
     }
 
     /// The facts of [`Service::facts`], of the alarms that clients have raised, and of a shutdown.
@@ -90,7 +88,7 @@ impl EtcdApi {
     #[must_use]
     pub fn matches<B>(request: &Request<B>) -> bool {
         let path = request.uri().path();
-        Gateway::matches(path)
+        gateway::matches(path)
             || is_grpc(request)
             || CALLS.iter().any(|call| path.starts_with(call))
     }
@@ -98,13 +96,13 @@ impl EtcdApi {
     /// Whether a request for `path` goes to the JSON gateway, whatever its content type is.
     #[must_use]
     pub fn is_gateway_path(path: &str) -> bool {
-        Gateway::matches(path)
+        gateway::matches(path)
     }
 
     /// The paths of all calls, in gRPC and in the JSON gateway.
     pub fn paths() -> impl Iterator<Item = &'static str> {
         let of_grpc = mainstay_etcd_protocol::schema::METHODS.iter().map(|method| method.path);
-        of_grpc.chain(Gateway::paths())
+        of_grpc.chain(gateway::paths())
     }
 
     /// The response that refuses a call of gRPC as invalid; `None` for any other request.
@@ -161,7 +159,7 @@ impl EtcdApi {
         request: Request<Body>,
     ) -> BoxFuture<'_, Response<EtcdResponseBody>> {
         Box::pin(async move {
-            let is_json = Gateway::matches(request.uri().path());
+            let is_json = gateway::matches(request.uri().path());
             if !is_json && !is_grpc(&request) {
                 let text = Full::<Bytes>::from("this is called with gRPC\n");
                 let mut response = Response::new(Body::new(text));
@@ -172,7 +170,7 @@ impl EtcdApi {
             } else if self.state.is_stopping() {
                 refused(&request, &error::server_stopped())
             } else {
-                let mut response = self.gateway.handle(client, request).await;
+                let mut response = gateway::handle(&self.router, client, request).await;
                 if response.body().size_hint().exact().is_none() {
                     response
                         .headers_mut()
@@ -221,7 +219,7 @@ impl EtcdApi {
 
 /// An error in the protocol of the request.
 fn refused<B>(request: &Request<B>, status: &Status) -> Response<EtcdResponseBody> {
-    let response = if Gateway::matches(request.uri().path()) {
+    let response = if gateway::matches(request.uri().path()) {
         refusal(status)
     } else if request.uri().path() == auth::LOGIN {
         error::response(&auth::login_status(status.clone()))

@@ -51,93 +51,81 @@ const OLD_PREFIX: &str = "/v3beta/";
 /// Headers with this prefix become gRPC metadata, without the prefix.
 const METADATA_PREFIX: &str = "grpc-metadata-";
 
-/// The gateway in front of the gRPC services; cheap to clone.
-#[derive(Clone)]
-pub(crate) struct Gateway {
-    router: GrpcRouter,
+/// Whether a path belongs to the gateway.
+pub(crate) fn matches(path: &str) -> bool {
+    path.starts_with("/v3/") || path.starts_with(OLD_PREFIX)
 }
 
-impl Gateway {
-    pub(crate) fn new(router: GrpcRouter) -> Self {
-        Self { router }
-    }
+pub(crate) fn paths() -> impl Iterator<Item = &'static str> {
+    paths::PATHS.iter().map(|(path, _grpc_path)| *path)
+}
 
-    /// Whether a path belongs to the gateway.
-    pub(crate) fn matches(path: &str) -> bool {
-        path.starts_with("/v3/") || path.starts_with(OLD_PREFIX)
-    }
+/// The method behind a path.
+fn method(path: &str) -> Option<&'static schema::Method> {
+    let renamed = path.strip_prefix(OLD_PREFIX).map(|rest| format!("/v3/{rest}"));
+    paths::method(renamed.as_deref().unwrap_or(path))
+}
 
-    pub(crate) fn paths() -> impl Iterator<Item = &'static str> {
-        paths::PATHS.iter().map(|(path, _grpc_path)| *path)
+/// Handles one request of `client`.
+pub(crate) async fn handle(
+    router: &GrpcRouter,
+    client: SocketAddr,
+    request: Request<Body>,
+) -> Response<Body> {
+    let Some(call) = method(request.uri().path()) else {
+        return refusal(&Status::not_found("Not Found"));
+    };
+    if request.method() != Method::POST {
+        return refusal(&Status::unimplemented("Method Not Allowed"));
     }
+    call_service(router, call, client, request).await.unwrap_or_else(|status| refusal(&status))
+}
 
-    /// The method behind a path.
-    pub(crate) fn method(path: &str) -> Option<&'static schema::Method> {
-        let renamed = path.strip_prefix(OLD_PREFIX).map(|rest| format!("/v3/{rest}"));
-        paths::method(renamed.as_deref().unwrap_or(path))
+async fn call_service(
+    router: &GrpcRouter,
+    call: &'static schema::Method,
+    client: SocketAddr,
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    let (head, body) = request.into_parts();
+    let (api, metadata) = (router.api(), metadata(&head.headers));
+    let context = context_of(client, call.path, &metadata, &head.extensions);
+    if lacks_leader(api, &metadata) {
+        api.require_leader(context.deadline).await?;
     }
-
-    /// Handles one request of `client`.
-    pub(crate) async fn handle(
-        &self,
-        client: SocketAddr,
-        request: Request<Body>,
-    ) -> Response<Body> {
-        let Some(call) = Self::method(request.uri().path()) else {
-            return refusal(&Status::not_found("Not Found"));
-        };
-        if request.method() != Method::POST {
-            return refusal(&Status::unimplemented("Method Not Allowed"));
-        }
-        self.call(call, client, request).await.unwrap_or_else(|status| refusal(&status))
+    authenticate_early(api, &context, call).await?;
+    let limits = MessageLimits::new(call, &api.service.settings());
+    let mut requests = JsonRequests::new(body, limits, api.service.body_budget().reservation());
+    let body = if call.client_streams {
+        // Waits for the first message, so that malformed JSON is refused with its own error.
+        let first = stream::iter(requests.next().await?.map(Ok));
+        streamed(first.chain(requests.frames()).boxed())
+    } else {
+        let only = mainstay_world::timeout(MESSAGE_TIMEOUT, requests.only()).await;
+        let late = |_| Status::deadline_exceeded("the body did not arrive");
+        Body::new(Full::new(only.map_err(late)??))
+    };
+    let mut request = Request::new(body);
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = Uri::from_static(call.path);
+    *request.headers_mut() = metadata;
+    if let Some(user) = head.extensions.get::<CertificateUser>() {
+        request.extensions_mut().insert(user.clone());
     }
-
-    async fn call(
-        &self,
-        call: &'static schema::Method,
-        client: SocketAddr,
-        request: Request<Body>,
-    ) -> Result<Response<Body>, Status> {
-        let (head, body) = request.into_parts();
-        let (api, metadata) = (self.router.api(), metadata(&head.headers));
-        let context = context_of(client, call.path, &metadata, &head.extensions);
-        if lacks_leader(api, &metadata) {
-            api.require_leader(context.deadline).await?;
-        }
-        authenticate_early(api, &context, call).await?;
-        let limits = MessageLimits::new(call, &api.service.settings());
-        let mut requests = JsonRequests::new(body, limits, api.service.body_budget().reservation());
-        let body = if call.client_streams {
-            // Waits for the first message, so that malformed JSON is refused with its own error.
-            let first = stream::iter(requests.next().await?.map(Ok));
-            streamed(first.chain(requests.frames()).boxed())
-        } else {
-            let only = mainstay_world::timeout(MESSAGE_TIMEOUT, requests.only()).await;
-            let late = |_| Status::deadline_exceeded("the body did not arrive");
-            Body::new(Full::new(only.map_err(late)??))
-        };
-        let mut request = Request::new(body);
-        *request.method_mut() = Method::POST;
-        *request.uri_mut() = Uri::from_static(call.path);
-        *request.headers_mut() = metadata;
-        if let Some(user) = head.extensions.get::<CertificateUser>() {
-            request.extensions_mut().insert(user.clone());
-        }
-        let response = self.router.call(client, request).await;
-        if let Some(status) = Status::from_header_map(response.headers())
-            && status.code() != tonic::Code::Ok
-        {
-            return Err(status);
-        }
-        if response.extensions().get::<ChunkedResponse>().is_some() {
-            return Ok(json_response(large_json::converted(response.into_body(), &call.output)));
-        }
-        let frames = FrameReader::new(response.into_body());
-        if call.server_streams {
-            Ok(lines(frames, &call.output))
-        } else {
-            one(frames, &call.output).await
-        }
+    let response = router.call(client, request).await;
+    if let Some(status) = Status::from_header_map(response.headers())
+        && status.code() != tonic::Code::Ok
+    {
+        return Err(status);
+    }
+    if response.extensions().get::<ChunkedResponse>().is_some() {
+        return Ok(json_response(large_json::converted(response.into_body(), &call.output)));
+    }
+    let frames = FrameReader::new(response.into_body());
+    if call.server_streams {
+        Ok(lines(frames, &call.output))
+    } else {
+        one(frames, &call.output).await
     }
 }
 
@@ -146,7 +134,7 @@ async fn one(
     mut frames: FrameReader,
     output: &MessageDescriptor,
 ) -> Result<Response<Body>, Status> {
-    let message = frames.next().await?.ok_or_else(internal)?;
+    let message = frames.next().await?.ok_or_else(unreadable)?;
     // The status follows the message.
     frames.next().await?;
     Ok(json_response(Body::new(Full::new(json_between("", output, message, "")?))))
@@ -173,7 +161,7 @@ fn json_between(
 ) -> Result<Bytes, Status> {
     let mut text = Vec::with_capacity(message.len() * 2 + 128);
     text.extend(start.as_bytes());
-    json::write(kind, message, &mut text).ok_or_else(internal)?;
+    json::write(kind, message, &mut text).ok_or_else(unreadable)?;
     text.extend(end.as_bytes());
     Ok(text.into())
 }
@@ -209,6 +197,6 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata
 }
 
-fn internal() -> Status {
+fn unreadable() -> Status {
     Status::internal("the response could not be read")
 }

@@ -12,7 +12,7 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::{Code, Status, body::Body};
 
-use super::json;
+use super::{json, unreadable};
 use crate::grpc::frames::{HEAD_BYTES, streamed};
 
 /// The most bytes of a field's key and length.
@@ -36,10 +36,6 @@ pub(super) fn converted(body: Body, output: &MessageDescriptor) -> Body {
         }
     });
     streamed(parts.boxed())
-}
-
-fn unreadable() -> Status {
-    Status::internal("the response could not be read")
 }
 
 /// Converts one gRPC frame.
