@@ -75,7 +75,9 @@ pub use read::{
     range_parts::{ChunkedRange, PairSize},
 };
 pub use request_id::RequestId;
-pub use response::{Consistency, Freshness, ImportState, ReadResult, TxnResult, WriteResult};
+pub use response::{
+    Consistency, Freshness, ImportState, ReadResult, TxnResult, WriteResult, has_written,
+};
 pub use service::{
     Service, admin::AuditEntry, authorized::Authorized, large_txn::ChunkedTxnResult,
 };

@@ -5,9 +5,11 @@
 //! key, whose clients may send one key with different requests. Such a request gets a [`RequestId`],
 //! and each of its writes a numbered key that begins with that id.
 
-use mainstay_kv::{Applied, OperationOutcome, Origin, Outcome, Store};
+use mainstay_kv::{Applied, Origin, Outcome, Store};
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
+
+use crate::response::has_written;
 
 /// The first byte of a derived key. No client can send it, because a header cannot contain it.
 const DERIVED: u8 = 0;
@@ -74,17 +76,9 @@ pub(crate) fn has_changed_store(applied: &Applied) -> bool {
 
 /// Whether a write with this outcome has changed the store.
 pub(crate) fn has_effect(outcome: &Outcome) -> bool {
-    fn changes(operation: &OperationOutcome) -> bool {
-        match operation {
-            OperationOutcome::Range(_) => false,
-            OperationOutcome::Put(_) => true,
-            OperationOutcome::Deleted(outcome) => outcome.deleted > 0,
-            OperationOutcome::Txn(nested) => nested.operations.iter().any(changes),
-        }
-    }
     match outcome {
         Outcome::Deleted(outcome) => outcome.deleted > 0,
-        Outcome::Txn(txn) => txn.operations.iter().any(changes),
+        Outcome::Txn(txn) => has_written(txn),
         _ => true,
     }
 }

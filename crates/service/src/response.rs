@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_kv::TxnOutcome;
+use mainstay_kv::{OperationOutcome, TxnOutcome};
 
 /// The required consistency of a read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -92,4 +92,15 @@ pub struct ImportState {
     pub keys: u64,
     /// The number of leases in the store.
     pub leases: u64,
+}
+
+/// Whether a transaction changed the store.
+#[must_use]
+pub fn has_written(outcome: &TxnOutcome) -> bool {
+    outcome.operations.iter().any(|operation| match operation {
+        OperationOutcome::Range(_) => false,
+        OperationOutcome::Put(_) => true,
+        OperationOutcome::Deleted(outcome) => outcome.deleted > 0,
+        OperationOutcome::Txn(nested) => has_written(nested),
+    })
 }

@@ -14,6 +14,7 @@ use mainstay_etcd_protocol::{
     },
 };
 use mainstay_kv::{Compare, Operand, Operation, OperationOutcome, Relation, Txn, TxnOutcome};
+use mainstay_service::has_written;
 use tonic::Status;
 
 use crate::{
@@ -129,18 +130,8 @@ fn all_read(request: &TxnRequest, wanted: impl Fn(&proto::RangeRequest) -> bool)
 /// Converts the outcome of a transaction with the store at `revision`; the header is missing.
 pub(crate) fn write(outcome: TxnOutcome, revision: u64) -> TxnResponse {
     let mut revisions =
-        NestedTxnRevisions { after: revision, written: false, writes: writes(&outcome) };
+        NestedTxnRevisions { after: revision, written: false, writes: has_written(&outcome) };
     revisions.response(outcome)
-}
-
-/// Whether an outcome changed the store.
-fn writes(outcome: &TxnOutcome) -> bool {
-    outcome.operations.iter().any(|operation| match operation {
-        OperationOutcome::Range(_) => false,
-        OperationOutcome::Put(_) => true,
-        OperationOutcome::Deleted(outcome) => outcome.deleted > 0,
-        OperationOutcome::Txn(nested) => writes(nested),
-    })
 }
 
 /// The revisions in the headers of nested responses.

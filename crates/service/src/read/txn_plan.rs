@@ -3,6 +3,8 @@
 
 use mainstay_kv::{Operation, OperationOutcome, RangeQuery, Txn, TxnOutcome};
 
+use crate::response::has_written;
+
 /// Where the pairs of each operation of a transaction come from.
 pub(crate) struct TxnReadPlan {
     success: Vec<KeyValueSource>,
@@ -99,15 +101,6 @@ fn may_write(operation: &Operation) -> bool {
         Operation::Put(_) | Operation::Delete(_) => true,
         Operation::Txn(nested) => !nested.is_read_only(),
     }
-}
-
-fn has_written(outcome: &TxnOutcome) -> bool {
-    outcome.operations.iter().any(|operation| match operation {
-        OperationOutcome::Range(_) => false,
-        OperationOutcome::Put(_) => true,
-        OperationOutcome::Deleted(outcome) => outcome.deleted > 0,
-        OperationOutcome::Txn(nested) => has_written(nested),
-    })
 }
 
 #[cfg(test)]
