@@ -7,6 +7,8 @@
 pub(crate) mod cursor;
 pub(crate) mod tree_page;
 
+use std::{fs::File, io, os::unix::fs::FileExt as _};
+
 use self::tree_page::{TreePage, read_u16, read_u32, read_u64};
 use crate::bbolt::page::{MAGIC, PAGE_HEADER_LEN, PageKind, VERSION, fnv1a};
 
@@ -36,6 +38,14 @@ impl<S: FileBytes + ?Sized> FileBytes for &mut S {
 
     fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), Self::Error> {
         (**self).read_at(offset, buffer)
+    }
+}
+
+impl FileBytes for &File {
+    type Error = io::Error;
+
+    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
+        self.read_exact_at(buffer, offset)
     }
 }
 

@@ -10,6 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_etcd_protocol::etcdserverpb::{AlarmMember, AlarmType};
+use mainstay_kv::Settings;
 use prost::Message as _;
 use rustix::{
     fs::{FlockOperation, fcntl_lock},
@@ -68,14 +69,6 @@ pub(super) struct Database {
     pub(super) minor_version: Option<u8>,
     pub(super) tables: Tables,
     pub(super) versions: Vec<Version>,
-}
-
-impl FileBytes for &EtcdFiles {
-    type Error = io::Error;
-
-    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.database.read_exact_at(buffer, offset)
-    }
 }
 
 impl EtcdFiles {
@@ -174,11 +167,11 @@ impl EtcdFiles {
 
     fn read_with<'a, T>(
         &'a self,
-        read: impl FnOnce(&mut FileReader<&'a Self>) -> Result<T, SavedDatabaseError>,
+        read: impl FnOnce(&mut FileReader<&'a File>) -> Result<T, SavedDatabaseError>,
     ) -> Result<T, ConversionError> {
         let path = self.database_path();
         let len = self.database.metadata().map_err(ConversionError::reading(&path))?.len();
-        let file = FileReader::open(self, len).map_err(SavedDatabaseError::File);
+        let file = FileReader::open(&*self.database, len).map_err(SavedDatabaseError::File);
         file.and_then(|mut file| read(&mut file)).map_err(|error| match error {
             SavedDatabaseError::File(ReadError::Source(source)) => {
                 ConversionError::Read { path, source }
@@ -198,15 +191,24 @@ pub(super) fn check_contents(
     if is_corrupt {
         return Err(ConversionError::damaged(path, "etcd has raised the alarm CORRUPT"));
     }
-    match versions.iter().find(|version| version.is_too_large()) {
-        Some(Version { key, value, position, .. }) => Err(ConversionError::TooLarge {
-            key: key[..key.len().min(KEY_SHOWN_BYTES)].escape_ascii().to_string(),
-            key_bytes: key.len(),
-            value_bytes: value.len(),
-            revision: position.0,
-        }),
-        None => Ok(()),
+    versions.iter().try_for_each(|Version { key, value, position, .. }| {
+        check_size(key, value.len(), position.0)
+    })
+}
+
+/// Refuses a version that no store can hold.
+pub(super) fn check_size(
+    key: &[u8],
+    value_bytes: usize,
+    revision: u64,
+) -> Result<(), ConversionError> {
+    let key_bytes = key.len();
+    if key_bytes as u64 > Settings::KEY_BYTES_MAX || value_bytes as u64 > Settings::VALUE_BYTES_MAX
+    {
+        let key = key[..key_bytes.min(KEY_SHOWN_BYTES)].escape_ascii().to_string();
+        return Err(ConversionError::TooLarge { key, key_bytes, value_bytes, revision });
     }
+    Ok(())
 }
 
 fn minor(version: &[u8]) -> Option<u8> {

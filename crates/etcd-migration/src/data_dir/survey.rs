@@ -17,7 +17,7 @@ use mainstay_etcd_protocol::{
     etcdserverpb::{AlarmMember, AlarmType},
     mvccpb,
 };
-use mainstay_kv::{COLD_LEN_MIN, Settings};
+use mainstay_kv::COLD_LEN_MIN;
 use mainstay_world::Instant;
 use prost::Message as _;
 
@@ -27,7 +27,7 @@ use crate::{
     data_dir::{
         error::ConversionError,
         fence,
-        files::{read_position, read_whole},
+        files::{check_size, read_position, read_whole},
         members::Members,
         progress::DatabasePosition,
         steps,
@@ -41,9 +41,6 @@ const VERSION_BYTES: u64 = 192;
 
 /// How often the log is read; a read can meet a write, or the removal of a file.
 const LOG_ATTEMPTS: usize = 5;
-
-/// How much of a key an error shows.
-const KEY_SHOWN_BYTES: usize = 60;
 
 /// What a directory of etcd contains.
 #[derive(Debug, Default)]
@@ -159,13 +156,7 @@ impl Survey {
 
     fn count(&mut self, pair: &mvccpb::KeyValue) -> Result<(), ConversionError> {
         let (key_bytes, value_bytes) = (pair.key.len(), pair.value.len());
-        if key_bytes as u64 > Settings::KEY_BYTES_MAX
-            || value_bytes as u64 > Settings::VALUE_BYTES_MAX
-        {
-            let key = pair.key[..key_bytes.min(KEY_SHOWN_BYTES)].escape_ascii().to_string();
-            let revision = pair.mod_revision.cast_unsigned();
-            return Err(ConversionError::TooLarge { key, key_bytes, value_bytes, revision });
-        }
+        check_size(&pair.key, value_bytes, pair.mod_revision.cast_unsigned())?;
         let in_memory = if value_bytes < COLD_LEN_MIN { value_bytes } else { 0 };
         self.versions += 1;
         self.data_bytes += (key_bytes + value_bytes) as u64;

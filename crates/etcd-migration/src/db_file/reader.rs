@@ -80,7 +80,7 @@ pub struct SavedDatabase {
 pub enum SavedDatabaseError {
     /// The file cannot be read, or is damaged.
     #[error("{0}")]
-    File(#[source] ReadError<io::Error>),
+    File(#[from] ReadError<io::Error>),
     /// The hash that follows the database does not match its content.
     #[error("it is damaged: its bytes do not have the hash that etcd appended to them")]
     Hash,
@@ -148,24 +148,15 @@ impl SavedDatabase {
     /// # Errors
     /// [`SavedDatabaseError`].
     pub fn read(
-        source: impl FileBytes<Error = io::Error>,
+        mut source: impl FileBytes<Error = io::Error>,
         len: u64,
     ) -> Result<Self, SavedDatabaseError> {
-        Self::read_with_omissions(source, len).map(|(database, _omitted)| database)
+        let read = Self::read_trimming(&mut source, len, &mut |_store| Ok(()));
+        read.map(|(database, _omitted)| database)
     }
 
     /// As [`Self::read`]; also returns what was left out, as [`SnapshotUsersAndRoles::omitted`].
-    ///
-    /// # Errors
-    /// [`SavedDatabaseError`].
-    pub fn read_with_omissions(
-        mut source: impl FileBytes<Error = io::Error>,
-        len: u64,
-    ) -> Result<(Self, Vec<String>), SavedDatabaseError> {
-        Self::read_trimming(&mut source, len, &mut |_store| Ok(()))
-    }
-
-    /// As [`Self::read_with_omissions`]; `trim` may move values out of memory after each step.
+    /// `trim` may move values out of memory after each step.
     ///
     /// # Errors
     /// [`SavedDatabaseError`].
@@ -202,7 +193,7 @@ pub(crate) fn open<S: FileBytes<Error = io::Error>>(
     if had_hash {
         verify(&mut source, len)?;
     }
-    Ok((FileReader::open(source, len).map_err(SavedDatabaseError::File)?, had_hash))
+    Ok((FileReader::open(source, len)?, had_hash))
 }
 
 /// Checks the first `len` bytes against the hash that follows them.
@@ -290,9 +281,9 @@ impl StoreBuilder {
         trim: &mut dyn FnMut(&mut Store) -> io::Result<()>,
     ) -> Result<(), SavedDatabaseError> {
         let bucket = "key";
-        let entries = file.bucket(bucket).map_err(SavedDatabaseError::File)?;
+        let entries = file.bucket(bucket)?;
         let mut entries = entries.ok_or(SavedDatabaseError::Foreign { bucket })?;
-        while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
+        while let Some(entry) = entries.next()? {
             let damaged = SavedDatabaseError::Row { bucket };
             let Some((revision, is_deletion)) = version_of(entry.key) else { return Err(damaged) };
             if revision != self.revision && self.bytes >= STEP_BYTES {
@@ -423,10 +414,10 @@ pub(crate) fn entries<T, S: FileBytes<Error = io::Error>>(
     decode: impl Fn(&[u8], &[u8]) -> Option<T>,
 ) -> Result<Vec<T>, SavedDatabaseError> {
     let mut rows = Vec::new();
-    let Some(mut entries) = file.bucket(bucket).map_err(SavedDatabaseError::File)? else {
+    let Some(mut entries) = file.bucket(bucket)? else {
         return Ok(rows);
     };
-    while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
+    while let Some(entry) = entries.next()? {
         rows.push(decode(entry.key, entry.value).ok_or(SavedDatabaseError::Row { bucket })?);
     }
     Ok(rows)
@@ -444,10 +435,10 @@ pub(crate) fn value<S: FileBytes<Error = io::Error>>(
     bucket: &str,
     key: &[u8],
 ) -> Result<Option<Vec<u8>>, SavedDatabaseError> {
-    let Some(mut entries) = file.bucket(bucket).map_err(SavedDatabaseError::File)? else {
+    let Some(mut entries) = file.bucket(bucket)? else {
         return Ok(None);
     };
-    while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
+    while let Some(entry) = entries.next()? {
         if entry.key == key {
             return Ok(Some(entry.value.to_vec()));
         }

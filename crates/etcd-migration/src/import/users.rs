@@ -4,7 +4,7 @@
 //! written through the Auth service in steps that can be repeated, so an interrupted import can
 //! continue.
 
-use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
+use std::path::Path;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use mainstay_etcd_protocol::{
@@ -19,20 +19,7 @@ use super::{
     ImportError,
     etcd_client::{EtcdClient, EtcdError},
 };
-use crate::{
-    bbolt::FileBytes,
-    db_file::reader::users::{SnapshotRole, SnapshotUser, SnapshotUsersAndRoles},
-};
-
-struct SnapshotFile(File);
-
-impl FileBytes for SnapshotFile {
-    type Error = io::Error;
-
-    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(buffer, offset)
-    }
-}
+use crate::db_file::reader::users::{SnapshotRole, SnapshotUser, SnapshotUsersAndRoles};
 
 /// Reads the users and roles of `source`, through an unnamed temporary file in `spool_dir`.
 pub(super) async fn read(
@@ -45,7 +32,7 @@ pub(super) async fn read(
     )))?;
     source.snapshot(&mut file).await?;
     let len = file.metadata().map_err(ImportError::during("read a snapshot of etcd"))?.len();
-    SnapshotUsersAndRoles::read(SnapshotFile(file), len).map_err(|error| {
+    SnapshotUsersAndRoles::read(&file, len).map_err(|error| {
         ImportError::Refused(format!(
             "the users in etcd's snapshot cannot be imported: {error}; nothing was done, and \
              --without-users leaves them out"

@@ -57,16 +57,7 @@ impl<S: FileBytes> FileReader<S> {
     /// [`ReadError`].
     pub fn bucket(&mut self, name: &str) -> Result<Option<BucketIter<'_, S>>, ReadError<S::Error>> {
         let root = self.root();
-        let mut buckets = BucketIter::below(self, root)?;
-        let found = loop {
-            match buckets.next()? {
-                None => return Ok(None),
-                Some(entry) if entry.is_bucket && entry.key == name.as_bytes() => {
-                    break entry.value.to_vec();
-                }
-                Some(_other) => {}
-            }
-        };
+        let Some(found) = self.bucket_entry(name)? else { return Ok(None) };
         let damaged = |what| ReadError::Damaged { page: root, what };
         let page = read_u64(&found, 0).ok_or(damaged("a bucket has no root"))?;
         if page != 0 {
@@ -75,6 +66,21 @@ impl<S: FileBytes> FileReader<S> {
         let inline = found.get(BUCKET_HEADER_LEN..).unwrap_or_default().to_vec();
         let inline = TreePage::new(inline).map_err(damaged)?;
         Ok(Some(BucketIter { is_inline: true, ..BucketIter::of(self, root, inline) }))
+    }
+
+    /// The value of a bucket's entry in the root bucket.
+    pub(crate) fn bucket_entry(
+        &mut self,
+        name: &str,
+    ) -> Result<Option<Vec<u8>>, ReadError<S::Error>> {
+        let root = self.root();
+        let mut buckets = BucketIter::below(self, root)?;
+        while let Some(entry) = buckets.next()? {
+            if entry.is_bucket && entry.key == name.as_bytes() {
+                return Ok(Some(entry.value.to_vec()));
+            }
+        }
+        Ok(None)
     }
 }
 

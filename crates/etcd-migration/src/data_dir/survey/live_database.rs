@@ -7,7 +7,7 @@
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
 use crate::{
-    bbolt::{BucketIter, FileBytes, FileReader, ReadError},
+    bbolt::{BucketIter, FileReader, ReadError},
     db_file::reader::{SavedDatabaseError, entries},
 };
 
@@ -27,7 +27,7 @@ const PIECE_PAGES_MAX: usize = 10_000;
 const META_LEN: usize = 80;
 const PAGE_LEN_AT: usize = 24;
 
-pub(super) type Reader<'a> = FileReader<&'a LiveDatabase>;
+pub(super) type Reader<'a> = FileReader<&'a File>;
 
 /// Keys with their values.
 type Rows = Vec<(Vec<u8>, Vec<u8>)>;
@@ -39,14 +39,6 @@ pub(super) enum Unread {
     Io(io::Error),
     /// The file was at rest, so the fault is its own.
     Damaged(SavedDatabaseError),
-}
-
-impl FileBytes for &LiveDatabase {
-    type Error = io::Error;
-
-    fn read_at(&mut self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(buffer, offset)
-    }
 }
 
 impl LiveDatabase {
@@ -65,7 +57,7 @@ impl LiveDatabase {
     ) -> Result<T, Unread> {
         for _attempt in 0..ATTEMPTS_MAX {
             let before = self.meta_pages().map_err(Unread::Io)?;
-            let file = FileReader::open(self, self.len().map_err(Unread::Io)?);
+            let file = FileReader::open(&self.0, self.len().map_err(Unread::Io)?);
             let result = file.map_err(SavedDatabaseError::File).and_then(|mut it| read(&mut it));
             if self.meta_pages().map_err(Unread::Io)? == before {
                 return result.map_err(|error| match error {
@@ -80,14 +72,14 @@ impl LiveDatabase {
     /// The next rows of `bucket` whose keys follow `after`; none at its end.
     pub(super) fn rows_after(&self, bucket: &'static str, after: &[u8]) -> Result<Rows, Unread> {
         self.read(|file| {
-            let root = bucket_root(file, bucket).map_err(SavedDatabaseError::File)?;
+            let root = bucket_root(file, bucket)?;
             let root = root.ok_or(SavedDatabaseError::Foreign { bucket })?;
             if root == 0 {
                 let rows = entries(file, bucket, |key, row| Some((key.to_vec(), row.to_vec())))?;
                 return Ok(rows.into_iter().filter(|(key, _row)| &key[..] > after).collect());
             }
             let mut piece = Piece { after, rows: Vec::new(), bytes: 0, pages: 0 };
-            piece.fill(file, root, 0).map_err(SavedDatabaseError::File)?;
+            piece.fill(file, root, 0)?;
             Ok(piece.rows)
         })
     }
@@ -159,12 +151,7 @@ impl Piece<'_> {
 
 /// The root page of a bucket; 0 for a small one, which has its rows in its own entry.
 fn bucket_root(file: &mut Reader<'_>, name: &str) -> Result<Option<u64>, ReadError<io::Error>> {
-    let root = file.root();
-    let mut buckets = BucketIter::below(file, root)?;
-    while let Some(row) = buckets.next()? {
-        if row.is_bucket && row.key == name.as_bytes() {
-            return Ok(row.value.first_chunk().map(|page| u64::from_le_bytes(*page)));
-        }
-    }
-    Ok(None)
+    Ok(file
+        .bucket_entry(name)?
+        .and_then(|entry| entry.first_chunk().map(|page| u64::from_le_bytes(*page))))
 }

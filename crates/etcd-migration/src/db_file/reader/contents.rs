@@ -77,10 +77,10 @@ pub(crate) fn read<S: FileBytes<Error = io::Error>>(
     let compact_revision = revision(&value(file, "meta", b"scheduledCompactRev")?)
         .max(revision(&value(file, "meta", b"finishedCompactRev")?));
     let bucket = "key";
-    let entries = file.bucket(bucket).map_err(SavedDatabaseError::File)?;
+    let entries = file.bucket(bucket)?;
     let mut entries = entries.ok_or(SavedDatabaseError::Foreign { bucket })?;
     let (mut versions, mut revision) = (Vec::new(), compact_revision.max(1));
-    while let Some(entry) = entries.next().map_err(SavedDatabaseError::File)? {
+    while let Some(entry) = entries.next()? {
         let damaged = || SavedDatabaseError::Row { bucket };
         revision = revision.max(version_of(entry.key).ok_or_else(damaged)?.0);
         // `etcdutl snapshot restore --bump-revision` writes a row without content.
@@ -145,12 +145,6 @@ impl Version {
     /// With the digest in the place of a long value.
     pub(crate) fn with_stand_in(&self) -> LoadedVersion {
         self.with(self.value.stand_in())
-    }
-
-    /// Whether no setting allows a version of this size.
-    pub(crate) fn is_too_large(&self) -> bool {
-        self.key.len() as u64 > Settings::KEY_BYTES_MAX
-            || self.value.len() as u64 > Settings::VALUE_BYTES_MAX
     }
 }
 
