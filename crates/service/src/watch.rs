@@ -139,7 +139,6 @@ impl From<WatchEnd> for WatchMessage {
 }
 
 /// A running watch of an owner that has no others; it ends when dropped.
-#[derive(Debug)]
 pub struct Watch {
     /// Boxed: it keeps the futures of owners small.
     set: Box<WatchSet>,

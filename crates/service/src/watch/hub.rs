@@ -401,13 +401,6 @@ impl WatchHub {
     }
 }
 
-impl std::fmt::Debug for WatchHub {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let dispatched = self.dispatched_revision.load(Ordering::Relaxed);
-        formatter.debug_struct("WatchHub").field("dispatched_revision", &dispatched).finish()
-    }
-}
-
 impl Subscribers {
     /// The revision that is being dispatched, or the next one.
     fn next_to_dispatch(&mut self, hub: &WatchHub) -> Option<RevisionFanOut> {

@@ -11,7 +11,6 @@ mod progress;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     net::SocketAddr,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -448,11 +447,5 @@ impl Drop for WatchSet {
         } else {
             self.hub.slices().push(releases);
         }
-    }
-}
-
-impl fmt::Debug for WatchSet {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("WatchSet").field("watches", &self.members.len()).finish()
     }
 }
