@@ -4,7 +4,7 @@
 //! more than the status. Except for the bucket's region, everything else in them is left out: some
 //! services repeat parts of the signed request.
 
-use std::{error::Error as StdError, fmt, io};
+use std::{error::Error as StdError, io};
 
 use mainstay_world::{ObjectError, ObjectErrorKind};
 use object_store::{
@@ -67,7 +67,8 @@ impl ObjectOperationKind {
 }
 
 /// What may be shown of a response that is no success.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{status}{}{code}", if code.is_empty() { "" } else { " " })]
 pub(crate) struct ErrorResponse {
     pub(crate) status: u16,
     /// Empty if there is none.
@@ -96,15 +97,6 @@ impl ErrorResponse {
         Some(Self::new(response.get(..3)?.parse().ok()?, response, None))
     }
 }
-
-impl fmt::Display for ErrorResponse {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let space = if self.code.is_empty() { "" } else { " " };
-        write!(formatter, "{}{space}{}", self.status, self.code)
-    }
-}
-
-impl StdError for ErrorResponse {}
 
 /// Translates the error of a call. The sentence continues "the archive cannot be used: ...".
 pub(crate) fn translate(error: &Error, call: ObjectOperationKind) -> ObjectError {

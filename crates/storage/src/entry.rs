@@ -19,7 +19,8 @@ pub struct LogEntry {
 }
 
 /// A log position: index and term of an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("index {index} of term {term}")]
 pub struct LogPosition {
     /// Log index.
     pub index: u64,
@@ -32,11 +33,5 @@ impl LogEntry {
     #[must_use]
     pub const fn position(&self) -> LogPosition {
         LogPosition { index: self.index, term: self.term }
-    }
-}
-
-impl std::fmt::Display for LogPosition {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "index {} of term {}", self.index, self.term)
     }
 }

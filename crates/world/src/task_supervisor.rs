@@ -3,7 +3,7 @@
 //! The node reports the failures, and ends when a critical task has failed. The message of a panic
 //! is not kept, because it may quote a secret and health is public; the panic hook logs it.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::Instant};
 use tracing::error;
@@ -35,7 +35,8 @@ struct TaskFailureHistory {
 }
 
 /// A task has panicked, or has returned while it was still needed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the task {task} {}", if *panicked { "panicked" } else { "ended unexpectedly" })]
 pub struct TaskFailure {
     /// The name of the task.
     pub task: &'static str,
@@ -148,15 +149,6 @@ impl TaskFailureHistory {
         PAUSE_MIN.saturating_mul(2_u32.saturating_pow(before)).min(PAUSE_MAX)
     }
 }
-
-impl fmt::Display for TaskFailure {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let how = if self.panicked { "panicked" } else { "ended unexpectedly" };
-        write!(formatter, "the task {} {how}", self.task)
-    }
-}
-
-impl std::error::Error for TaskFailure {}
 
 #[cfg(test)]
 mod tests {

@@ -9,7 +9,8 @@ const LEN: usize = 16;
 ///
 /// It detects damage and mixed-up objects. It does not protect against someone who may write to the
 /// object store: anyone who can replace an object can also replace all that follow.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{:032x}", u128::from_be_bytes(*_0))]
 pub struct Digest([u8; LEN]);
 
 impl Digest {
@@ -32,12 +33,6 @@ impl Digest {
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; Self::LEN] {
         &self.0
-    }
-}
-
-impl std::fmt::Display for Digest {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{:032x}", u128::from_be_bytes(self.0))
     }
 }
 

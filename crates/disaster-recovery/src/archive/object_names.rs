@@ -14,8 +14,6 @@
 //! cluster has a directory of its own, so a restored cluster can be given the same URL as the old
 //! one.
 
-use std::fmt;
-
 /// Segments in one directory.
 const DIRECTORY_SEGMENTS: u64 = 10_000;
 
@@ -25,7 +23,8 @@ pub(crate) const SEGMENT_NUMBER_MAX: u64 = 999_999_999_999;
 /// Identifies a base by its point in the history.
 ///
 /// The names of bases sort by log index.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{index:020}-{wall_ms:020}-{upload:08x}")]
 pub struct BaseSnapshotName {
     /// The log index of the last entry in it.
     pub index: u64,
@@ -33,12 +32,6 @@ pub struct BaseSnapshotName {
     pub wall_ms: u64,
     /// Tells bases of the same entry apart, which several nodes may write at once.
     pub upload: u32,
-}
-
-impl fmt::Display for BaseSnapshotName {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{:020}-{:020}-{:08x}", self.index, self.wall_ms, self.upload)
-    }
 }
 
 impl BaseSnapshotName {

@@ -13,14 +13,9 @@ use ring::hmac;
 const SECRET_LEN: usize = 32;
 
 /// Identifies a key without revealing it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("{_0:016x}")]
 pub struct KeyId(pub(super) u64);
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{:016x}", self.0)
-    }
-}
 
 /// A key, from which the key of each object is derived.
 #[derive(Clone, PartialEq, Eq)]

@@ -4,8 +4,6 @@
 //! one for its command, or many for a step of an import. A restore never goes beyond the target,
 //! because the next entry may be the mistake that is to be undone.
 
-use std::fmt;
-
 use mainstay_kv::{Command, Envelope, Import, Store};
 
 use crate::{
@@ -14,16 +12,20 @@ use crate::{
 };
 
 /// A point in the history of a cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum RestoreTarget {
     /// The newest one.
+    #[display("the newest point")]
     Newest,
     /// The state at this revision.
+    #[display("revision {_0}")]
     Revision(u64),
     /// The state after everything that was written up to this time of the leader's wall clock, in
     /// milliseconds since 1970.
+    #[display("{}", time_text(*_0))]
     Time(u64),
     /// A time after the restore has searched the entries for it.
+    #[display("{}", time_text(_0.wall_ms))]
     Located(LocatedTime),
 }
 
@@ -192,18 +194,6 @@ impl RestoreTarget {
                 && end.map_or(time.first_after.is_none(), |end| store.sequence() >= end.sequence)
         };
         self == Self::Newest || self.time().is_some_and(is_last)
-    }
-}
-
-impl fmt::Display for RestoreTarget {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Newest => formatter.write_str("the newest point"),
-            Self::Revision(revision) => write!(formatter, "revision {revision}"),
-            Self::Time(wall_ms) | Self::Located(LocatedTime { wall_ms, .. }) => {
-                formatter.write_str(&time_text(*wall_ms))
-            }
-        }
     }
 }
 
