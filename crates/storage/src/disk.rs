@@ -6,9 +6,9 @@ pub(crate) mod probe;
 pub(crate) mod record_file;
 pub(crate) mod retrying_disk;
 
-use std::{io, sync::Arc};
+use std::{fmt, io, sync::Arc};
 
-use mainstay_world::{Buggify, Disk, planted};
+use mainstay_world::{Buggify, Disk, FileId, planted};
 
 /// The unit that a disk writes atomically, in bytes; every frame starts at a multiple of it.
 pub(crate) const SECTOR_LEN: usize = 512;
@@ -17,4 +17,31 @@ pub(crate) const SECTOR_LEN: usize = 512;
 pub(crate) async fn sync_directory(buggify: &Buggify, disk: &Arc<dyn Disk>) -> io::Result<()> {
     planted!(buggify, SkipDirSync, return Ok(()));
     disk.sync_directory().await
+}
+
+/// An open file, which is closed when this is dropped.
+pub(crate) struct OpenFile {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) id: FileId,
+}
+
+impl OpenFile {
+    /// Opens a file for reads from the device.
+    pub(crate) async fn uncached(disk: &Arc<dyn Disk>, name: &str) -> io::Result<Self> {
+        let id = disk.open(name).await?;
+        disk.bypass_cache(id);
+        Ok(Self { disk: Arc::clone(disk), id })
+    }
+}
+
+impl Drop for OpenFile {
+    fn drop(&mut self) {
+        drop(self.disk.close(self.id));
+    }
+}
+
+impl fmt::Debug for OpenFile {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_tuple("OpenFile").field(&self.id).finish()
+    }
 }

@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::{
+    disk::OpenFile,
     error::action::FileAction,
     error::{corruption::CorruptionKind, open::OpenError},
     identity::Identity,
@@ -81,7 +82,7 @@ pub struct ValueFile {
     shared: Arc<Shared>,
     id: u64,
     /// `None` while the file is closed. A read or a writer keeps its own reference.
-    descriptor: Mutex<Option<Arc<Descriptor>>>,
+    descriptor: Mutex<Option<Arc<OpenFile>>>,
     last_use: AtomicU64,
     /// The durable length.
     bytes: AtomicU64,
@@ -99,13 +100,7 @@ pub struct ValueFile {
 
 /// A value file that is open for reads past the page cache.
 #[derive(Debug)]
-pub struct DeviceReader(Descriptor);
-
-/// An open file, which is closed when this is dropped.
-struct Descriptor {
-    disk: Arc<dyn Disk>,
-    handle: FileId,
-}
+pub struct DeviceReader(OpenFile);
 
 /// Bytes of a value file that are in use; the file exists as long as this does.
 #[derive(Debug)]
@@ -198,12 +193,7 @@ impl ValueFiles {
         file
     }
 
-    fn register(
-        &self,
-        id: u64,
-        handle: FileId,
-        snapshots: u64,
-    ) -> (Arc<ValueFile>, Arc<Descriptor>) {
+    fn register(&self, id: u64, handle: FileId, snapshots: u64) -> (Arc<ValueFile>, Arc<OpenFile>) {
         let file = self.register_closed(id, snapshots);
         let descriptor = file.keep_open(handle);
         (file, descriptor)
@@ -356,7 +346,7 @@ impl ValueFile {
     /// Reads without blocking, if the bytes are in the page cache. They are not verified.
     #[must_use]
     pub fn read_cached(&self, offset: u64, len: usize) -> Option<Bytes> {
-        let read = self.shared.disk.read_cached(self.descriptor()?.handle, offset, len)?;
+        let read = self.shared.disk.read_cached(self.descriptor()?.id, offset, len)?;
         self.shared.cached_reads_total.fetch_add(1, Relaxed);
         Some(read)
     }
@@ -373,18 +363,18 @@ impl ValueFile {
             Some(descriptor) => descriptor,
             None => self.keep_open(disk.open(&value_file_name(self.id)).await?),
         };
-        disk.read_unordered(descriptor.handle, offset, len).await
+        disk.read_unordered(descriptor.id, offset, len).await
     }
 
     /// Its descriptor for one use, if it is open.
-    fn descriptor(&self) -> Option<Arc<Descriptor>> {
+    fn descriptor(&self) -> Option<Arc<OpenFile>> {
         self.last_use.store(self.shared.uses.fetch_add(1, Relaxed), Relaxed);
         self.descriptor.lock().clone()
     }
 
     /// Makes `handle` its descriptor, and closes another file if too many are open then.
-    fn keep_open(&self, handle: FileId) -> Arc<Descriptor> {
-        let descriptor = Arc::new(Descriptor { disk: Arc::clone(&self.shared.disk), handle });
+    fn keep_open(&self, handle: FileId) -> Arc<OpenFile> {
+        let descriptor = Arc::new(OpenFile { disk: Arc::clone(&self.shared.disk), id: handle });
         *self.descriptor.lock() = Some(Arc::clone(&descriptor));
         self.last_use.store(self.shared.uses.fetch_add(1, Relaxed), Relaxed);
         self.shared.close_beyond_limit();
@@ -396,10 +386,7 @@ impl ValueFile {
     /// # Errors
     /// The error of the disk.
     pub async fn open_on_device(&self) -> io::Result<DeviceReader> {
-        let disk = Arc::clone(&self.shared.disk);
-        let handle = disk.open(&value_file_name(self.id)).await?;
-        disk.bypass_cache(handle);
-        Ok(DeviceReader(Descriptor { disk, handle }))
+        OpenFile::uncached(&self.shared.disk, &value_file_name(self.id)).await.map(DeviceReader)
     }
 
     /// Ends the writes to a file that is damaged or has lost its name, and whose values are moved.
@@ -468,19 +455,7 @@ impl DeviceReader {
     /// # Errors
     /// The error of the disk.
     pub async fn read(&self, offset: u64, len: usize) -> io::Result<Bytes> {
-        self.0.disk.read_at(self.0.handle, offset, len).await
-    }
-}
-
-impl Drop for Descriptor {
-    fn drop(&mut self) {
-        drop(self.disk.close(self.handle));
-    }
-}
-
-impl fmt::Debug for Descriptor {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_tuple("Descriptor").field(&self.handle).finish()
+        self.0.disk.read_at(self.0.id, offset, len).await
     }
 }
 

@@ -8,10 +8,11 @@ use std::{io, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileHeader, FileKind};
-use mainstay_world::{Disk, FileId};
+use mainstay_world::Disk;
 use tokio::sync::watch;
 
 use crate::{
+    disk::OpenFile,
     error::corruption::{Corruption, CorruptionKind, SnapshotFormatError},
     identity::{ForeignFileError, Identity},
     snapshot::{
@@ -27,7 +28,7 @@ use crate::{
 /// Reads one snapshot sequentially. Its file is not removed while a reader exists.
 pub struct SnapshotReader {
     // Declared before `snapshot`, so that the file is closed before it may be removed.
-    file: OpenSnapshotFile,
+    file: OpenFile,
     snapshot: Arc<SnapshotFile>,
     offset: u64,
     /// The next record's header, which was read together with the previous body.
@@ -91,17 +92,6 @@ impl SnapshotReadError {
     }
 }
 
-struct OpenSnapshotFile {
-    disk: Arc<dyn Disk>,
-    id: FileId,
-}
-
-impl Drop for OpenSnapshotFile {
-    fn drop(&mut self) {
-        drop(self.disk.close(self.id));
-    }
-}
-
 impl SnapshotReader {
     pub(crate) async fn open(
         disk: Arc<dyn Disk>,
@@ -111,7 +101,7 @@ impl SnapshotReader {
         let name = &snapshot.info.file_name;
         let failed = |source| SnapshotReadError::Read { file: name.clone(), offset: 0, source };
         let id = disk.open(name).await.map_err(failed)?;
-        let file = OpenSnapshotFile { disk, id };
+        let file = OpenFile { disk, id };
         let front_len = FILE_HEADER_LEN + SNAPSHOT_RECORD_LEN;
         let front = file.disk.read_at(id, 0, front_len).await.map_err(failed)?;
         identity

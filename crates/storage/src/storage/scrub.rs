@@ -7,11 +7,11 @@
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_world::{Disk, ErrorClass, FileId, sleep};
+use mainstay_world::{ErrorClass, sleep};
 
 use crate::{
     data_dir::node_record::{self, NodeRecord},
-    disk::SECTOR_LEN,
+    disk::{OpenFile, SECTOR_LEN},
     snapshot::reader::{SnapshotReadError, SnapshotReader},
     storage::Storage,
     vote::verify_vote_file,
@@ -253,41 +253,20 @@ fn end_to_verify(state: &WalState, id: u64) -> Option<u64> {
     state.frames.end_in(id).or(used)
 }
 
-/// A file that is closed when dropped.
-struct OpenFile<'a> {
-    disk: &'a Arc<dyn Disk>,
-    id: FileId,
-}
-
-impl<'a> OpenFile<'a> {
-    /// Opens a file for reads from the device.
-    async fn uncached(shared: &'a WalShared, name: &str) -> io::Result<Self> {
-        let disk = &shared.background_disk;
-        let id = disk.open(name).await?;
-        disk.bypass_cache(id);
-        Ok(Self { disk, id })
-    }
-}
-
-impl Drop for OpenFile<'_> {
-    fn drop(&mut self) {
-        drop(self.disk.close(self.id));
-    }
-}
-
 /// Verifies a slice of a segment; returns the offset after it.
 async fn verify_frames(shared: &WalShared, cursor: SegmentCursor) -> Result<u64, SliceFailure> {
     let SegmentCursor { segment: SegmentInfo { id, seed }, offset: begin, end } = cursor;
     let name = segment_name(id);
     let unreadable = |offset| SliceFailure::unreadable(&name, offset);
-    let file = OpenFile::uncached(shared, &name).await.map_err(unreadable(begin))?;
+    let file =
+        OpenFile::uncached(&shared.background_disk, &name).await.map_err(unreadable(begin))?;
     if begin == 0 {
         let header = file.disk.read_at(file.id, 0, SECTOR_LEN).await.map_err(unreadable(0))?;
         if read_segment_header(&header, &shared.identity, id) != Ok(seed) {
             return Err(SliceFailure::wrong(&name, 0));
         }
     }
-    let mut reader = SegmentReader::new(Arc::clone(file.disk), file.id, end, seed);
+    let mut reader = SegmentReader::new(Arc::clone(&file.disk), file.id, end, seed);
     let mut offset = begin.max(FRAMES_AT);
     while offset < end.min(begin + SLICE_BYTES) {
         let frame = reader.frame(id, offset).await.map_err(unreadable(offset))?;
@@ -309,7 +288,7 @@ async fn verify_chunks(reader: &mut SnapshotReader) -> Result<(u64, bool), Slice
 
 async fn read_small(shared: &WalShared, name: &str) -> Result<Bytes, SliceFailure> {
     let read = async {
-        let file = OpenFile::uncached(shared, name).await?;
+        let file = OpenFile::uncached(&shared.background_disk, name).await?;
         file.disk.read_at(file.id, 0, SMALL_FILE_BYTES_MAX).await
     };
     read.await.map_err(SliceFailure::unreadable(name, 0))

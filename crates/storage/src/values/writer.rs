@@ -15,8 +15,8 @@ use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileKind};
 
 use crate::{
-    disk::SECTOR_LEN,
-    values::{Descriptor, VALUES_FORMAT, ValueFile, ValueFiles, value_file_name},
+    disk::{OpenFile, SECTOR_LEN},
+    values::{VALUES_FORMAT, ValueFile, ValueFiles, value_file_name},
 };
 
 /// The largest size of a value file that can be configured, so that offsets fit into 32 bits.
@@ -34,7 +34,7 @@ pub struct ValueWriter {
 #[derive(Debug)]
 struct ActiveFile {
     file: Arc<ValueFile>,
-    descriptor: Arc<Descriptor>,
+    descriptor: Arc<OpenFile>,
 }
 
 impl ValueWriter {
@@ -42,12 +42,6 @@ impl ValueWriter {
     #[must_use]
     pub fn new(files: ValueFiles, file_bytes: u64) -> Self {
         Self { files, file_bytes: file_bytes.min(FILE_BYTES_MAX), active: None }
-    }
-
-    /// The files that it adds to.
-    #[must_use]
-    pub const fn files(&self) -> &ValueFiles {
-        &self.files
     }
 
     /// Makes `batch` durable; returns its file and its offset.
@@ -70,8 +64,8 @@ impl ValueWriter {
         // No write touches a sector that an earlier sync made durable.
         let offset = file.bytes().next_multiple_of(SECTOR_LEN as u64);
         let end = offset + batch.len() as u64;
-        disk.write_at(active.descriptor.handle, offset, batch).await?;
-        disk.sync_data(active.descriptor.handle).await?;
+        disk.write_at(active.descriptor.id, offset, batch).await?;
+        disk.sync_data(active.descriptor.id).await?;
         assert!(file.bytes.swap(end, Relaxed) <= offset, "a batch overwrites no durable value");
         self.active = Some(active).filter(|_| end < self.files.full_bytes(self.file_bytes));
         Ok((file, u32::try_from(offset).expect("a full file takes no further batch")))

@@ -28,7 +28,7 @@ use mainstay_world::Disk;
 
 use self::{
     replay::LogReplay,
-    segment_files::{ScannedFrame, SegmentError, SegmentFiles},
+    segment_files::{ScannedFrame, SegmentFiles, damaged},
 };
 use crate::{
     entry::LogPosition,
@@ -94,7 +94,7 @@ impl NewestSegment {
     pub(crate) fn replay_in_place(&self, replay: &mut LogReplay) -> Result<(), OpenError> {
         self.frames.iter().try_for_each(|(offset, len, payload)| {
             let replayed = replay.frame(self.segment, *offset, *len, payload.clone());
-            replayed.map_err(|kind| OpenError::damaged(&segment_name(self.segment), *offset, kind))
+            replayed.map_err(|kind| damaged(self.segment, *offset, kind))
         })
     }
 
@@ -122,8 +122,7 @@ pub(crate) async fn read_log(
     limits: ReadLimits,
 ) -> Result<ScannedLog, OpenError> {
     let files = SegmentFiles::open(disk, identity, ids).await?;
-    let found = LogScanner { files, limits }.read(proven).await;
-    found.map_err(|fault| fault.into_open_error())
+    LogScanner { files, limits }.read(proven).await
 }
 
 /// Limits of what a start keeps in memory.
@@ -139,7 +138,7 @@ struct LogScanner {
 }
 
 impl LogScanner {
-    async fn read(mut self, proven: u64) -> Result<ScannedLog, SegmentError> {
+    async fn read(mut self, proven: u64) -> Result<ScannedLog, OpenError> {
         let (newest, later_used) = self.newest().await?;
         let chain = self.chain(newest).await?;
         let mut replay: Option<LogReplay> = None;
@@ -161,7 +160,7 @@ impl LogScanner {
     }
 
     /// The newest segment with a frame, and whether a later segment contains data.
-    async fn newest(&mut self) -> Result<(u64, bool), SegmentError> {
+    async fn newest(&mut self) -> Result<(u64, bool), OpenError> {
         let mut later_used = false;
         let mut first_fault = None;
         for id in self.files.ids().into_iter().rev() {
@@ -171,7 +170,7 @@ impl LogScanner {
                     let rest = self.files.rest(id, FRAMES_AT).await?;
                     if let Some(frame_at) = rest.frame_at {
                         let damage = CorruptionKind::FrameFollows { fault, frame_at };
-                        return Err(SegmentError::damage(id, FRAMES_AT, damage));
+                        return Err(damaged(id, FRAMES_AT, damage));
                     }
                     later_used |= rest.used;
                     first_fault = Some((id, fault));
@@ -180,27 +179,27 @@ impl LogScanner {
         }
         // The first segment of a directory is created with a frame, so a log always has one.
         let (id, fault) = first_fault.expect("a log has at least one segment");
-        Err(SegmentError::damage(id, FRAMES_AT, fault))
+        Err(damaged(id, FRAMES_AT, fault))
     }
 
     /// The segments of the log, oldest first.
-    async fn chain(&mut self, newest: u64) -> Result<Vec<SegmentWithStartState>, SegmentError> {
+    async fn chain(&mut self, newest: u64) -> Result<Vec<SegmentWithStartState>, OpenError> {
         let mut links = Vec::new();
         let mut segment = newest;
         loop {
             let frame = self.files.frame(segment, FRAMES_AT).await?;
-            let frame = frame.map_err(|fault| SegmentError::damage(segment, FRAMES_AT, fault))?;
+            let frame = frame.map_err(|fault| damaged(segment, FRAMES_AT, fault))?;
             let Some(base) = frame.base else {
-                return Err(SegmentError::damage(segment, FRAMES_AT, CorruptionKind::NoBase));
+                return Err(damaged(segment, FRAMES_AT, CorruptionKind::NoBase));
             };
             let previous = base.predecessor.map_or(0, |predecessor| predecessor.checksum);
             if frame.position.previous != previous {
-                return Err(SegmentError::damage(segment, FRAMES_AT, FrameError::Chain));
+                return Err(damaged(segment, FRAMES_AT, FrameError::Chain));
             }
             links.push(SegmentWithStartState { segment, base });
             let Some(before) = base.predecessor else { break };
             if before.segment >= segment || before.sequence >= frame.position.sequence {
-                return Err(SegmentError::damage(segment, FRAMES_AT, FrameError::Chain));
+                return Err(damaged(segment, FRAMES_AT, FrameError::Chain));
             }
             segment = before.segment;
             if !self.files.contains(segment) {
@@ -216,15 +215,11 @@ impl LogScanner {
         &self,
         replay: &'a mut Option<LogReplay>,
         link: &SegmentWithStartState,
-    ) -> Result<&'a mut LogReplay, SegmentError> {
+    ) -> Result<&'a mut LogReplay, OpenError> {
         let replay = replay
             .get_or_insert_with(|| LogReplay::starting_at(&link.base, self.limits.cache_bytes));
         if replay.terms.last() != link.base.last {
-            return Err(SegmentError::damage(
-                link.segment,
-                FRAMES_AT,
-                CorruptionKind::BaseMismatch,
-            ));
+            return Err(damaged(link.segment, FRAMES_AT, CorruptionKind::BaseMismatch));
         }
         Ok(replay)
     }
@@ -235,14 +230,13 @@ impl LogScanner {
         segment: u64,
         end: LogEnd,
         replay: &mut LogReplay,
-    ) -> Result<(), SegmentError> {
+    ) -> Result<(), OpenError> {
         let mut offset = FRAMES_AT;
         let mut before: Option<ScannedFrame> = None;
         while offset < end.end {
             let frame = self.files.frame(segment, offset).await?;
-            let frame = frame.map_err(|fault| SegmentError::damage(segment, offset, fault))?;
-            follows(before.as_ref(), &frame)
-                .map_err(|fault| SegmentError::damage(segment, offset, fault))?;
+            let frame = frame.map_err(|fault| damaged(segment, offset, fault))?;
+            follows(before.as_ref(), &frame).map_err(|fault| damaged(segment, offset, fault))?;
             apply(replay, segment, offset, &frame)?;
             offset += frame.len as u64;
             before = Some(frame);
@@ -251,7 +245,7 @@ impl LogScanner {
             frame.position.sequence == end.sequence && frame.checksum == end.checksum
         });
         if offset != end.end || !ends {
-            return Err(SegmentError::damage(segment, offset, CorruptionKind::EndMismatch));
+            return Err(damaged(segment, offset, CorruptionKind::EndMismatch));
         }
         Ok(())
     }
@@ -262,7 +256,7 @@ impl LogScanner {
         segment: u64,
         open: LogTailEvidence,
         mut replay: LogReplay,
-    ) -> Result<ScannedLog, SegmentError> {
+    ) -> Result<ScannedLog, OpenError> {
         let mut held: Vec<ScannedFrame> = Vec::new();
         let mut offset = FRAMES_AT;
         // The end of the frames of this segment that were already applied, if any.
@@ -272,8 +266,7 @@ impl LogScanner {
                 Ok(frame) => frame,
                 Err(fault) => break fault,
             };
-            follows(held.last(), &frame)
-                .map_err(|fault| SegmentError::damage(segment, offset, fault))?;
+            follows(held.last(), &frame).map_err(|fault| damaged(segment, offset, fault))?;
             offset += frame.len as u64;
             held.push(frame);
             if applied.is_some() || offset - FRAMES_AT > self.limits.copy_bytes_max {
@@ -295,7 +288,7 @@ impl LogScanner {
         let mut terms = replay.terms.clone();
         for frame in &held {
             extend_terms(&mut terms, &frame.records)
-                .map_err(|damage| SegmentError::damage(segment, frame.position.offset, damage))?;
+                .map_err(|damage| damaged(segment, frame.position.offset, damage))?;
         }
         let frames =
             held.iter().map(|frame| (frame.position.offset, frame.len, frame.records.clone()));
@@ -326,7 +319,7 @@ impl LogScanner {
         last: LogEnd,
         fault: FrameError,
         open: LogTailEvidence,
-    ) -> Result<Option<TornTail>, SegmentError> {
+    ) -> Result<Option<TornTail>, OpenError> {
         let rest = self.files.rest(segment, last.end).await?;
         let damage = if let Some(frame_at) = rest.frame_at {
             Some(CorruptionKind::FrameFollows { fault, frame_at })
@@ -341,7 +334,7 @@ impl LogScanner {
             None
         };
         match damage {
-            Some(damage) => Err(SegmentError::damage(segment, last.end, damage)),
+            Some(damage) => Err(damaged(segment, last.end, damage)),
             None => Ok((rest.used || open.later_used)
                 .then(|| TornTail { file: segment_name(segment), offset: last.end })),
         }
@@ -437,8 +430,8 @@ fn apply(
     segment: u64,
     offset: u64,
     frame: &ScannedFrame,
-) -> Result<(), SegmentError> {
+) -> Result<(), OpenError> {
     replay
         .frame(segment, offset, frame.len, frame.records.clone())
-        .map_err(|damage| SegmentError::damage(segment, offset, damage))
+        .map_err(|damage| damaged(segment, offset, damage))
 }

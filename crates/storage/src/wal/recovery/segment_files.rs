@@ -3,13 +3,13 @@
 use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_world::{Disk, FileId};
+use mainstay_world::Disk;
 
 use crate::{
-    disk::SECTOR_LEN,
+    disk::{OpenFile, SECTOR_LEN},
     error::action::FileAction,
     error::{
-        corruption::{Corruption, CorruptionKind, FrameError, SegmentHeaderError},
+        corruption::{CorruptionKind, FrameError, SegmentHeaderError},
         open::OpenError,
     },
     identity::Identity,
@@ -63,20 +63,19 @@ impl SegmentFiles {
         &mut self,
         segment: u64,
         offset: u64,
-    ) -> Result<Result<ScannedFrame, FrameError>, SegmentError> {
-        let failed = |error| SegmentError { segment, offset, cause: SegmentErrorCause::Io(error) };
+    ) -> Result<Result<ScannedFrame, FrameError>, OpenError> {
         let file = self.0.get_mut(&segment).expect("only segments that exist are read");
         let Frame { head, mut payload } = match file.reader.frame(segment, offset).await {
             Ok(Ok(frame)) => frame,
             Ok(Err(fault)) => return Ok(Err(fault)),
-            Err(error) => return Err(failed(error)),
+            Err(error) => return Err(unreadable(segment, error)),
         };
         let mut base = None;
         if offset == FRAMES_AT {
-            let first = WalRecord::read(&mut payload)
-                .map_err(|fault| SegmentError::damage(segment, offset, fault))?;
+            let first =
+                WalRecord::read(&mut payload).map_err(|fault| damaged(segment, offset, fault))?;
             let WalRecord::Base(found) = first else {
-                return Err(SegmentError::damage(segment, offset, CorruptionKind::NoBase));
+                return Err(damaged(segment, offset, CorruptionKind::NoBase));
             };
             base = Some(found);
         }
@@ -94,10 +93,10 @@ impl SegmentFiles {
         &mut self,
         segment: u64,
         offset: u64,
-    ) -> Result<BytesAfterLastFrame, SegmentError> {
+    ) -> Result<BytesAfterLastFrame, OpenError> {
         let file = self.0.get_mut(&segment).expect("only segments that exist are read");
         let rest = file.reader.rest(segment, offset).await;
-        rest.map_err(|error| SegmentError { segment, offset, cause: SegmentErrorCause::Io(error) })
+        rest.map_err(|error| unreadable(segment, error))
     }
 }
 
@@ -122,40 +121,18 @@ impl ScannedFrame {
     }
 }
 
-/// Corruption or an I/O error, with its segment and offset.
-pub(crate) struct SegmentError {
-    segment: u64,
-    offset: u64,
-    cause: SegmentErrorCause,
+/// The error for corruption at `offset` of a segment.
+pub(crate) fn damaged(segment: u64, offset: u64, damage: impl Into<CorruptionKind>) -> OpenError {
+    OpenError::damaged(&segment_name(segment), offset, damage.into())
 }
 
-enum SegmentErrorCause {
-    Corruption(CorruptionKind),
-    Io(io::Error),
-}
-
-impl SegmentError {
-    pub(crate) fn damage(segment: u64, offset: u64, damage: impl Into<CorruptionKind>) -> Self {
-        Self { segment, offset, cause: SegmentErrorCause::Corruption(damage.into()) }
-    }
-
-    pub(crate) fn into_open_error(self) -> OpenError {
-        let file = segment_name(self.segment);
-        match self.cause {
-            SegmentErrorCause::Corruption(damage) => {
-                OpenError::Damaged { file, offset: self.offset, source: Corruption(damage) }
-            }
-            SegmentErrorCause::Io(source) => {
-                OpenError::File { action: FileAction::Read, file, source }
-            }
-        }
-    }
+fn unreadable(segment: u64, source: io::Error) -> OpenError {
+    OpenError::File { action: FileAction::Read, file: segment_name(segment), source }
 }
 
 /// An open segment with a valid header.
 struct SegmentFile {
-    disk: Arc<dyn Disk>,
-    file: FileId,
+    _file: OpenFile,
     reader: SegmentReader,
     seed: u32,
 }
@@ -177,12 +154,6 @@ impl SegmentFile {
             }
         })?;
         let reader = SegmentReader::new(Arc::clone(disk), file, len, seed);
-        Ok(Self { disk: Arc::clone(disk), file, reader, seed })
-    }
-}
-
-impl Drop for SegmentFile {
-    fn drop(&mut self) {
-        drop(self.disk.close(self.file));
+        Ok(Self { _file: OpenFile { disk: Arc::clone(disk), id: file }, reader, seed })
     }
 }
