@@ -12,8 +12,8 @@
 //! reader takes pieces of any size. At most one chunk is held in memory. The content of the chunks
 //! is defined and verified by `mainstay_kv`.
 
-use bytes::{BufMut, Bytes, BytesMut};
-use mainstay_codec::{CIPHER_CLEAR, FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use mainstay_codec::{FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind};
 use mainstay_storage::{Identity, LogPosition, SNAPSHOT_CHUNK_BYTES_MAX};
 use xxhash_rust::xxh3::Xxh3;
 
@@ -88,16 +88,7 @@ impl SnapshotFileWriter {
     /// Starts a file; returns its first bytes.
     #[must_use]
     pub fn begin(head: &SnapshotFileHead) -> (Self, Bytes) {
-        let Identity { cluster_id, node_id, epoch } = head.written_by;
-        let header = FileHeader {
-            kind: FileKind::SavedState,
-            format: SNAPSHOT_FILE_FORMAT,
-            cipher: CIPHER_CLEAR,
-            cluster_id,
-            node_id,
-            epoch,
-            key_id: 0,
-        };
+        let header = head.written_by.header(FileKind::SavedState, SNAPSHOT_FILE_FORMAT);
         let mut bytes = BytesMut::with_capacity(HEAD_LEN);
         bytes.put_slice(&header.to_bytes());
         bytes.put_u64_le(head.last.index);
@@ -136,6 +127,7 @@ impl SnapshotFileWriter {
 }
 
 /// Parses a file incrementally, as its bytes arrive.
+#[derive(Default)]
 pub struct SnapshotFileReader {
     /// The bytes that were not read yet.
     rest: BytesMut,
@@ -145,8 +137,9 @@ pub struct SnapshotFileReader {
     state: SnapshotFileReaderState,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 enum SnapshotFileReaderState {
+    #[default]
     Head,
     Chunks,
     Digest,
@@ -157,12 +150,7 @@ impl SnapshotFileReader {
     /// A reader that expects the first byte.
     #[must_use]
     pub fn new() -> Self {
-        Self {
-            rest: BytesMut::new(),
-            digest: Xxh3::new(),
-            bytes: 0,
-            state: SnapshotFileReaderState::Head,
-        }
+        Self::default()
     }
 
     /// Adds the next bytes. Call [`Self::next`] until it returns `None` before adding more.
@@ -201,14 +189,9 @@ impl SnapshotFileReader {
     fn head(&mut self) -> Result<Option<SnapshotFilePart>, SnapshotFileError> {
         let Some(bytes) = self.rest.first_chunk::<HEAD_LEN>() else { return Ok(None) };
         let header = FileHeader::from_bytes(bytes, FileKind::SavedState, SNAPSHOT_FILE_FORMAT)?;
-        let word = |at: usize| {
-            let mut word = [0; 8];
-            word.copy_from_slice(&bytes[at..at + 8]);
-            u64::from_le_bytes(word)
-        };
-        let last = LogPosition { index: word(FILE_HEADER_LEN), term: word(FILE_HEADER_LEN + 8) };
-        let FileHeader { cluster_id, node_id, epoch, .. } = header;
-        let written_by = Identity { cluster_id, node_id, epoch };
+        let mut position = &bytes[FILE_HEADER_LEN..];
+        let last = LogPosition { index: position.get_u64_le(), term: position.get_u64_le() };
+        let written_by = Identity::of(&header);
         self.take(HEAD_LEN);
         self.state = SnapshotFileReaderState::Chunks;
         Ok(Some(SnapshotFilePart::Head(SnapshotFileHead { written_by, last })))
@@ -248,12 +231,6 @@ impl SnapshotFileReader {
         let bytes = self.rest.split_to(len).freeze();
         self.digest.update(&bytes);
         bytes
-    }
-}
-
-impl Default for SnapshotFileReader {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

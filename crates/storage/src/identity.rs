@@ -101,8 +101,15 @@ pub enum ForeignFileError {
 }
 
 impl Identity {
+    /// The owner that a file header names.
+    #[must_use]
+    pub const fn of(header: &FileHeader) -> Self {
+        Self { cluster_id: header.cluster_id, node_id: header.node_id, epoch: header.epoch }
+    }
+
     /// The header of a new file.
-    pub(crate) const fn header(&self, kind: FileKind, format: u16) -> FileHeader {
+    #[must_use]
+    pub const fn header(&self, kind: FileKind, format: u16) -> FileHeader {
         FileHeader {
             kind,
             format,

@@ -9,7 +9,7 @@
 //! ```
 
 use bytes::Bytes;
-use mainstay_codec::{CIPHER_CLEAR, FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind};
+use mainstay_codec::{FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind};
 use mainstay_storage::Identity;
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -68,9 +68,7 @@ pub(crate) fn seal(
     head: &impl Serialize,
     body: &[u8],
 ) -> (Bytes, Digest) {
-    let Identity { cluster_id, node_id, epoch } = written_by;
-    let header =
-        FileHeader { kind, format, cipher: CIPHER_CLEAR, cluster_id, node_id, epoch, key_id: 0 };
+    let header = written_by.header(kind, format);
     let mut bytes = Vec::with_capacity(HEAD_AT + 256 + body.len() + Digest::LEN);
     bytes.extend_from_slice(&header.to_bytes());
     bytes.extend_from_slice(&[0; 4]);
@@ -102,7 +100,5 @@ pub(crate) fn open<H: DeserializeOwned>(
     let (head, body) = sealed[HEAD_AT..].split_at_checked(head_len).ok_or_else(cut_short)?;
     let head = mainstay_codec::decode(head, HEAD_BYTES_MAX)
         .map_err(|_malformed| InvalidObject::Content("has a malformed head"))?;
-    let FileHeader { cluster_id, node_id, epoch, .. } = header;
-    let written_by = Identity { cluster_id, node_id, epoch };
-    Ok(VerifiedObject { written_by, head, body, digest: computed })
+    Ok(VerifiedObject { written_by: Identity::of(&header), head, body, digest: computed })
 }

@@ -148,8 +148,7 @@ impl Relocation {
     }
 
     fn identity(&self) -> Identity {
-        let record = self.survey.directories[self.survey.best].reading.directory();
-        Identity { cluster_id: record.cluster_id, node_id: record.node_id, epoch: record.epoch }
+        self.survey.directories[self.survey.best].reading.directory().identity()
     }
 }
 

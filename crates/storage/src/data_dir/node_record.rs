@@ -10,7 +10,7 @@
 use std::{io, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_codec::{CIPHER_CLEAR, FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind};
+use mainstay_codec::{FILE_HEADER_LEN, FileHeader, FileHeaderError, FileKind};
 use mainstay_world::Disk;
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +102,12 @@ impl NodeRecordError {
 }
 
 impl NodeRecord {
+    /// The owner of the directory's files.
+    #[must_use]
+    pub const fn identity(&self) -> Identity {
+        Identity { cluster_id: self.cluster_id, node_id: self.node_id, epoch: self.epoch }
+    }
+
     /// Reads the record of the directory on `disk`; `None` if the directory is new. The returned
     /// record is durable.
     ///
@@ -202,15 +208,7 @@ impl NodeRecord {
             self.name.len() <= NODE_NAME_BYTES_MAX,
             "a node's name has at most {NODE_NAME_BYTES_MAX} bytes"
         );
-        let header = FileHeader {
-            kind: FileKind::NodeRecord,
-            format: DIRECTORY_FORMAT,
-            cipher: CIPHER_CLEAR,
-            cluster_id: self.cluster_id,
-            node_id: self.node_id,
-            epoch: self.epoch,
-            key_id: 0,
-        };
+        let header = self.identity().header(FileKind::NodeRecord, DIRECTORY_FORMAT);
         let body = NodeRecordBody { name: self.name.clone(), removed: self.removed };
         let body = mainstay_codec::encode(&body).expect("a string and a flag have known lengths");
         record_file::to_bytes(&header, &body)

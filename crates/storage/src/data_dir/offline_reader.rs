@@ -16,7 +16,6 @@ use crate::{
     },
     entry::{LogEntry, LogPosition},
     error::{action::FileAction, open::OpenError},
-    identity::Identity,
     snapshot::{
         SnapshotFile, SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
@@ -77,7 +76,7 @@ impl OfflineReader {
     /// [`OfflineReadError`], in the same cases in which a start refuses the directory.
     pub async fn open(disk: Arc<dyn Disk>) -> Result<Self, OfflineReadError> {
         let directory = NodeRecord::load(&disk).await?.ok_or(OfflineReadError::Empty)?;
-        let identity = Self::identity_of(&directory);
+        let identity = directory.identity();
         let listed = disk.list().await;
         let names =
             listed.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
@@ -182,7 +181,7 @@ impl OfflineReader {
     /// [`SnapshotReadError`]: the file cannot be read or is damaged.
     pub async fn snapshot_reader(&self) -> Result<Option<SnapshotReader>, SnapshotReadError> {
         let Some(snapshot) = &self.snapshot else { return Ok(None) };
-        let (disk, identity) = (Arc::clone(&self.disk), Self::identity_of(&self.directory));
+        let (disk, identity) = (Arc::clone(&self.disk), self.directory.identity());
         SnapshotReader::open(disk, &identity, Arc::clone(snapshot)).await.map(Some)
     }
 
@@ -210,14 +209,6 @@ impl OfflineReader {
         };
         let read = FrameRange { frames: &frames, seed: *seed, range: index..end };
         read_frames(&self.disk, &read, usize::MAX).await
-    }
-
-    const fn identity_of(directory: &NodeRecord) -> Identity {
-        Identity {
-            cluster_id: directory.cluster_id,
-            node_id: directory.node_id,
-            epoch: directory.epoch,
-        }
     }
 }
 

@@ -59,9 +59,8 @@ impl PeerSecret {
     /// The error of the disk.
     pub async fn owner(disk: &Arc<dyn Disk>) -> io::Result<Option<Identity>> {
         Ok(Self::read(disk).await?.and_then(|bytes| {
-            let FileHeader { cluster_id, node_id, epoch, .. } =
-                FileHeader::from_bytes(&bytes, FileKind::PeerSecret, FORMAT).ok()?;
-            let identity = Identity { cluster_id, node_id, epoch };
+            let header = FileHeader::from_bytes(&bytes, FileKind::PeerSecret, FORMAT).ok()?;
+            let identity = Identity::of(&header);
             Self::from_bytes(&bytes, &identity).map(|_secret| identity)
         }))
     }

@@ -43,7 +43,7 @@ impl OfflineReader {
             owners.push(owner_of(&disk, name).await);
         }
         let record = choose_record(NodeRecord::load(&disk).await, &names, &owners, &mut faults)?;
-        let identity = Self::identity_of(&record);
+        let identity = record.identity();
         let mut own_names = Vec::new();
         for (name, owner) in names.into_iter().zip(owners) {
             // The first vote is written before the node knows its cluster.
@@ -109,7 +109,7 @@ fn choose_record(
     let (fault, Identity { cluster_id, node_id, epoch }) = match (loaded, of_data.last()) {
         (Ok(None), _) => return Err(OfflineReadError::Empty),
         (Ok(Some(record)), None) => return Ok(record),
-        (Ok(Some(record)), _) if of_data.contains(&OfflineReader::identity_of(&record)) => {
+        (Ok(Some(record)), _) if of_data.contains(&record.identity()) => {
             return Ok(record);
         }
         (Ok(Some(_foreign)), Some(owner)) => ("belongs to another node", *owner),
@@ -129,9 +129,8 @@ async fn owner_of(disk: &Arc<dyn Disk>, name: &str) -> Option<Identity> {
     let read = disk.read_at(file, 0, FILE_HEADER_LEN).await;
     drop(disk.close(file));
     // The survey refuses a newer format.
-    let FileHeader { cluster_id, node_id, epoch, .. } =
-        FileHeader::from_bytes(&read.ok()?, kind, u16::MAX).ok()?;
-    Some(Identity { cluster_id, node_id, epoch })
+    let header = FileHeader::from_bytes(&read.ok()?, kind, u16::MAX).ok()?;
+    Some(Identity::of(&header))
 }
 
 /// Entries of `spans` from `index` on.
