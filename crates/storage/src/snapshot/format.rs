@@ -62,11 +62,6 @@ pub const SNAPSHOT_META_BYTES_MAX: usize = 1024 * 1024;
 
 const END_BODY_LEN: usize = 32;
 const OWN_CHECKSUM_AT: usize = SNAPSHOT_END_LEN - 4;
-const KIND_HEAD: u8 = 1;
-const KIND_CHUNK: u8 = 2;
-const KIND_END: u8 = 3;
-const KIND_VALUE_FILES: u8 = 4;
-const KIND_COMPRESSED_CHUNK: u8 = 5;
 
 /// The body of the first record: what the snapshot covers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,23 +92,16 @@ pub(crate) struct RecordHeader {
 /// The kind of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SnapshotRecordKind {
-    Head,
-    Chunk,
-    End,
-    ValueFiles,
-    CompressedChunk,
+    Head = 1,
+    Chunk = 2,
+    End = 3,
+    ValueFiles = 4,
+    CompressedChunk = 5,
 }
 
 impl SnapshotRecordKind {
-    const fn number(self) -> u8 {
-        match self {
-            Self::Head => KIND_HEAD,
-            Self::Chunk => KIND_CHUNK,
-            Self::End => KIND_END,
-            Self::ValueFiles => KIND_VALUE_FILES,
-            Self::CompressedChunk => KIND_COMPRESSED_CHUNK,
-        }
-    }
+    const ALL: [Self; 5] =
+        [Self::Head, Self::Chunk, Self::End, Self::ValueFiles, Self::CompressedChunk];
 
     const fn body_len_max(self) -> usize {
         match self {
@@ -131,14 +119,8 @@ impl RecordHeader {
         let Some(head) = bytes.first_chunk::<SNAPSHOT_RECORD_LEN>() else {
             return Err(SnapshotFormatError::Length);
         };
-        let kind = match head[0] {
-            KIND_HEAD => SnapshotRecordKind::Head,
-            KIND_CHUNK => SnapshotRecordKind::Chunk,
-            KIND_END => SnapshotRecordKind::End,
-            KIND_VALUE_FILES => SnapshotRecordKind::ValueFiles,
-            KIND_COMPRESSED_CHUNK => SnapshotRecordKind::CompressedChunk,
-            unknown => return Err(SnapshotFormatError::Kind(unknown)),
-        };
+        let kind = SnapshotRecordKind::ALL.into_iter().find(|kind| *kind as u8 == head[0]);
+        let kind = kind.ok_or(SnapshotFormatError::Kind(head[0]))?;
         let body_len = u32::from_le_bytes([head[4], head[5], head[6], head[7]]) as usize;
         if head[1..4] != [0; 3] || body_len > kind.body_len_max() {
             return Err(SnapshotFormatError::Length);
@@ -244,7 +226,7 @@ fn end_checksum(record: &[u8]) -> u32 {
 fn record_front(kind: SnapshotRecordKind, body_len: usize) -> [u8; 8] {
     let len = u32::try_from(body_len).expect("bodies are bounded far below 4 GiB");
     let mut front = [0; 8];
-    front[0] = kind.number();
+    front[0] = kind as u8;
     front[4..].copy_from_slice(&len.to_le_bytes());
     front
 }
