@@ -579,10 +579,3 @@ async fn file_len(disk: &Arc<dyn Disk>, name: &str) -> Result<u64, OpenError> {
     drop(disk.close(file));
     len.map_err(failed)
 }
-
-impl std::fmt::Debug for DamagedDirectory {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let damage = self.damage();
-        formatter.debug_struct("DamagedDirectory").field("damage", &damage).finish_non_exhaustive()
-    }
-}

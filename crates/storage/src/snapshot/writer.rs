@@ -260,9 +260,3 @@ impl Drop for TemporaryFile {
         }
     }
 }
-
-impl std::fmt::Debug for SnapshotWriter {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("SnapshotWriter").field("info", &self.info).finish_non_exhaustive()
-    }
-}

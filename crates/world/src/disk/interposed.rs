@@ -36,16 +36,6 @@ pub enum DiskIntervention {
     Wait(Pin<Box<dyn Future<Output = ()> + Send>>),
 }
 
-impl std::fmt::Debug for DiskIntervention {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Pass => formatter.write_str("Pass"),
-            Self::Fail(error) => formatter.debug_tuple("Fail").field(error).finish(),
-            Self::Wait(_) => formatter.write_str("Wait"),
-        }
-    }
-}
-
 /// Decides what to do with each call, at the time of the call.
 pub trait DiskInterposer: Send + Sync + 'static {
     /// What to do with this call.
@@ -81,12 +71,6 @@ impl<I: DiskInterposer> InterposedDisk<I> {
                 })
             }
         }
-    }
-}
-
-impl<I> std::fmt::Debug for InterposedDisk<I> {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("InterposedDisk").finish_non_exhaustive()
     }
 }
 

@@ -30,12 +30,6 @@ impl ReadOnlyDisk {
     }
 }
 
-impl std::fmt::Debug for ReadOnlyDisk {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("ReadOnlyDisk").field("disk", &self.disk).finish_non_exhaustive()
-    }
-}
-
 fn refused<T: Send + 'static>() -> DiskFuture<T> {
     let text = "the directory is open for reading only";
     Box::pin(async move { Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, text)) })

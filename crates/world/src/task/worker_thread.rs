@@ -5,7 +5,6 @@
 //! limited number may wait. A computation that panics fails alone; the thread goes on.
 
 use std::{
-    fmt,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         OnceLock,
@@ -74,12 +73,6 @@ fn start(name: &'static str, waiting_max: usize) -> Option<SyncSender<Job>> {
     let (jobs, queue) = sync_channel::<Job>(waiting_max);
     let run = move || queue.into_iter().for_each(|job| drop(catch_unwind(AssertUnwindSafe(job))));
     spawn_critical_thread(name, run).ok().map(|()| jobs)
-}
-
-impl fmt::Debug for WorkerThread {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Worker").field("name", &self.name).finish_non_exhaustive()
-    }
 }
 
 #[cfg(test)]
