@@ -218,10 +218,11 @@ impl VersionLog {
     pub(crate) fn set_cold_len_min(&mut self, len_min: usize) {
         if self.values.len_min != len_min {
             let mut values = ValueTotals {
+                len_min,
                 was_cold: self.values.was_cold,
                 was_compressed: self.values.was_compressed,
                 ignores_format: self.values.ignores_format,
-                ..ValueTotals::new(len_min)
+                ..ValueTotals::default()
             };
             self.from(0).for_each(|(_ordinal, version)| values.add(&version.value));
             self.values = values;

@@ -206,17 +206,9 @@ pub async fn connect(
     }
 }
 
-/// Performs the handshake only to get the description of the other node, even if that refuses the
+/// Sends `hello` and reads the response, which describes the other node even if that refuses the
 /// connection.
-pub(crate) async fn inquire(
-    reader: &mut FrameReader,
-    writer: &mut FrameWriter,
-    hello: &Hello,
-) -> Result<Hello, HandshakeError> {
-    exchange(reader, writer, hello).await.map(|response| response.hello)
-}
-
-async fn exchange(
+pub(crate) async fn exchange(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
     hello: &Hello,

@@ -273,7 +273,7 @@ impl PeerLinks {
             removal,
             peer_versions: PeerVersionTable::default(),
             traffic: PeerTrafficCounters::default(),
-            read_acks: ReadAcks::new(),
+            read_acks: ReadAcks::default(),
             snapshots: Arc::default(),
             force_purge: watch::Sender::new(0),
             links: Mutex::default(),

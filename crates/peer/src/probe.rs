@@ -10,7 +10,7 @@ use mainstay_world::{self as world, BoxFuture, Net};
 
 use crate::{
     frame::split,
-    handshake::{self, ConnectionKind, LocalIdentity},
+    handshake::{self, ConnectionKind, HelloResponse, LocalIdentity},
 };
 
 /// What was found at a peer address.
@@ -46,9 +46,9 @@ pub fn probe_peer<'a>(
         };
         let (mut reader, mut writer) = split(stream);
         let hello = LocalIdentity::stranger("inquiry").hello(ConnectionKind::Control);
-        let response = handshake::inquire(&mut reader, &mut writer, &hello);
+        let response = handshake::exchange(&mut reader, &mut writer, &hello);
         match world::timeout(deadline, response).await {
-            Ok(Ok(theirs)) => PeerProbe::Node {
+            Ok(Ok(HelloResponse { hello: theirs, .. })) => PeerProbe::Node {
                 node_id: theirs.node_id,
                 name: theirs.name,
                 cluster_id: theirs.cluster_id,

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use crate::quorum::has_quorum;
 
 /// The confirmations of this leader in its present term.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ReadAcks(watch::Sender<ReadAckState>);
 
 #[derive(Debug, Default)]
@@ -30,10 +30,6 @@ struct ReadAckState {
 }
 
 impl ReadAcks {
-    pub(crate) fn new() -> Self {
-        Self(watch::Sender::new(ReadAckState::default()))
-    }
-
     /// A number above all that were drawn before.
     pub fn next_number(&self) -> u64 {
         let mut drawn = 0;
@@ -120,7 +116,7 @@ mod tests {
 
     #[test]
     fn a_response_to_an_earlier_message_confirms_nothing() {
-        let acks = ReadAcks::new();
+        let acks = ReadAcks::default();
         let early = acks.next_number();
         let round = acks.next_number();
         let late = acks.next_number();
@@ -136,7 +132,7 @@ mod tests {
 
     #[test]
     fn responses_of_another_term_confirm_nothing() {
-        let acks = ReadAcks::new();
+        let acks = ReadAcks::default();
         let round = acks.next_number();
         acks.acknowledged(2, 8, acks.next_number());
         assert!(!proved(&acks, round, 7, &[&[1, 2, 3]]));
@@ -147,7 +143,7 @@ mod tests {
 
     #[test]
     fn a_joint_configuration_needs_both_quorums_and_a_single_voter_none() {
-        let acks = ReadAcks::new();
+        let acks = ReadAcks::default();
         let round = acks.next_number();
         acks.acknowledged(2, 1, acks.next_number());
         assert!(!proved(&acks, round, 1, &[&[1, 2, 3], &[3, 4, 5]]));
@@ -159,7 +155,7 @@ mod tests {
 
     #[test]
     fn the_response_that_completes_a_quorum_wakes_the_waiting_reader() {
-        let acks = ReadAcks::new();
+        let acks = ReadAcks::default();
         let round = acks.next_number();
         let voters = sets(&[&[1, 2, 3]]);
         let woken = Arc::new(Woken::default());

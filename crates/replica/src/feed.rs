@@ -220,7 +220,7 @@ impl FeedSubscription {
     /// this subscriber fell behind.
     #[must_use]
     pub fn take(&self) -> Option<AppliedBatch> {
-        self.queue.take()
+        self.queue.waiting.lock().take()
     }
 
     /// Returns true when a batch waits, and false when the node has stopped and none is left.
@@ -273,10 +273,6 @@ impl SubscriberQueue {
         }
         drop(waiting);
         self.filled.notify_one();
-    }
-
-    fn take(&self) -> Option<AppliedBatch> {
-        self.waiting.lock().take()
     }
 }
 

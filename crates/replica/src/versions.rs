@@ -133,11 +133,7 @@ impl Versions {
             }
             _ => return Ok(()),
         };
-        if self.applies(format) {
-            Ok(())
-        } else {
-            Err(UnsupportedFormat { format, known: self.formats })
-        }
+        self.check_format(format)
     }
 
     /// Whether this program can continue with a store from elsewhere.
@@ -145,7 +141,10 @@ impl Versions {
     /// # Errors
     /// As [`Self::check_command`].
     pub fn check_store(&self, store: &Store) -> Result<(), UnsupportedFormat> {
-        let format = store.settings().format;
+        self.check_format(store.settings().format)
+    }
+
+    const fn check_format(&self, format: u64) -> Result<(), UnsupportedFormat> {
         if self.applies(format) {
             Ok(())
         } else {

@@ -4,10 +4,7 @@ use crate::{
     key::Key,
     mvcc::{Keyspace, WriteTxn},
     query::KeyValue,
-    version_log::{
-        value::Value,
-        version::{Version, VersionRef},
-    },
+    version_log::version::{Version, VersionRef},
 };
 
 impl Keyspace {
@@ -35,18 +32,7 @@ impl Keyspace {
     fn import_new_key(&mut self, pair: KeyValue, sub_revision: u32) -> Key {
         let reference = VersionRef::new(self.log.next_ordinal(), false);
         let links = self.log.links_after(self.index.insert(&pair.key, reference, &self.log));
-        let version = Version {
-            key: Key::new(&pair.key),
-            value: Value::new(pair.value),
-            mod_revision: pair.mod_revision,
-            sub_revision,
-            create_revision: pair.create_revision,
-            version: pair.version,
-            lease: pair.lease,
-            previous: links.previous,
-            skip: links.skip,
-            chain_number: links.chain_number,
-        };
+        let version = Version::of_pair(pair, sub_revision).linked(links);
         let key = version.key.clone();
         self.bytes += version.logical_bytes();
         self.live_count += 1;

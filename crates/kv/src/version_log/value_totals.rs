@@ -25,18 +25,6 @@ pub(crate) struct ValueTotals {
 }
 
 impl ValueTotals {
-    pub(crate) const fn new(len_min: usize) -> Self {
-        Self {
-            len_min,
-            cached_bytes: 0,
-            cold_bytes: 0,
-            was_cold: false,
-            was_compressed: false,
-            ignores_format: false,
-            cached_from: 0,
-        }
-    }
-
     /// Whether the value is in memory and may be moved.
     pub(crate) fn is_cached(&self, value: &Value) -> bool {
         value.in_memory().is_ok_and(|bytes| bytes.len() >= self.len_min)
@@ -68,6 +56,14 @@ impl ValueTotals {
 
 impl Default for ValueTotals {
     fn default() -> Self {
-        Self::new(COLD_LEN_MIN)
+        Self {
+            len_min: COLD_LEN_MIN,
+            cached_bytes: 0,
+            cold_bytes: 0,
+            was_cold: false,
+            was_compressed: false,
+            ignores_format: false,
+            cached_from: 0,
+        }
     }
 }

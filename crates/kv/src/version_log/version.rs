@@ -111,6 +111,22 @@ impl VersionLinks {
 }
 
 impl Version {
+    /// A pair from another store as a version, which is not linked to earlier ones yet.
+    pub(crate) fn of_pair(pair: KeyValue, sub_revision: u32) -> Self {
+        Self {
+            key: Key::new(&pair.key),
+            value: Value::new(pair.value),
+            mod_revision: pair.mod_revision,
+            sub_revision,
+            create_revision: pair.create_revision,
+            version: pair.version,
+            lease: pair.lease,
+            previous: VersionRef::NONE,
+            skip: VersionRef::NONE,
+            chain_number: 0,
+        }
+    }
+
     pub(crate) const fn tombstone(
         key: Key,
         position: VersionPosition,

@@ -43,8 +43,9 @@ pub(crate) const ROW_HEADER_LEN: usize = 4;
 const RESERVED_BYTES_MAX: usize = 64 * 1024;
 
 /// What a chunk holds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum SnapshotChunkKind {
+    #[default]
     Header = 0,
     Leases = 1,
     Sessions = 2,

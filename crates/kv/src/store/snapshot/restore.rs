@@ -34,7 +34,7 @@ use crate::{
 const COUNT_MAX: u64 = u64::MAX / 2;
 
 /// A store being built from a snapshot; see [`Store::snapshot_next`].
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct StoreRestorer {
     pub(crate) store: Store,
     header: Option<SnapshotHeader>,
@@ -142,14 +142,7 @@ impl StoreRestorer {
     /// A restore that expects the first chunk.
     #[must_use]
     pub fn new() -> Self {
-        Self {
-            store: Store::new(),
-            header: None,
-            next_chunk: 0,
-            kind: SnapshotChunkKind::Header,
-            last_position: (0, 0),
-            scratch: Vec::new(),
-        }
+        Self::default()
     }
 
     /// Adds the next chunk, exactly as [`Store::snapshot_next`] returned it.
@@ -418,12 +411,6 @@ impl StoreRestorer {
         self.store.leases.detach(&key, lease_before);
         self.store.leases.attach(key, lease);
         Ok(())
-    }
-}
-
-impl Default for StoreRestorer {
-    fn default() -> Self {
-        Self::new()
     }
 }
 

@@ -5,13 +5,9 @@
 
 use super::{COUNT_MAX, StoreRestorer};
 use crate::{
-    key::Key,
     query::KeyValue,
     store::{Store, value_placement::ValuePlacement},
-    version_log::{
-        value::Value,
-        version::{Version, VersionRef},
-    },
+    version_log::version::Version,
 };
 
 /// A store that is being given its keys with their history.
@@ -43,18 +39,7 @@ impl HistoryLoader {
     /// # Errors
     /// What contradicts the versions before it.
     pub fn push(&mut self, pair: KeyValue, sub_revision: u32) -> Result<(), &'static str> {
-        self.0.version(Version {
-            key: Key::new(&pair.key),
-            value: Value::new(pair.value),
-            mod_revision: pair.mod_revision,
-            sub_revision,
-            create_revision: pair.create_revision,
-            version: pair.version,
-            lease: pair.lease,
-            previous: VersionRef::NONE,
-            skip: VersionRef::NONE,
-            chain_number: 0,
-        })
+        self.0.version(Version::of_pair(pair, sub_revision))
     }
 
     /// Access to move out the values that were added so far.
