@@ -90,7 +90,7 @@ impl Journal {
             _ => node.reliability.report().alerts,
         };
         // The role of a site has a history of its own.
-        let read_only = node.service.write_mode().reason();
+        let read_only = node.service.write_conditions().reason();
         let read_only = read_only.filter(|reason| *reason != ReadOnlyReason::DisasterRecovery);
         let reading = Reading { members: members.collect(), read_only, alerts };
         for entry in last.iter().flat_map(|last| reading.changes_since(last, wall_clock_ms())) {

@@ -20,7 +20,7 @@ pub(crate) async fn run(
     let mut logged = None;
     loop {
         mainstay_world::sleep_aligned(SECOND).await;
-        let reason = node.service.write_mode().reason();
+        let reason = node.service.write_conditions().reason();
         if std::mem::replace(&mut logged, reason) != reason {
             match reason {
                 Some(reason) => warn!(

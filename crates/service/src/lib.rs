@@ -88,7 +88,7 @@ pub use watch::{
     revision::{EventEncoding, WatchEventBatch},
     set::{WatchSet, WatchSetMessage},
 };
-pub use write::read_only_mode::{ReadOnlyConditions, WriteMode};
+pub use write::read_only_mode::ReadOnlyConditions;
 
 /// The smallest quota, from whatever source: it has room for one transaction of the largest size.
 pub const QUOTA_BYTES_MIN: u64 = 16 * 1024 * 1024;

@@ -97,7 +97,7 @@ impl NodeMetricsCollector {
         let has_leader = status.leader.is_some() && status.has_quorum && status.log_fault.is_none();
         let leads = status.role == Role::Leader && has_leader;
         let learns = status.role == Role::Learner;
-        let read_only = self.service.write_mode().reason();
+        let read_only = self.service.write_conditions().reason();
         page.gauges(&[
             (
                 "etcd_server_has_leader",

@@ -26,7 +26,11 @@ pub fn of(node: MonitoredNode<'_>, certificates: &[CertificateReport]) -> Cluste
             committed_index: status.committed_index,
             applied_index: status.applied_index,
             snapshot_index: status.snapshot_index,
-            read_only: node.service.write_mode().reason().map(|reason| reason.as_str().to_owned()),
+            read_only: node
+                .service
+                .write_conditions()
+                .reason()
+                .map(|reason| reason.as_str().to_owned()),
             trouble: status.unavailable_reason.as_deref().map(str::to_owned),
             certificate_expires_at_ms: certificates.iter().map(|one| one.expires_at_ms).min(),
         },

@@ -17,7 +17,7 @@ use crate::{
     context::RequestContext,
     error::ServiceError,
     service::Service,
-    write::read_only_mode::{ReadOnlyConditions, WriteMode},
+    write::read_only_mode::ReadOnlyConditions,
 };
 
 impl Service {
@@ -83,13 +83,7 @@ impl Service {
         self.0.pipeline.authorizer.catch_up(context).await
     }
 
-    /// Whether this node accepts writes, and if not, why.
-    #[must_use]
-    pub fn write_mode(&self) -> WriteMode {
-        WriteMode::of(self.write_conditions())
-    }
-
-    /// All conditions from which [`Self::write_mode`] follows.
+    /// The conditions that decide whether this node accepts writes.
     #[must_use]
     pub fn write_conditions(&self) -> ReadOnlyConditions {
         let (is_read_only, is_importing, is_full) = self.replica().read(|store| {

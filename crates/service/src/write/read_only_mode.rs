@@ -10,16 +10,6 @@
 
 use mainstay_consensus::ReadOnlyReason;
 
-/// Whether writes are accepted.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum WriteMode {
-    /// Writes are accepted.
-    Writable,
-    /// Writes are refused; stale reads and stale watches continue. If several reasons apply, the one that
-    /// is hardest to clear is reported.
-    ReadOnly(ReadOnlyReason),
-}
-
 /// The conditions under which a node refuses writes; several may hold at once.
 #[derive(Debug, Clone, Copy)]
 pub struct ReadOnlyConditions {
@@ -35,20 +25,13 @@ pub struct ReadOnlyConditions {
     pub is_full: bool,
 }
 
-impl WriteMode {
-    /// The reason to refuse writes, if there is one.
+impl ReadOnlyConditions {
+    /// Why writes are rejected, if they are; stale reads and stale watches continue. If several reasons
+    /// apply, the one that is hardest to clear is reported.
     #[must_use]
-    pub const fn reason(self) -> Option<ReadOnlyReason> {
-        match self {
-            Self::Writable => None,
-            Self::ReadOnly(reason) => Some(reason),
-        }
-    }
-
-    pub(crate) fn of(conditions: ReadOnlyConditions) -> Self {
-        let ReadOnlyConditions { consensus, is_site_open, is_read_only, is_importing, is_full } =
-            conditions;
-        let reason = match consensus {
+    pub fn reason(self) -> Option<ReadOnlyReason> {
+        let Self { consensus, is_site_open, is_read_only, is_importing, is_full } = self;
+        match consensus {
             Some(reason @ (ReadOnlyReason::StorageFailed | ReadOnlyReason::Disputed)) => {
                 Some(reason)
             }
@@ -58,8 +41,7 @@ impl WriteMode {
             None if is_importing => Some(ReadOnlyReason::Import),
             None if is_full => Some(ReadOnlyReason::Quota),
             None => None,
-        };
-        reason.map_or(Self::Writable, Self::ReadOnly)
+        }
     }
 }
 
@@ -105,7 +87,7 @@ mod tests {
             (ReadOnlyConditions { consensus: Some(NoQuorum), ..all }, Some(DisasterRecovery)),
             (all, Some(ReadOnlyReason::StorageFailed)),
         ] {
-            assert_eq!(WriteMode::of(conditions).reason(), reason, "{conditions:?}");
+            assert_eq!(conditions.reason(), reason, "{conditions:?}");
         }
     }
 
