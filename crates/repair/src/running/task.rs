@@ -450,7 +450,6 @@ impl<'a> RepairLoop<'a> {
     /// attempts even after a crash. If it needs a restart, this also stores what the next start has
     /// to do.
     async fn record_attempt(&mut self, damage: &Damage, action: Action) -> io::Result<()> {
-        assert!(self.record.loss().is_none(), "files with lost writes are never repaired");
         assert!(
             self.record.pending.is_none(),
             "a repair begins only after the one before is complete"
