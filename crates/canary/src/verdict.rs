@@ -99,19 +99,8 @@ fn confirmed_history(record: &RoundRecord) -> History {
     let is_confirmed = |node: u32| record.nodes[node as usize].is_confirmed;
     let mut history = record.history.clone();
     history.watched.retain(|watched| is_confirmed(watched.node));
-    history.operations.retain(|call| is_confirmed(call.node) || missing_lease(call).is_none());
+    history.operations.retain(|call| is_confirmed(call.node) || call.missing_lease().is_none());
     history
-}
-
-/// The lease that does not exist according to the response.
-fn missing_lease(operation: &Operation) -> Option<u64> {
-    match (&operation.call, operation.response()?.1) {
-        (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: None })
-        | (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: None }) => {
-            Some(*lease)
-        }
-        _ => None,
-    }
 }
 
 /// Whether a successful call through the node is as `wanted`.

@@ -166,6 +166,29 @@ impl Operation {
             _ => None,
         }
     }
+
+    /// The lease that does not exist according to the response.
+    #[must_use]
+    pub fn missing_lease(&self) -> Option<u64> {
+        match (&self.call, self.response()?.1) {
+            (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: None })
+            | (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: None }) => {
+                Some(*lease)
+            }
+            _ => None,
+        }
+    }
+
+    /// The lease that this call renewed or asked about, if it exists according to the response.
+    pub(crate) fn living_lease(&self) -> Option<u64> {
+        match (&self.call, self.response()?.1) {
+            (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: Some(_) })
+            | (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: Some(_) }) => {
+                Some(*lease)
+            }
+            _ => None,
+        }
+    }
 }
 
 /// A request of a client.

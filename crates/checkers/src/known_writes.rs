@@ -63,6 +63,11 @@ impl KnownWriteEvidence<'_> {
             Self::Watch(watched) => watched.node,
         }
     }
+
+    /// A violation that this source reveals.
+    pub(crate) const fn violation(&self, rule: Rule, what: String) -> Violation {
+        Violation { at_us: self.at_us(), rule, node: Some(self.node()), what }
+    }
 }
 
 impl fmt::Display for KnownWriteEvidence<'_> {
@@ -113,22 +118,19 @@ impl<'a> KnownWrites<'a> {
         if known.value == write.value {
             return None;
         }
-        Some(Violation {
-            at_us: write.source.at_us(),
-            rule: match write.source {
-                KnownWriteEvidence::Operation(_) => Rule::Revisions,
-                KnownWriteEvidence::Watch(_) => Rule::WatchTruth,
-            },
-            node: Some(write.source.node()),
-            what: format!(
-                "revision {revision} of {} is {} by {}, but {} by {}",
-                EscapedBytes(key),
-                shown(write.value),
-                write.source,
-                shown(known.value),
-                known.source
-            ),
-        })
+        let rule = match write.source {
+            KnownWriteEvidence::Operation(_) => Rule::Revisions,
+            KnownWriteEvidence::Watch(_) => Rule::WatchTruth,
+        };
+        let what = format!(
+            "revision {revision} of {} is {} by {}, but {} by {}",
+            EscapedBytes(key),
+            shown(write.value),
+            write.source,
+            shown(known.value),
+            known.source
+        );
+        Some(write.source.violation(rule, what))
     }
 
     /// All keys with their known writes.

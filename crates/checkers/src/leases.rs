@@ -16,6 +16,7 @@ use super::{CheckerTolerances, Rule, Violation};
 use crate::{
     history::{
         Call, CasExpectation, Consistency, EscapedBytes, History, Operation, Outcome, Response,
+        SecondsDisplay,
     },
     known_writes::{KnownWriteEvidence, KnownWrites},
 };
@@ -53,7 +54,7 @@ fn revived(history: &History) -> Vec<Violation> {
     for operation in &history.operations {
         let revoked = match (&operation.call, operation.response()) {
             (Call::LeaseRevoke { lease }, Some(_)) => Some(*lease),
-            _ => shows_gone(operation),
+            _ => operation.missing_lease(),
         };
         let Some(lease) = revoked else { continue };
         let first = gone.entry(lease).or_insert(operation);
@@ -61,23 +62,14 @@ fn revived(history: &History) -> Vec<Violation> {
             *first = operation;
         }
     }
-    let alive = |operation: &Operation| match (&operation.call, operation.response()?.1) {
-        (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: Some(_) })
-        | (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: Some(_) }) => {
-            Some(*lease)
-        }
-        _ => None,
-    };
     let revived = history.operations.iter().filter_map(|operation| {
-        let first = gone.get(&alive(operation)?)?;
+        let first = gone.get(&operation.living_lease()?)?;
         // A client sends one request at a time, so its next request follows the response.
         let after = first.settled_us() < operation.invoked_us
             || first.settled_us() == operation.invoked_us && first.client == operation.client;
-        after.then(|| Violation {
-            at_us: operation.settled_us(),
-            rule: Rule::LeaseRevived,
-            node: Some(operation.node),
-            what: format!("{operation}; but before it was sent: {first}"),
+        after.then(|| {
+            let what = format!("{operation}; but before it was sent: {first}");
+            operation.violation(Rule::LeaseRevived, what)
         })
     });
     revived.collect()
@@ -157,11 +149,13 @@ impl<'a> LeaseFacts<'a> {
     fn gone_early(&self, history: &History, bounds: &CheckerTolerances) -> Vec<Violation> {
         let mut violations = Vec::new();
         for operation in &history.operations {
-            let Some(id) = shows_gone(operation) else { continue };
+            let Some(id) = operation.missing_lease() else { continue };
             let Some(lease) = self.0.get(&id) else { continue };
             let end_us = lease.earliest_end_us(bounds);
             if operation.settled_us() < end_us {
-                violations.push(too_short(id, operation, end_us, operation.to_string()));
+                let end = SecondsDisplay(end_us);
+                let what = format!("lease {id} was promised to live until {end}, but: {operation}");
+                violations.push(operation.violation(Rule::LeaseTooShort, what));
             }
         }
         violations
@@ -186,17 +180,13 @@ impl<'a> LeaseFacts<'a> {
                     && let Some(lease) = self.0.get(&id)
                     && watched.at_us < lease.earliest_end_us(bounds)
                 {
-                    violations.push(Violation {
-                        at_us: watched.at_us,
-                        rule: Rule::LeaseTooShort,
-                        node: Some(watched.node),
-                        what: format!(
-                            "{} went with lease {id} at revision {revision}, but the lease was \
-                             promised to live until {}",
-                            EscapedBytes(key),
-                            crate::history::SecondsDisplay(lease.earliest_end_us(bounds)),
-                        ),
-                    });
+                    let what = format!(
+                        "{} went with lease {id} at revision {revision}, but the lease was \
+                         promised to live until {}",
+                        EscapedBytes(key),
+                        SecondsDisplay(lease.earliest_end_us(bounds)),
+                    );
+                    violations.push(watched.violation(Rule::LeaseTooShort, what));
                 }
             }
         }
@@ -223,17 +213,13 @@ impl<'a> LeaseFacts<'a> {
             let allowed_us =
                 bounds.longest_us(lease.ttl_ms) + bounds.longest_us(bounds.lease_end_ms);
             if healthy_us > allowed_us {
-                violations.push(Violation {
-                    at_us: operation.settled_us(),
-                    rule: Rule::LeaseTooLong,
-                    node: Some(operation.node),
-                    what: format!(
-                        "lease {id} of {} ms lives, {} ms of healthy time after it was renewed \
-                         last: {operation}",
-                        lease.ttl_ms,
-                        healthy_us / 1_000
-                    ),
-                });
+                let what = format!(
+                    "lease {id} of {} ms lives, {} ms of healthy time after it was renewed \
+                     last: {operation}",
+                    lease.ttl_ms,
+                    healthy_us / 1_000
+                );
+                violations.push(operation.violation(Rule::LeaseTooLong, what));
             }
         }
         violations
@@ -259,15 +245,11 @@ impl<'a> LeaseFacts<'a> {
                 let [(_, first, lease), (_, second, _)] = pair else { continue };
                 let end_us = self.0.get(lease).map_or(0, |lease| lease.earliest_end_us(bounds));
                 if second.settled_us() < end_us && !given_up(history, key, first, second) {
-                    violations.push(Violation {
-                        at_us: second.settled_us(),
-                        rule: Rule::TwoHolders,
-                        node: Some(second.node),
-                        what: format!(
-                            "{} has two holders: {first}; and while its lease {lease} lives: {second}",
-                            EscapedBytes(key)
-                        ),
-                    });
+                    let what = format!(
+                        "{} has two holders: {first}; and while its lease {lease} lives: {second}",
+                        EscapedBytes(key)
+                    );
+                    violations.push(second.violation(Rule::TwoHolders, what));
                 }
             }
         }
@@ -275,31 +257,14 @@ impl<'a> LeaseFacts<'a> {
     }
 }
 
-/// The lease that does not exist according to the response.
-fn shows_gone(operation: &Operation) -> Option<u64> {
-    match (&operation.call, operation.response()?.1) {
-        (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: None })
-        | (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: None }) => {
-            Some(*lease)
-        }
-        _ => None,
-    }
-}
-
 /// The lease that exists according to the response: the renewed one, or that of the key.
 fn shows_alive<'a>(operation: &'a Operation, writes: &KnownWrites<'a>) -> Option<u64> {
     match (&operation.call, operation.response()?.1) {
-        (Call::LeaseKeepAlive { lease }, Response::LeaseKeptAlive { ttl_ms: Some(_) }) => {
-            Some(*lease)
-        }
-        (Call::LeaseTimeToLive { lease }, Response::LeaseTimeToLive { left_ms: Some(_) }) => {
-            Some(*lease)
-        }
         (
             Call::Get { key, consistency: Consistency::Linearizable },
             Response::Got { found: Some(found), .. },
         ) => single_lease(writes, key, &found.value),
-        _ => None,
+        _ => operation.living_lease(),
     }
 }
 
@@ -333,18 +298,6 @@ fn healthy_us(from_us: u64, to_us: u64, disturbed_us: &[(u64, u64)]) -> u64 {
         .map(|(began_us, ended_us)| (*ended_us).min(to_us).saturating_sub((*began_us).max(from_us)))
         .sum();
     to_us.saturating_sub(from_us).saturating_sub(disturbed)
-}
-
-fn too_short(id: u64, operation: &Operation, end_us: u64, reported: String) -> Violation {
-    Violation {
-        at_us: operation.settled_us(),
-        rule: Rule::LeaseTooShort,
-        node: Some(operation.node),
-        what: format!(
-            "lease {id} was promised to live until {}, but: {reported}",
-            crate::history::SecondsDisplay(end_us)
-        ),
-    }
 }
 
 #[cfg(test)]

@@ -111,12 +111,7 @@ impl<'a> KeyHistory<'a> {
             EscapedBytes(key),
             states.join(", or ")
         );
-        Violation {
-            at_us: operation.settled_us(),
-            rule: Rule::Linearizable,
-            node: Some(operation.node),
-            what,
-        }
+        operation.violation(Rule::Linearizable, what)
     }
 
     fn describe(&self, state: &ModelKeyState) -> String {

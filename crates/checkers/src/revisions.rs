@@ -32,18 +32,13 @@ pub fn check(history: &History) -> Vec<Violation> {
     for (key, known) in writes.iter() {
         let mut before = None;
         for (revision, write) in known {
-            let (node, at_us) = (write.source.node(), write.source.at_us());
+            let at_us = write.source.at_us();
             let wrong = match (before, write.value) {
                 (_, Some(value)) => has_writer(&writes, key, value, *revision, at_us),
                 (Some(before), None) => has_deleter(&writes, key, before, *revision, write),
                 (None, None) => None,
             };
-            violations.extend(wrong.map(|(rule, what)| Violation {
-                at_us,
-                rule,
-                node: Some(node),
-                what,
-            }));
+            violations.extend(wrong.map(|(rule, what)| write.source.violation(rule, what)));
             before = write.value;
         }
     }
@@ -61,14 +56,9 @@ fn one_write_each(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation>
         let same_request = operation.call.origin() != &WriteIdentity::Unnumbered
             && owner.call.origin() == operation.call.origin();
         if !std::ptr::eq(*owner, operation) && !same_request {
-            violations.push(Violation {
-                at_us: operation.settled_us(),
-                rule: Rule::Revisions,
-                node: Some(operation.node),
-                what: format!(
-                    "revision {revision} was given twice: to {owner}; and to {operation}"
-                ),
-            });
+            let what =
+                format!("revision {revision} was given twice: to {owner}; and to {operation}");
+            violations.push(operation.violation(Rule::Revisions, what));
         }
     }
     let mut put_at: BTreeMap<u64, &Bytes> = BTreeMap::new();
@@ -76,16 +66,12 @@ fn one_write_each(history: &History, writes: &KnownWrites<'_>) -> Vec<Violation>
         for (revision, write) in known.iter().filter(|(_revision, write)| write.value.is_some()) {
             let first = *put_at.entry(*revision).or_insert(key);
             if first != key {
-                violations.push(Violation {
-                    at_us: write.source.at_us(),
-                    rule: Rule::Revisions,
-                    node: Some(write.source.node()),
-                    what: format!(
-                        "revision {revision} wrote both {} and {}",
-                        EscapedBytes(first),
-                        EscapedBytes(key)
-                    ),
-                });
+                let what = format!(
+                    "revision {revision} wrote both {} and {}",
+                    EscapedBytes(first),
+                    EscapedBytes(key)
+                );
+                violations.push(write.source.violation(Rule::Revisions, what));
             }
         }
     }
@@ -105,15 +91,11 @@ fn one_outcome_each(history: &History) -> Vec<Violation> {
         }
         let first = *firsts.entry(origin).or_insert(outcome);
         if first != outcome {
-            violations.push(Violation {
-                at_us: operation.settled_us(),
-                rule: Rule::ExactlyOnce,
-                node: Some(operation.node),
-                what: format!(
-                    "{operation}; the same request was answered at revision {} before",
-                    first.0
-                ),
-            });
+            let what = format!(
+                "{operation}; the same request was answered at revision {} before",
+                first.0
+            );
+            violations.push(operation.violation(Rule::ExactlyOnce, what));
         }
     }
     violations
@@ -134,12 +116,8 @@ fn one_write_per_request(writes: &KnownWrites<'_>) -> Vec<Violation> {
                     && others.iter().all(|other| other.call.origin() == origin);
             let first = *written.entry((key, value)).or_insert(*revision);
             if one_request && first != *revision {
-                violations.push(Violation {
-                    at_us: write.source.at_us(),
-                    rule: Rule::ExactlyOnce,
-                    node: Some(write.source.node()),
-                    what: format!("{writer} was written at revision {first} and at {revision}"),
-                });
+                let what = format!("{writer} was written at revision {first} and at {revision}");
+                violations.push(write.source.violation(Rule::ExactlyOnce, what));
             }
         }
     }
@@ -170,12 +148,8 @@ fn in_real_time(history: &History) -> Vec<Violation> {
         };
         let writes = operation.wrote_at().is_some();
         if revision < newest || writes && revision == newest {
-            violations.push(Violation {
-                at_us: operation.settled_us(),
-                rule: Rule::Revisions,
-                node: Some(operation.node),
-                what: format!("{operation}; but before it was sent: {earlier}"),
-            });
+            let what = format!("{operation}; but before it was sent: {earlier}");
+            violations.push(operation.violation(Rule::Revisions, what));
         }
     }
     violations
@@ -203,14 +177,7 @@ fn as_written<'a>(operation: &'a Operation, writes: &KnownWrites<'a>) -> Option<
         Consistency::Past(asked) => *asked,
         Consistency::Linearizable | Consistency::Stale => reported,
     };
-    let violation = |what| {
-        Some(Violation {
-            at_us: operation.settled_us(),
-            rule: Rule::Revisions,
-            node: Some(operation.node),
-            what,
-        })
-    };
+    let violation = |what| Some(operation.violation(Rule::Revisions, what));
     let found_at = found.as_ref().map_or(0, |found| found.mod_revision);
     if found_at > revision {
         return violation(format!("{operation}: it found a revision of its future"));

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::SecondsDisplay;
+use crate::history::{Operation, ReceivedWatchMessage, SecondsDisplay};
 
 /// A violation of a rule.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -26,6 +26,20 @@ impl fmt::Display for Violation {
             write!(formatter, " on node {node}")?;
         }
         write!(formatter, " at {}: {}", SecondsDisplay(self.at_us), self.what)
+    }
+}
+
+impl Operation {
+    /// A violation that the outcome of this call reveals.
+    pub(crate) const fn violation(&self, rule: Rule, what: String) -> Violation {
+        Violation { at_us: self.settled_us(), rule, node: Some(self.node), what }
+    }
+}
+
+impl ReceivedWatchMessage {
+    /// A violation that this message reveals.
+    pub(crate) const fn violation(&self, rule: Rule, what: String) -> Violation {
+        Violation { at_us: self.at_us, rule, node: Some(self.node), what }
     }
 }
 

@@ -109,12 +109,8 @@ impl<'a> WatchChecker<'a> {
         events: &'a [WatchEvent],
     ) -> Option<Violation> {
         let violation = |what| {
-            Some(Violation {
-                at_us: watched.at_us,
-                rule: Rule::WatchOrder,
-                node: Some(watched.node),
-                what: format!("watch {} was told of revision {revision} {what}", watched.watcher),
-            })
+            let what = format!("watch {} was told of revision {revision} {what}", watched.watcher);
+            Some(watched.violation(Rule::WatchOrder, what))
         };
         let mut twice = None;
         let mut keys = BTreeSet::new();
@@ -159,19 +155,15 @@ impl<'a> WatchChecker<'a> {
                     && !self.reported.contains(&(*revision, *key))
                     && !self.compacted.iter().any(|(from, below)| (from..below).contains(&revision))
             })?;
-        Some(Violation {
-            at_us: last.at_us,
-            rule: Rule::WatchComplete,
-            node: Some(last.node),
-            what: format!(
-                "watch {} came to revision {} without being told of revision {revision}: {} {}, by {}",
-                self.watcher.watcher,
-                self.next - 1,
-                EscapedBytes(key),
-                shown(write.value),
-                write.source
-            ),
-        })
+        let what = format!(
+            "watch {} came to revision {} without being told of revision {revision}: {} {}, by {}",
+            self.watcher.watcher,
+            self.next - 1,
+            EscapedBytes(key),
+            shown(write.value),
+            write.source
+        );
+        Some(last.violation(Rule::WatchComplete, what))
     }
 }
 

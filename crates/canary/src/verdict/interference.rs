@@ -12,14 +12,14 @@ use mainstay_checkers::{
     known_writes::KnownWrites,
 };
 
-use super::{has_watched, missing_lease};
+use super::has_watched;
 use crate::prefix::NAME_START;
 
 /// Describes the first change by another client. `ends_us` has the earliest ends of the leases.
 pub(super) fn foreign_change(history: &History, ends_us: &BTreeMap<u64, u64>) -> Option<String> {
     let is_early = |lease, at_us| ends_us.get(&lease).is_some_and(|end_us| at_us < *end_us);
     let ended_early = history.operations.iter().any(|operation| {
-        missing_lease(operation).is_some_and(|lease| is_early(lease, operation.settled_us()))
+        operation.missing_lease().is_some_and(|lease| is_early(lease, operation.settled_us()))
     });
     let own: BTreeSet<u64> = history.operations.iter().filter_map(Operation::wrote_at).collect();
     let (writes, _contradictions) = KnownWrites::gather(history);
