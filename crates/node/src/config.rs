@@ -30,6 +30,7 @@ mod sites;
 mod sources;
 mod store;
 mod user_file;
+mod validation;
 pub(crate) mod value_cache;
 
 use std::{
@@ -49,6 +50,7 @@ use mainstay_service::{Protection, QUOTA_BYTES_MIN};
 
 use addresses::{client_url, host_and_port, is_unspecified, peer};
 use log_filter::log_filter;
+use validation::{check_path, optional_path, within};
 
 pub use archive::ArchiveConfig;
 pub use choices::{
@@ -257,12 +259,11 @@ impl Config {
         check_quota(options.quota_bytes)?;
         let data_dir =
             options.data_dir.unwrap_or_else(|| PathBuf::from(format!("{name}.mainstay")));
-        Options::check_path(&data_dir)
-            .map_err(|why| ConfigError::invalid("data_dir", &data_dir.to_string_lossy(), why))?;
+        check_path("data_dir", &data_dir)?;
         let mut config = Self {
             data_dir,
             etcd_data: options.etcd_data.unwrap_or_default(),
-            etcd_wal_dir: etcd_wal_dir(options.etcd_wal_dir)?,
+            etcd_wal_dir: optional_path("etcd_wal_dir", options.etcd_wal_dir)?,
             client_addr: client.address,
             peer_addr: peer.address,
             listen,
@@ -343,13 +344,6 @@ fn optional_name(option: &'static str, given: Option<String>) -> Result<String, 
     Ok(name)
 }
 
-fn etcd_wal_dir(given: Option<PathBuf>) -> Result<Option<PathBuf>, ConfigError> {
-    let Some(path) = given.filter(|path| !path.as_os_str().is_empty()) else { return Ok(None) };
-    Options::check_path(&path)
-        .map_err(|why| ConfigError::invalid("etcd_wal_dir", &path.to_string_lossy(), why))?;
-    Ok(Some(path))
-}
-
 fn repair_mode(given: Option<&str>) -> Result<RepairMode, ConfigError> {
     match given.map(choices::normalize).as_deref() {
         None | Some("" | "on") => Ok(RepairMode::On),
@@ -360,44 +354,27 @@ fn repair_mode(given: Option<&str>) -> Result<RepairMode, ConfigError> {
 }
 
 fn check_quota(given: Option<u64>) -> Result<(), ConfigError> {
-    let Some(bytes) = given.filter(|bytes| *bytes < QUOTA_BYTES_MIN) else { return Ok(()) };
     let why = "a store of less than 16777216 bytes cannot hold one full transaction";
-    Err(ConfigError::invalid("quota_bytes", &bytes.to_string(), why))
+    within("quota_bytes", given, QUOTA_BYTES_MIN.., why).map(drop)
 }
 
 fn join_timeout(given: Option<u64>) -> Result<Duration, ConfigError> {
-    match given {
-        None => Ok(JOIN_TIMEOUT_DEFAULT),
-        Some(ms) if ms <= JOIN_TIMEOUT_MS_MAX => Ok(Duration::from_millis(ms)),
-        Some(ms) => Err(ConfigError::invalid(
-            "join_timeout_ms",
-            &ms.to_string(),
-            "a node tries to join for at most a day, 86400000; have a supervisor start it again",
-        )),
-    }
+    let why = "a node tries to join for at most a day, 86400000; have a supervisor start it again";
+    let ms = within("join_timeout_ms", given, ..=JOIN_TIMEOUT_MS_MAX, why)?;
+    Ok(ms.map_or(JOIN_TIMEOUT_DEFAULT, Duration::from_millis))
 }
 
 fn revision_compaction_interval(given: Option<u64>) -> Result<Duration, ConfigError> {
-    match given.unwrap_or(REVISION_COMPACTION_INTERVAL_MS_MIN) {
-        ms if ms >= REVISION_COMPACTION_INTERVAL_MS_MIN => Ok(Duration::from_millis(ms)),
-        ms => Err(ConfigError::invalid(
-            "revision_compaction_interval_ms",
-            &ms.to_string(),
-            "it is at least a second, 1000",
-        )),
-    }
+    let range = REVISION_COMPACTION_INTERVAL_MS_MIN..;
+    let ms =
+        within("revision_compaction_interval_ms", given, range, "it is at least a second, 1000")?;
+    Ok(Duration::from_millis(ms.unwrap_or(REVISION_COMPACTION_INTERVAL_MS_MIN)))
 }
 
 fn watch_progress_interval(given: Option<u64>) -> Result<Duration, ConfigError> {
-    match given {
-        None => Ok(WATCH_PROGRESS_INTERVAL_DEFAULT),
-        Some(ms) if ms >= WATCH_PROGRESS_INTERVAL_MS_MIN => Ok(Duration::from_millis(ms)),
-        Some(ms) => Err(ConfigError::invalid(
-            "watch_progress_interval_ms",
-            &ms.to_string(),
-            "more than ten messages a second for each idle watcher help nobody",
-        )),
-    }
+    let why = "more than ten messages a second for each idle watcher help nobody";
+    let ms = within("watch_progress_interval_ms", given, WATCH_PROGRESS_INTERVAL_MS_MIN.., why)?;
+    Ok(ms.map_or(WATCH_PROGRESS_INTERVAL_DEFAULT, Duration::from_millis))
 }
 
 /// Validates a URL at which clients reach this node, and normalizes it.
@@ -415,8 +392,7 @@ fn audit_log(text: Option<String>) -> Result<Option<AuditLog>, ConfigError> {
         "" => Ok(None),
         "stdout" => Ok(Some(AuditLog::Stdout)),
         path => {
-            Options::check_path(Path::new(path))
-                .map_err(|why| ConfigError::invalid("audit_log", path, why))?;
+            check_path("audit_log", Path::new(path))?;
             Ok(Some(AuditLog::File(PathBuf::from(path))))
         }
     }

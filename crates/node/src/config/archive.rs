@@ -10,7 +10,7 @@ use mainstay_http::ArchiveAccess;
 use mainstay_kv::PairRules;
 use mainstay_object_store::Location;
 
-use super::{ConfigError, Options};
+use super::{ConfigError, Options, validation::within};
 
 /// The default bytes of log that are kept while they cannot be archived: an hour of a thousand
 /// writes a second with a kilobyte each.
@@ -62,14 +62,10 @@ impl ArchiveConfig {
                 rule.daily_base_days,
             )?,
         };
-        let log_bytes = options.archive_log_bytes.unwrap_or(LOG_BYTES_DEFAULT);
-        if log_bytes < LOG_BYTES_MIN {
-            return Err(ConfigError::invalid(
-                "archive_log_bytes",
-                &log_bytes.to_string(),
-                "it is at least 67108864, or a short outage of the archive leaves a gap in it",
-            ));
-        }
+        let why = "it is at least 67108864, or a short outage of the archive leaves a gap in it";
+        let log_bytes =
+            within("archive_log_bytes", options.archive_log_bytes, LOG_BYTES_MIN.., why)?;
+        let log_bytes = log_bytes.unwrap_or(LOG_BYTES_DEFAULT);
         let drills = schedule(
             "archive_drills",
             options.archive_drills.as_deref().unwrap_or(DRILLS_DEFAULT),
@@ -147,18 +143,11 @@ pub(super) fn milliseconds(
     given: Option<u64>,
     (range, why): (RangeInclusive<u64>, &'static str),
 ) -> Result<Option<Duration>, ConfigError> {
-    match given {
-        Some(ms) if !range.contains(&ms) => Err(ConfigError::invalid(option, &ms.to_string(), why)),
-        given => Ok(given.map(Duration::from_millis)),
-    }
+    Ok(within(option, given, range, why)?.map(Duration::from_millis))
 }
 
 fn days(option: &'static str, given: Option<u64>, default: u64) -> Result<u64, ConfigError> {
-    match given {
-        None => Ok(default),
-        Some(days) if PairRules::DAYS.contains(&days) => Ok(days),
-        Some(days) => Err(ConfigError::invalid(option, &days.to_string(), "it is 1 to 3650 days")),
-    }
+    Ok(within(option, given, PairRules::DAYS, "it is 1 to 3650 days")?.unwrap_or(default))
 }
 
 #[cfg(test)]

@@ -5,8 +5,11 @@ use std::{path::PathBuf, time::Duration};
 use mainstay_monitoring::{HttpUrl, ReliabilityConfig, WebhookFormat};
 use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 
-use super::{ConfigError, Options, Percent, Profile, UnknownChoice, amount, choices::normalize};
-use crate::config::option_group::{list, option_group};
+use super::{ConfigError, Percent, Profile, UnknownChoice, amount, choices::normalize};
+use crate::config::{
+    option_group::{list, option_group},
+    validation::{optional_path, within},
+};
 
 /// The most webhooks of a node.
 const WEBHOOKS_MAX: usize = 8;
@@ -89,12 +92,8 @@ pub(super) fn resolve(
     let interval = period("health_check_interval_ms", options.health_check_interval_ms)?;
     let availability = objective("availability_objective", options.availability_objective)?;
     let latency = objective("latency_objective", options.latency_objective)?;
-    if let Some(ms) = options.latency_budget_ms.filter(|ms| !(1..=60_000).contains(ms)) {
-        return Err(ConfigError::invalid("latency_budget_ms", &ms.to_string(), "it is 1 to 60000"));
-    }
-    if options.breaker_failures == Some(0) {
-        return Err(ConfigError::invalid("breaker_failures", "0", "it is at least 1"));
-    }
+    within("latency_budget_ms", options.latency_budget_ms, 1..=60_000, "it is 1 to 60000")?;
+    within("breaker_failures", options.breaker_failures.map(u64::from), 1.., "it is at least 1")?;
     let open_for = period("breaker_open_ms", options.breaker_open_ms)?;
     let webhook_format = options.webhook_format.unwrap_or_default();
     let webhook_urls = webhook_urls(&options.webhook_urls.unwrap_or_default(), webhook_format)?;
@@ -145,10 +144,7 @@ pub(super) fn resolve(
 
 /// At most four minutes: with rarer checks, the shortest window of a burn rate could be empty.
 fn period(option: &'static str, given: Option<u64>) -> Result<Option<Duration>, ConfigError> {
-    match given {
-        None | Some(500..=240_000) => Ok(given.map(Duration::from_millis)),
-        Some(ms) => Err(ConfigError::invalid(option, &ms.to_string(), "it is 500 to 240000")),
-    }
+    Ok(within(option, given, 500..=240_000, "it is 500 to 240000")?.map(Duration::from_millis))
 }
 
 fn objective(option: &'static str, given: Option<Percent>) -> Result<Option<Percent>, ConfigError> {
@@ -192,17 +188,13 @@ fn file(
     given: Option<PathBuf>,
     is_used: bool,
 ) -> Result<Option<PathBuf>, ConfigError> {
-    let Some(path) = given.filter(|path| is_used && !path.as_os_str().is_empty()) else {
-        return Ok(None);
-    };
-    Options::check_path(&path)
-        .map_err(|why| ConfigError::invalid(option, &path.to_string_lossy(), why))?;
-    Ok(Some(path))
+    optional_path(option, given.filter(|_path| is_used))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Options;
 
     fn resolve(file: &str) -> Result<ReliabilityConfig, ConfigError> {
         super::resolve(Options::from_toml(file, "node.toml".as_ref())?.reliability, Profile::Lan)

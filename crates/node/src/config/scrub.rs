@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_repair::ScrubOptions;
 
-use super::ConfigError;
+use super::{ConfigError, validation::within};
 
 /// A lower rate is probably meant in another unit.
 const BYTES_PER_SECOND_MIN: u64 = 64 * 1024;
@@ -20,10 +20,8 @@ pub(super) fn resolve(
         let why = "it is at least 65536, or 0 for no scrub";
         return Err(ConfigError::invalid("scrub_bytes_per_second", &rate.to_string(), why));
     }
-    if let Some(ms) = interval_ms.filter(|ms| !(INTERVAL_MS_MIN..=INTERVAL_MS_MAX).contains(ms)) {
-        let why = "it is between a second and a week, 1000 to 604800000";
-        return Err(ConfigError::invalid("scrub_interval_ms", &ms.to_string(), why));
-    }
+    let why = "it is between a second and a week, 1000 to 604800000";
+    within("scrub_interval_ms", interval_ms, INTERVAL_MS_MIN..=INTERVAL_MS_MAX, why)?;
     let default = ScrubOptions::default();
     Ok(ScrubOptions {
         bytes_per_second: bytes_per_second.unwrap_or(default.bytes_per_second),

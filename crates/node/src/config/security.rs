@@ -12,8 +12,8 @@ use self::auth_token::AuthToken;
 pub(super) use self::options::PeerTlsFlags;
 pub use self::options::{SecurityOptions, TlsOptions};
 use super::{
-    CertAuth, ConfigError, MetricsAccess, Options, TlsMode, addresses::host_and_port,
-    choices::normalize,
+    CertAuth, ConfigError, MetricsAccess, TlsMode, addresses::host_and_port, choices::normalize,
+    validation::check_path,
 };
 
 /// The validated options for TLS and browsers.
@@ -226,8 +226,7 @@ fn server(
     ];
     for (option, path) in files {
         if let Some(path) = path {
-            Options::check_path(path)
-                .map_err(|why| ConfigError::invalid(option, &path.to_string_lossy(), why))?;
+            check_path(option, path)?;
         }
     }
     let missing = |option, why| Err(ConfigError::invalid(option, "", why));
@@ -309,8 +308,7 @@ fn peer_client(
     let checked = |option, path: Option<PathBuf>| {
         let why = "peer_client_cert_file and peer_client_key_file are given together";
         let path = path.ok_or_else(|| ConfigError::invalid(option, "", why))?;
-        Options::check_path(&path)
-            .map_err(|why| ConfigError::invalid(option, &path.to_string_lossy(), why))?;
+        check_path(option, &path)?;
         Ok::<_, ConfigError>(path)
     };
     let certificate = checked("peer_client_cert_file", certificate)?;
@@ -331,6 +329,7 @@ fn metrics_addr(given: &str) -> Result<Option<String>, ConfigError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Options;
 
     fn resolved(options: &[(&str, &str)]) -> Result<Security, String> {
         let variables =

@@ -1,18 +1,12 @@
 //! The size of the cache of values.
 
-use super::ConfigError;
+use super::{ConfigError, validation::within};
 
 /// A smaller size is probably meant in another unit.
 const CACHE_BYTES_MIN: u64 = 1024 * 1024;
 
 pub(super) fn resolve(bytes: Option<u64>) -> Result<Option<u64>, ConfigError> {
-    match bytes {
-        Some(bytes) if bytes < CACHE_BYTES_MIN => {
-            let why = "it is at least 1048576";
-            Err(ConfigError::invalid("value_cache_bytes", &bytes.to_string(), why))
-        }
-        bytes => Ok(bytes),
-    }
+    within("value_cache_bytes", bytes, CACHE_BYTES_MIN.., "it is at least 1048576")
 }
 
 #[cfg(test)]
