@@ -1,9 +1,6 @@
 //! `mainstay config`: writes a configuration file to begin with, and checks one.
 
-use std::{
-    io::Write,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -13,7 +10,7 @@ use crate::{
     commands::serve::configuration,
     exit::{Exit, UsageError},
     log::check_audit_log,
-    output::{stdio, stdio::BufferedStdout},
+    output::stdio,
 };
 
 #[derive(Debug, Args)]
@@ -38,11 +35,7 @@ enum ConfigCommand {
 
 pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
     match &arguments.command {
-        ConfigCommand::Init => {
-            let mut screen = BufferedStdout::new();
-            screen.write_all(template().as_bytes())?;
-            screen.finish()?;
-        }
+        ConfigCommand::Init => stdio::print(&template())?,
         ConfigCommand::Check { file, options_only } => {
             // With the causes, which name the line and the key, or the file.
             let config =

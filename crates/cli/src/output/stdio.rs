@@ -137,6 +137,20 @@ pub(crate) fn line(text: &str) -> anyhow::Result<()> {
     screen.finish()
 }
 
+/// Writes `text` to standard output without adding a line break, and flushes it.
+pub(crate) fn print(text: &str) -> anyhow::Result<()> {
+    let mut screen = BufferedStdout::new();
+    screen.write_all(text.as_bytes())?;
+    screen.finish()
+}
+
+/// Writes one JSON document to standard output and flushes it.
+pub(crate) fn show_json(document: &impl Serialize) -> anyhow::Result<()> {
+    let mut screen = BufferedStdout::new();
+    screen.json(document)?;
+    screen.finish()
+}
+
 /// Prints the result of a command: a sentence, a table, or the value as JSON.
 pub(crate) fn show(
     output: Output,

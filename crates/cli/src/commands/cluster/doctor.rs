@@ -9,7 +9,7 @@ mod capacity;
 mod directory;
 mod report;
 
-use std::{io::Write as _, path::PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use mainstay_client::{
@@ -21,7 +21,7 @@ use mainstay_client::{
 use crate::{
     commands::{cluster::diagnosis, node_timeout::NODE_TIMEOUT_MIN},
     exit::Exit,
-    output::{Output, stdio::BufferedStdout},
+    output::{Output, stdio},
 };
 
 #[derive(Debug, Args)]
@@ -58,17 +58,15 @@ pub(crate) async fn run(
 }
 
 fn show(findings: &[Finding], diagnosis: Option<&Diagnosis>, output: Output) -> anyhow::Result<()> {
-    let mut screen = BufferedStdout::new();
     match output {
-        Output::Simple => screen.write_all(report::lines(findings).as_bytes())?,
-        Output::Table => screen.write_all(report::table(findings, diagnosis).as_bytes())?,
+        Output::Simple => stdio::print(&report::lines(findings)),
+        Output::Table => stdio::print(&report::table(findings, diagnosis)),
         Output::Json => {
             let mut document = report::json(findings);
             if let Some(diagnosis) = diagnosis {
                 document["diagnosis"] = diagnosis::json(diagnosis);
             }
-            screen.json(&document)?;
+            stdio::show_json(&document)
         }
     }
-    screen.finish()
 }

@@ -1,6 +1,6 @@
 //! `mainstay refusals`: lists the requests that the members have refused, by time and user.
 
-use std::{cmp::Reverse, io::Write as _};
+use std::cmp::Reverse;
 
 use clap::Args;
 use mainstay_client::Client;
@@ -9,12 +9,7 @@ use crate::{
     commands::cluster::each_member::PerMemberResults,
     exit::Exit,
     flags::point_in_time::parse_point_in_time,
-    output::{
-        Output,
-        format::{legible_line, show_time},
-        stdio::BufferedStdout,
-        table::Table,
-    },
+    output::{Output, format::show_time, stdio, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -53,25 +48,14 @@ pub(crate) async fn run(
         .flat_map(|(node, found)| found.refusals.iter().map(move |it| (node, it)))
         .collect();
     all.sort_by_key(|(_node, refusal)| Reverse(refusal.at_ms));
-    let rows = all.into_iter().map(|(node, it)| {
-        let user = if it.user.is_empty() { "-" } else { &it.user };
-        [&show_time(it.at_ms), node.as_str(), user, &it.operation, &it.why].map(legible_line)
-    });
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Json => screen.json(&members.json())?,
-        Output::Simple => {
-            for row in rows {
-                writeln!(screen, "{}", row.join("\t"))?;
-            }
-        }
-        Output::Table => {
-            let mut table =
-                Table::new(&["TIME", "NODE", "USER", "OPERATION", "WHY"]).with_whole_last_column();
-            rows.for_each(|row| table.row(row));
-            screen.write_all(table.render().as_bytes())?;
-        }
+    let mut table =
+        Table::new(&["TIME", "NODE", "USER", "OPERATION", "WHY"]).with_whole_last_column();
+    for (node, refusal) in all {
+        let user = if refusal.user.is_empty() { "-" } else { &refusal.user };
+        let time = show_time(refusal.at_ms);
+        table
+            .row([&time, node.as_str(), user, &refusal.operation, &refusal.why].map(str::to_owned));
     }
-    screen.finish()?;
+    stdio::show_text(output, &members.json(), &table.show(output))?;
     Ok(members.finish())
 }

@@ -1,6 +1,6 @@
 //! `mainstay repairs`: lists what the members have done about damage to their data.
 
-use std::{cmp::Reverse, io::Write as _};
+use std::cmp::Reverse;
 
 use clap::Args;
 use mainstay_client::Client;
@@ -8,12 +8,7 @@ use mainstay_client::Client;
 use crate::{
     commands::cluster::each_member::PerMemberResults,
     exit::Exit,
-    output::{
-        Output,
-        format::{legible_line, show_time},
-        stdio::BufferedStdout,
-        table::Table,
-    },
+    output::{Output, format::show_time, stdio, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -40,32 +35,25 @@ pub(crate) async fn run(
     let mut all: Vec<_> =
         responses.flat_map(|(node, found)| found.events.iter().map(move |it| (node, it))).collect();
     all.sort_by_key(|(_node, event)| Reverse(event.at_ms));
-    let rows = all.iter().map(|(node, it)| {
-        [&show_time(it.at_ms), node.as_str(), &it.step, &it.text].map(legible_line)
-    });
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Json => screen.json(&members.json())?,
-        Output::Simple => {
-            for row in rows {
-                writeln!(screen, "{}", row.join("\t"))?;
-            }
-        }
-        Output::Table => {
-            let mut phases =
-                Table::new(&["NODE", "REPAIR", "PHASE", "DETAIL"]).with_whole_last_column();
-            for (node, it) in &members.responses {
-                phases.row([node.as_str(), &it.mode, &it.phase, &it.detail].map(legible_line));
-            }
-            screen.write_all(phases.render().as_bytes())?;
-            if !all.is_empty() {
-                let mut events =
-                    Table::new(&["TIME", "NODE", "STEP", "WHAT"]).with_whole_last_column();
-                rows.for_each(|row| events.row(row));
-                write!(screen, "\n{}", events.render())?;
-            }
-        }
+    let mut events = Table::new(&["TIME", "NODE", "STEP", "WHAT"]).with_whole_last_column();
+    for (node, event) in &all {
+        events.row([
+            show_time(event.at_ms),
+            (*node).clone(),
+            event.step.clone(),
+            event.text.clone(),
+        ]);
     }
-    screen.finish()?;
+    let mut text = events.show(output);
+    if output == Output::Table {
+        let mut phases =
+            Table::new(&["NODE", "REPAIR", "PHASE", "DETAIL"]).with_whole_last_column();
+        for (node, repairs) in &members.responses {
+            phases.row([node, &repairs.mode, &repairs.phase, &repairs.detail].map(String::clone));
+        }
+        text =
+            if all.is_empty() { phases.render() } else { format!("{}\n{text}", phases.render()) };
+    }
+    stdio::show_text(output, &members.json(), &text)?;
     Ok(members.finish())
 }

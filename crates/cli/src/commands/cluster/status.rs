@@ -6,7 +6,7 @@
 //! the number of entries that it has not applied yet, up to the highest commit index that any member
 //! reports.
 
-use std::{collections::BTreeMap, fmt::Write as _, io::Write as _, time::Duration};
+use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use clap::Args;
 use mainstay_client::{
@@ -26,7 +26,7 @@ use crate::{
     output::{
         Output,
         format::{legible, legible_line},
-        stdio::BufferedStdout,
+        stdio,
         table::Table,
     },
 };
@@ -57,7 +57,6 @@ pub(crate) async fn run(
     if let Some(site) = site {
         cluster.failures_tolerated = cluster.failures_tolerated.min(site.failures_tolerated);
     }
-    let mut screen = BufferedStdout::new();
     if output == Output::Json {
         let mut document = json(&cluster, &states);
         document["diagnosis"] = diagnosis::json(diagnosis);
@@ -67,8 +66,7 @@ pub(crate) async fn run(
             reports.map(|(id, report)| (id.to_string(), serde_json::json!(report))).collect();
         let times = site.iter().flat_map(|site| &site.times);
         document["times"] = times.map(|(id, it)| (id.to_string(), serde_json::json!(it))).collect();
-        screen.json(&document)?;
-        screen.finish()?;
+        stdio::show_json(&document)?;
         return Ok(Exit::Done);
     }
     let mut notes = certificates(&cluster.members, &states);
@@ -80,8 +78,7 @@ pub(crate) async fn run(
     }
     let notes = legible(notes.as_bytes());
     if output.is_brief(arguments.verbose) {
-        screen.write_all(brief(&examination, &notes).as_bytes())?;
-        screen.finish()?;
+        stdio::print(&brief(&examination, &notes))?;
         return Ok(Exit::Done);
     }
     let is_leader_stalled =
@@ -101,8 +98,7 @@ pub(crate) async fn run(
         text = format!("{text}\n{}", verified_table(site, examination.deployment.now_ms).render());
     }
     text.push_str(&notes);
-    screen.write_all(text.as_bytes())?;
-    screen.finish()?;
+    stdio::print(&text)?;
     Ok(Exit::Done)
 }
 

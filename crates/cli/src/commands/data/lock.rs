@@ -30,7 +30,6 @@ use crate::{
         error_report::note,
         format::{escaped, parse_duration},
         stdio,
-        stdio::BufferedStdout,
     },
     process_tree::{ENDING, ProcessTree, Signals},
 };
@@ -185,13 +184,9 @@ async fn follow(name: String, limit: u32, client: &Client, output: Output) -> an
                     "fencing_token": elected.fencing_token.to_string(),
                 })
             });
-            let mut screen = BufferedStdout::new();
-            screen.json(&if limit > 1 {
-                objects.collect()
-            } else {
-                objects.next().unwrap_or_default()
-            })?;
-            screen.finish()?;
+            let document =
+                if limit > 1 { objects.collect() } else { objects.next().unwrap_or_default() };
+            stdio::show_json(&document)?;
             continue;
         }
         let cells =
@@ -280,14 +275,8 @@ async fn hold_until_interrupted(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let (key, token) = (escaped(held.key()), held.token().to_string());
-    match output {
-        Output::Json => {
-            let mut screen = BufferedStdout::new();
-            screen.json(&serde_json::json!({ "key": key, "fencing_token": token }))?;
-            screen.finish()?;
-        }
-        Output::Simple | Output::Table => stdio::line(&format!("{key}\t{token}"))?,
-    }
+    let document = serde_json::json!({ "key": key, "fencing_token": token });
+    stdio::show_text(output, &document, &format!("{key}\t{token}"))?;
     tokio::select! {
         _signal = signals.next() => Ok(Exit::Done),
         () = held.lost() => {

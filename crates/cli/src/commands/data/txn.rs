@@ -116,12 +116,8 @@ fn read(file: &PathBuf) -> anyhow::Result<Txn> {
     let text = if file.as_os_str() == "-" {
         read_input(io::stdin().lock(), name)?
     } else {
-        let opened = File::open(file);
-        let Ok(opened) = opened else {
-            let error = opened.expect_err("it was not opened");
-            bail!(UsageError(format!("{name} cannot be read: {error}")));
-        };
-        read_input(opened, name)?
+        let unreadable = |error| UsageError(format!("{name} cannot be read: {error}"));
+        read_input(File::open(file).map_err(unreadable)?, name)?
     };
     match txn_from_json(&text) {
         Ok(txn) => Ok(txn),

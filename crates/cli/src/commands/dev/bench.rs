@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use bytesize::ByteSize;
 use clap::Args;
 use mainstay_bench::{
-    KubernetesOptions, LoadMode, LoadPlan, Network, POD_BYTES_MEAN, PREFIX, Report, TargetApi,
+    KubernetesOptions, LoadMode, LoadPlan, Network, POD_BYTES_MEAN, PREFIX, TargetApi,
     WatchLoadOptions, failover, interruption, measure, measure_fan_out, measure_kubernetes,
     preload, reach_etcd,
 };
@@ -19,7 +19,7 @@ use self::kubernetes::KubernetesArguments;
 use crate::{
     exit::{Exit, UsageError},
     flags::cluster::ClusterArguments,
-    output::{Output, error_report::note, format::parse_duration},
+    output::{Output, error_report::note, format::parse_duration, stdio},
 };
 
 /// The default number of keys for `--mode cas`: few, so that the clients conflict.
@@ -212,7 +212,7 @@ pub(crate) async fn run(
             return load(&plan, kubernetes, arguments.preload, client, cluster.output).await;
         }
     };
-    crate::output::stdio::line(&interrupted?.to_string())?;
+    stdio::line(&interrupted?.to_string())?;
     Ok(Exit::Done)
 }
 
@@ -255,23 +255,12 @@ async fn load(
         if plan.duration.is_zero() { None } else { Some(measure(plan, client).await?) }
     };
     let Some(report) = report else { return Ok(Exit::Done) };
-    print(&report, output)?;
+    stdio::show_text(output, &report.json(), &report.text())?;
     Ok(match report.operations() {
         0 => Exit::Unavailable,
         _ if report.is_broken() => Exit::Failed,
         _ => Exit::Done,
     })
-}
-
-fn print(report: &Report, output: Output) -> anyhow::Result<()> {
-    match output {
-        Output::Simple | Output::Table => crate::output::stdio::line(&report.text()),
-        Output::Json => {
-            let mut screen = crate::output::stdio::BufferedStdout::new();
-            screen.json(&report.json())?;
-            screen.finish()
-        }
-    }
 }
 
 #[cfg(test)]

@@ -26,11 +26,7 @@ use crate::{
         credentials::UserArgument,
         tls::CertificateArguments,
     },
-    output::{
-        Output,
-        error_report::note,
-        stdio::{BufferedStdout, line},
-    },
+    output::{Output, error_report::note, stdio},
 };
 
 #[derive(Debug, Args)]
@@ -138,7 +134,7 @@ pub(crate) async fn run(
         report.here = Some(verified?);
     }
     bar.finish_and_clear();
-    print(&report, cluster.output)?;
+    stdio::show_text(cluster.output, &report.json(), report.text().trim_end())?;
     Ok(Exit::Done)
 }
 
@@ -156,17 +152,6 @@ async fn enable_authentication(
     Ok(())
 }
 
-fn print(report: &ImportReport, output: Output) -> anyhow::Result<()> {
-    match output {
-        Output::Simple | Output::Table => line(report.text().trim_end()),
-        Output::Json => {
-            let mut screen = BufferedStdout::new();
-            screen.json(&report.json())?;
-            screen.finish()
-        }
-    }
-}
-
 async fn abandon(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let state = client.import_state().await?.value;
     if state.source.is_none() {
@@ -177,19 +162,13 @@ async fn abandon(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let revision = state.revision.saturating_add(REVISION_JUMP);
     let end = Import::End { after_revision: state.revision, revision };
     let left = client.import(&end).await?.value;
-    match output {
-        Output::Simple | Output::Table => line(&format!(
-            "the import was given up: {} and {} of it are here, and writes are taken \
-             again; `mainstay del --all` deletes them, and for another import take new data directories",
-            count(left.keys, "key"),
-            count(left.leases, "lease")
-        ))?,
-        Output::Json => {
-            let mut screen = BufferedStdout::new();
-            screen.json(&left)?;
-            screen.finish()?;
-        }
-    }
+    let text = format!(
+        "the import was given up: {} and {} of it are here, and writes are taken \
+         again; `mainstay del --all` deletes them, and for another import take new data directories",
+        count(left.keys, "key"),
+        count(left.leases, "lease")
+    );
+    stdio::show_text(output, &left, &text)?;
     Ok(Exit::Done)
 }
 

@@ -37,7 +37,7 @@ use crate::{
     flags::cluster::ClusterArguments,
     output::{
         Output, error_report,
-        stdio::{BufferedStdout, line, note},
+        stdio::{line, note, show_json},
     },
 };
 
@@ -151,9 +151,7 @@ pub(crate) async fn run(
         return Ok(Exit::Done);
     }
     let question = format!("Make a new cluster in {}", plan.destination.path().display());
-    if !arguments.yes && !is_confirmed(&question)? {
-        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
-    }
+    confirm(&question, arguments.yes)?;
     let name = arguments.name.or(node.name());
     if let Some(name) = &name {
         mainstay_node::check_name("name", name)?;
@@ -210,12 +208,6 @@ async fn check_old_cluster(
     Ok(())
 }
 
-fn show_json(document: &serde_json::Value) -> anyhow::Result<()> {
-    let mut screen = BufferedStdout::new();
-    screen.json(document)?;
-    screen.finish()
-}
-
 /// The directory `DIR.recovered` next to `DIR`.
 fn recovered_beside(directory: &Path) -> PathBuf {
     let mut name = directory.file_name().unwrap_or_default().to_os_string();
@@ -267,6 +259,14 @@ async fn answering_clients(findings: &RecoveryReport, net: &Arc<dyn Net>) -> Vec
         calls.extend(member.record.client_urls.iter().map(|url| ask(&member.record.name, url)));
     }
     join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// Asks for confirmation unless `--yes` was given, and refuses to go on without it.
+pub(super) fn confirm(question: &str, has_yes: bool) -> anyhow::Result<()> {
+    if !has_yes && !is_confirmed(question)? {
+        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
+    }
+    Ok(())
 }
 
 /// Asks for confirmation. Every response except `yes` declines.

@@ -27,14 +27,14 @@ use crate::{
         backup::KeyFileArgument,
         original_node::{OriginalNode, OriginalNodeArguments},
         progress_bar::RecoveryProgressBar,
-        recover::is_confirmed,
+        recover::confirm,
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
     output::{
         Output, error_report,
         format::show_time,
-        stdio::{BufferedStdout, line},
+        stdio::{line, show_json},
     },
 };
 
@@ -187,9 +187,7 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
         return Ok(Exit::Done);
     };
     let question = format!("Make a new cluster in {}", destination.path().display());
-    if !arguments.yes && !is_confirmed(&question)? {
-        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
-    }
+    confirm(&question, arguments.yes)?;
     let name = arguments.name.or(node.name()).unwrap_or_else(|| name_for(destination.path()));
     check_name("name", &name)?;
     let new = Box::pin(restoration.create_cluster(destination, name, &progress)).await?;
@@ -272,12 +270,6 @@ async fn compare_with_archive(
 fn name_for(into: &Path) -> String {
     let name = into.file_name().and_then(|name| name.to_str());
     name.filter(|name| check_name("name", name).is_ok()).unwrap_or(NAME_DEFAULT).to_owned()
-}
-
-fn show_json(document: &serde_json::Value) -> anyhow::Result<()> {
-    let mut screen = BufferedStdout::new();
-    screen.json(document)?;
-    screen.finish()
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use crate::{
     output::{
         Output,
         format::show_time,
-        stdio::{BufferedStdout, line},
+        stdio::{line, show_json},
         table::Table,
     },
 };
@@ -235,9 +235,7 @@ fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<
             for (name, value) in rows {
                 document[name] = value.into();
             }
-            let mut screen = BufferedStdout::new();
-            screen.json(&document)?;
-            screen.finish()
+            show_json(&document)
         }
     }
 }

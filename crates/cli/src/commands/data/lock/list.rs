@@ -1,12 +1,10 @@
 //! `mainstay lock --list`: who holds what, a line for each holder.
 
-use std::io::Write as _;
-
 use mainstay_client::{Client, LockHolder, LockStatus};
 
 use crate::{
     exit::Exit,
-    output::{Output, error_report::note, format::escaped, stdio::BufferedStdout, table::Table},
+    output::{Output, error_report::note, format::escaped, stdio, table::Table},
 };
 
 pub(super) async fn run(prefix: String, client: &Client, output: Output) -> anyhow::Result<Exit> {
@@ -19,23 +17,10 @@ pub(super) async fn run(prefix: String, client: &Client, output: Output) -> anyh
             Err(error) => note(&format!("the lock {prefix:?} may be blocked: {error}"), output),
         }
     }
-    let mut screen = BufferedStdout::new();
-    let rows = list.locks.iter().flat_map(rows);
-    match output {
-        Output::Json => screen.json(&list)?,
-        Output::Simple => {
-            for row in rows {
-                writeln!(screen, "{}", row.join("\t"))?;
-            }
-        }
-        Output::Table => {
-            let head = ["NAME", "LIMIT", "TOKEN", "LEASE", "VALUE", "WAITING", "BLOCKED BY"];
-            let mut table = Table::new(&head);
-            rows.for_each(|row| table.row(row));
-            screen.write_all(table.render().as_bytes())?;
-        }
-    }
-    screen.finish()?;
+    let mut table =
+        Table::new(&["NAME", "LIMIT", "TOKEN", "LEASE", "VALUE", "WAITING", "BLOCKED BY"]);
+    list.locks.iter().flat_map(rows).for_each(|row| table.row(row));
+    stdio::show_text(output, &list, &table.show(output))?;
     if list.more {
         note("there may be more locks; give the beginning of their names", output);
     }

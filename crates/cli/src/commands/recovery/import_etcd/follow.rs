@@ -7,6 +7,7 @@ use clap::Args;
 use futures_util::TryFutureExt as _;
 use mainstay_client::{Client, diagnosis::text::count};
 use mainstay_etcd_migration::import::{FollowLag, Follower, Importer, SwitchOutcome};
+use mainstay_world::whole_ms;
 use serde_json::{Value, json};
 
 use super::{classified, enable_authentication, interruption::InterruptListener, report};
@@ -75,7 +76,7 @@ pub(super) async fn run(
         follower.prepare_switch(with_users).await?;
         if !arguments.fence {
             let quiet = arguments.quiet_for.unwrap_or(QUIET_DEFAULT);
-            let shown = show_ms(millis(quiet));
+            let shown = show_ms(whole_ms(quiet));
             note(
                 &format!("ready: stop the writers; switching after {shown} without a write"),
                 output,
@@ -92,7 +93,7 @@ pub(super) async fn run(
          repeat the command; otherwise it has switched, and may need `mainstay auth enable`"
         })?;
     enable_authentication(client, &outcome.users).await?;
-    let pause_ms = millis(outcome.paused_at.elapsed());
+    let pause_ms = whole_ms(outcome.paused_at.elapsed());
     if let Some(now) = follower.source_revision().await.filter(|now| *now > outcome.revision) {
         bail!(
             "the cluster has switched at revision {}, but etcd has moved on to {now}: those writes \
@@ -110,7 +111,7 @@ pub(super) async fn run(
 /// Prints one line about the lag.
 pub(super) fn print_lag(lag: FollowLag, output: Output) -> anyhow::Result<()> {
     let FollowLag { revision, source_revision, lag } = lag;
-    line(&match (output, lag.map(millis)) {
+    line(&match (output, lag.map(whole_ms)) {
         (Output::Json, lag_ms) => json!({
             "revision": revision.to_string(),
             "source_revision": source_revision.to_string(),
@@ -164,8 +165,4 @@ fn switch_json(outcome: &SwitchOutcome, is_fenced: bool, pause_ms: u64) -> Value
         "pause_ms": pause_ms,
         "not_kept": not_kept(outcome),
     })
-}
-
-fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

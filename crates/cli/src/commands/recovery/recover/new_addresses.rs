@@ -6,11 +6,14 @@ use mainstay_disaster_recovery::quorum_loss::{
 };
 use serde_json::json;
 
-use super::{RecoverArguments, is_confirmed, show_json};
+use super::{RecoverArguments, confirm};
 use crate::{
-    exit::{CommandRefused, Exit},
+    exit::Exit,
     flags::cluster::ClusterArguments,
-    output::{Output, error_report, stdio::line},
+    output::{
+        Output, error_report,
+        stdio::{line, show_json},
+    },
 };
 
 pub(super) async fn run(
@@ -40,10 +43,7 @@ pub(super) async fn run(
     }
     if !arguments.dry_run {
         let question = "Write these addresses, and never start an older copy of this directory";
-        if !arguments.yes && !is_confirmed(question)? {
-            let why = "the answer was not yes: nothing was done";
-            return Err(CommandRefused(why.to_owned()).into());
-        }
+        confirm(question, arguments.yes)?;
         relocation.write().await?;
     }
     if output == Output::Json {
