@@ -22,6 +22,7 @@ mod flags;
 mod log;
 mod output;
 mod process_tree;
+mod stop_signals;
 
 use std::{io::IsTerminal as _, process::ExitCode};
 

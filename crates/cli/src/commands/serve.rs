@@ -23,6 +23,7 @@ use crate::{
     log,
     output::{stdio, stdio::note},
     process_tree::own_program,
+    stop_signals::StopSignals,
 };
 
 #[derive(Debug, Args)]
@@ -138,18 +139,11 @@ fn reload_at_hangup() -> anyhow::Result<()> {
 
 /// Returns a future that completes at the first SIGINT or SIGTERM.
 fn shutdown() -> anyhow::Result<impl Future<Output = ()>> {
-    let mut interrupt = signal(SignalKind::interrupt()).context("listen for SIGINT")?;
-    let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
+    let mut signals = StopSignals::listen()?;
     Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
+        signals.next().await;
         spawn(async move {
-            tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
-            }
+            signals.next().await;
             note("told twice to stop: ending at once");
             stdio::finish();
             process::exit(i32::from(Exit::Failed.code()));

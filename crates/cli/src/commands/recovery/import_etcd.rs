@@ -2,7 +2,6 @@
 //! result.
 
 mod follow;
-mod interruption;
 mod report;
 
 use std::path::PathBuf;
@@ -18,7 +17,7 @@ use mainstay_etcd_migration::{
 };
 use mainstay_tls::Protocol;
 
-use self::{follow::FollowArguments, interruption::InterruptListener, report::ImportReport};
+use self::{follow::FollowArguments, report::ImportReport};
 use crate::{
     exit::{CommandRefused, Exit, ExternalServerUnavailable},
     flags::{
@@ -27,6 +26,7 @@ use crate::{
         tls::CertificateArguments,
     },
     output::{Output, error_report::note, stdio},
+    stop_signals::StopSignals,
 };
 
 #[derive(Debug, Args)]
@@ -116,7 +116,7 @@ pub(crate) async fn run(
         importer.read_users().await.map_err(classified)?;
     }
     // From here on a signal must not end the process before the spool is deleted.
-    let mut interruption = InterruptListener::listen()?;
+    let mut interruption = StopSignals::listen()?;
     let data = interruption.or(importer.read().map_err(classified)).await?;
     let mut report = ImportReport::new(&importer.source_status, &data, &importer.users);
     if !arguments.dry_run {

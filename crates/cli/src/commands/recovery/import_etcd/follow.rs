@@ -10,7 +10,7 @@ use mainstay_etcd_migration::import::{FollowLag, Follower, Importer, SwitchOutco
 use mainstay_world::whole_ms;
 use serde_json::{Value, json};
 
-use super::{classified, enable_authentication, interruption::InterruptListener, report};
+use super::{classified, enable_authentication, report};
 use crate::{
     exit::{CommandRefused, Exit},
     output::{
@@ -19,6 +19,7 @@ use crate::{
         format::{parse_duration, show_ms},
         stdio::{line, show},
     },
+    stop_signals::StopSignals,
 };
 
 /// The default of `--quiet-for`: longer than Kubernetes' controllers leave between two writes.
@@ -63,7 +64,7 @@ pub(super) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let mut follower = Follower::new(importer, arguments.follow).await.map_err(classified)?;
-    let mut interruption = InterruptListener::listen()?;
+    let mut interruption = StopSignals::listen()?;
     if !arguments.switch {
         interruption.or(follower.run().map_err(classified)).await.context(
             "following has stopped; if it had begun, the cluster refuses writes: repeat the \

@@ -1,4 +1,4 @@
-//! Makes SIGINT and SIGTERM end an import with an error that says how to continue.
+//! SIGINT and SIGTERM, for commands that stop in good order or say how to continue.
 
 use std::future::Future;
 
@@ -6,28 +6,35 @@ use anyhow::{Context, bail};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Receives the signals. Once this exists, they no longer end the process.
-pub(super) struct InterruptListener {
+pub(crate) struct StopSignals {
     interrupt: Signal,
     terminate: Signal,
 }
 
-impl InterruptListener {
-    pub(super) fn listen() -> anyhow::Result<Self> {
+impl StopSignals {
+    pub(crate) fn listen() -> anyhow::Result<Self> {
         Ok(Self {
             interrupt: signal(SignalKind::interrupt()).context("listen for SIGINT")?,
             terminate: signal(SignalKind::terminate()).context("listen for SIGTERM")?,
         })
     }
 
+    /// Waits for the next signal.
+    pub(crate) async fn next(&mut self) {
+        tokio::select! {
+            _ = self.interrupt.recv() => {}
+            _ = self.terminate.recv() => {}
+        }
+    }
+
     /// Runs `work`. Returns an error if a signal interrupts it.
-    pub(super) async fn or<T>(
+    pub(crate) async fn or<T>(
         &mut self,
         work: impl Future<Output = anyhow::Result<T>>,
     ) -> anyhow::Result<T> {
         tokio::select! {
             biased;
-            _ = self.interrupt.recv() => bail!("the command was interrupted"),
-            _ = self.terminate.recv() => bail!("the command was interrupted"),
+            () = self.next() => bail!("the command was interrupted"),
             done = work => done,
         }
     }
