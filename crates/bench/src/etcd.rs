@@ -51,15 +51,18 @@ impl Connection {
         self.kv().0.max_decoding_message_size(EVENTS_BYTES_MAX)
     }
 
-    /// Opens a stream with one watch. Its confirmation is the first response.
-    pub(crate) async fn watch_one(
+    /// Opens a stream with these watches, without waiting for their confirmations.
+    pub(crate) async fn watch_stream(
         &self,
-        create: WatchCreateRequest,
+        watches: impl Iterator<Item = WatchCreateRequest> + Send + 'static,
     ) -> Result<Streaming<WatchResponse>, Status> {
-        let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let request =
+            |create| WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let mut client = WatchClient::with_origin(self.channel.clone(), self.origin.clone())
             .max_decoding_message_size(EVENTS_BYTES_MAX);
-        Ok(client.watch(stream::iter([request]).chain(stream::pending())).await?.into_inner())
+        // The request stays open, as that of a client that may send more.
+        let requests = stream::iter(watches.map(request)).chain(stream::pending());
+        Ok(client.watch(requests).await?.into_inner())
     }
 
     /// Opens a stream with a watch for each of `keys`, where `None` means all keys of the benchmark.
@@ -69,19 +72,14 @@ impl Connection {
         keys: Vec<Option<u64>>,
     ) -> anyhow::Result<Streaming<WatchResponse>> {
         let count = keys.len();
-        let requests = keys.into_iter().map(|number| {
+        let watches = keys.into_iter().map(|number| {
             let (key, range_end) = match number {
                 Some(number) => (key(number).into(), Bytes::new()),
                 None => (PREFIX.into(), PREFIX_END.into()),
             };
-            let create = WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() };
-            WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
+            WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() }
         });
-        let mut client = WatchClient::with_origin(self.channel.clone(), self.origin.clone())
-            .max_decoding_message_size(EVENTS_BYTES_MAX);
-        // The request stays open, as that of a client that may send more.
-        let requests = stream::iter(requests).chain(stream::pending());
-        let mut responses = client.watch(requests).await?.into_inner();
+        let mut responses = self.watch_stream(watches).await?;
         let mut created = 0;
         while created < count {
             let response = responses.message().await?.context("the stream has ended")?;

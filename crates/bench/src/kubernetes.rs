@@ -50,9 +50,6 @@ const RENEWERS: u32 = 32;
 const PAGE_PODS: i64 = 500;
 /// The attempts of an update that meets conflicts.
 const ATTEMPTS: u32 = 16;
-/// How long to wait for events after the last write, and how often to look.
-const DRAIN: Duration = Duration::from_secs(10);
-const DRAIN_POLL: Duration = Duration::from_millis(5);
 
 /// The parameters of the load, besides those of the [`LoadPlan`], whose keys are the pods.
 #[derive(Debug, Clone, Copy)]
@@ -104,14 +101,13 @@ pub async fn measure_kubernetes(
     }
     let links = join_all((0..plan.connections).map(|index| Link::open(plan, index))).await;
     let first_revision = inventory.revision.load(Ordering::Relaxed) + 1;
-    let counters = || Mutex::new(LoadCounters::new());
     let cluster = Arc::new(Cluster {
         load: LoadState::new(plan),
         options,
         inventory,
-        renewals: counters(),
-        pages: counters(),
-        compactions: counters(),
+        renewals: Mutex::default(),
+        pages: Mutex::default(),
+        compactions: Mutex::default(),
         written: AtomicU64::new(0),
         arrived: AtomicU64::new(0),
     });
@@ -131,14 +127,14 @@ pub async fn measure_kubernetes(
     }
     // Before the wait, which an interrupted load would count as measured time.
     let mut report = cluster.load.report(cpu);
-    report.missing = cluster.missing_events().await;
+    let expected = cluster.written.load(Ordering::Relaxed) * options.api_servers as u64;
+    report.missing = cluster.load.missing_events(expected, &cluster.arrived).await;
     drop(stop_readers);
     readers.await.context("wait for lists and watches")??;
     let Cluster { renewals, pages, compactions, .. } = &*cluster;
     for (name, counters) in [("renewals", renewals), ("pages", pages), ("compactions", compactions)]
     {
-        let mut counters = counters.lock();
-        report.beside.push((name, std::mem::replace(&mut *counters, LoadCounters::new())));
+        report.beside.push((name, std::mem::take(&mut *counters.lock())));
     }
     Ok(Some(report))
 }
@@ -269,7 +265,7 @@ impl Cluster {
         };
         let opening = async {
             let connection = Connection::open(plan, server).await?;
-            let responses = connection.watch_one(create).await?;
+            let responses = connection.watch_stream([create].into_iter()).await?;
             anyhow::Ok((responses, connection))
         };
         let (mut responses, _connection) = timeout(plan.timeout, Box::pin(opening)).await??;
@@ -278,17 +274,6 @@ impl Cluster {
             self.arrived.fetch_add(response.events.len() as u64, Ordering::Relaxed);
         }
         bail!("the stream has ended")
-    }
-
-    /// The events of the acknowledged writes that do not arrive in time; unknown after SIGINT.
-    async fn missing_events(&self) -> Option<u64> {
-        let expected = self.written.load(Ordering::Relaxed) * self.options.api_servers as u64;
-        let missing = || expected.saturating_sub(self.arrived.load(Ordering::Relaxed));
-        let began = Instant::now();
-        while missing() > 0 && began.elapsed() < DRAIN && !self.load.is_interrupted() {
-            sleep(DRAIN_POLL).await;
-        }
-        (!self.load.is_interrupted()).then(missing)
     }
 
     /// Counts an operation that was `due` then and has just ended. All failures count together.

@@ -4,7 +4,7 @@ use std::{
     ops::Range,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -30,6 +30,9 @@ use crate::{
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of reads in ten operations of the mixed mode.
 const READS_PER_TEN: u64 = 8;
+/// How long to wait for events after the last write, and how often to look.
+const DRAIN: Duration = Duration::from_secs(10);
+const DRAIN_POLL: Duration = Duration::from_millis(5);
 
 /// The state that all clients of a load share.
 pub(crate) struct LoadState {
@@ -49,7 +52,7 @@ impl LoadState {
         let measure_from = start + plan.warm_up;
         Arc::new(Self {
             plan: plan.clone(),
-            counters: Mutex::new(LoadCounters::new()),
+            counters: Mutex::default(),
             start,
             measure_from,
             end: measure_from + plan.duration,
@@ -123,9 +126,19 @@ impl LoadState {
 
     /// The report. Called after the end of the measured time.
     pub(crate) fn report(&self, cpu: Duration) -> Report {
-        let counters = std::mem::replace(&mut *self.counters(), LoadCounters::new());
+        let counters = std::mem::take(&mut *self.counters());
         let elapsed = self.measure_from.elapsed().min(self.plan.duration);
         Report::new(self.plan.clone(), counters, elapsed, cpu)
+    }
+
+    /// The events of the acknowledged writes that do not arrive in time; unknown after SIGINT.
+    pub(crate) async fn missing_events(&self, expected: u64, arrived: &AtomicU64) -> Option<u64> {
+        let missing = || expected.saturating_sub(arrived.load(Ordering::Relaxed));
+        let began = Instant::now();
+        while missing() > 0 && began.elapsed() < DRAIN && !self.is_interrupted() {
+            sleep(DRAIN_POLL).await;
+        }
+        (!self.is_interrupted()).then(missing)
     }
 }
 

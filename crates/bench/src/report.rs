@@ -22,13 +22,15 @@ pub(crate) struct LoadCounters {
     conflicts: u64,
 }
 
-impl LoadCounters {
-    pub(crate) fn new() -> Self {
+impl Default for LoadCounters {
+    fn default() -> Self {
         let latency_us = Histogram::new_with_bounds(1, LATENCY_US_MAX, DIGITS)
             .expect("the bounds are constants that a histogram takes");
         Self { latency_us, errors: BTreeMap::new(), committed: 0, conflicts: 0 }
     }
+}
 
+impl LoadCounters {
     /// Counts a successful operation.
     pub(crate) fn done(&mut self, latency: Duration) {
         self.latency_us.saturating_record(u64::try_from(latency.as_micros()).unwrap_or(u64::MAX));
@@ -251,7 +253,7 @@ mod tests {
             rate: None,
             timeout: Duration::from_secs(5),
         };
-        let mut counters = LoadCounters::new();
+        let mut counters = LoadCounters::default();
         for us in 1..=1_000 {
             counters.done(Duration::from_micros(us * 10));
         }

@@ -36,9 +36,6 @@ use crate::{
 const STAMP_DIGITS: usize = 16;
 /// The timeout for opening all watches.
 const OPEN: Duration = Duration::from_secs(60);
-/// How long to wait for events after the last write, and how often to look.
-const DRAIN: Duration = Duration::from_secs(10);
-const DRAIN_POLL: Duration = Duration::from_millis(5);
 
 /// The messages of a watch, each as the timestamps of its events.
 type Events = BoxStream<'static, Result<Vec<u64>, Failure>>;
@@ -70,12 +67,7 @@ pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<Repo
     for writer in writers {
         expected += events_of_write * writer.await.context("wait for a writer")?;
     }
-    let missing = || expected.saturating_sub(arrived.load(Ordering::Relaxed));
-    let written = Instant::now();
-    while missing() > 0 && written.elapsed() < DRAIN && !shared.is_interrupted() {
-        sleep(DRAIN_POLL).await;
-    }
-    report.missing = (!shared.is_interrupted()).then(missing);
+    report.missing = shared.missing_events(expected, &arrived).await;
     watchers.iter().for_each(|watcher| watcher.abort());
     Ok(report)
 }
