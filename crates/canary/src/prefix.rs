@@ -2,7 +2,7 @@
 //!
 //! A history has the names alone.
 
-use std::{fmt, str::FromStr};
+use std::str::FromStr;
 
 use bytes::Bytes;
 use mainstay_client::{KeyValue, lock_key};
@@ -25,7 +25,7 @@ const ROUND_ID_DIGITS: usize = 16;
 const PREFIX_BYTES_MAX: usize = 1_024;
 
 /// The prefix of all keys of the canary; never empty.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub struct Prefix(String);
 
 impl Prefix {
@@ -50,12 +50,6 @@ impl FromStr for Prefix {
             return Err(format!("it has at most {PREFIX_BYTES_MAX} bytes"));
         }
         Ok(Self(text.to_owned()))
-    }
-}
-
-impl fmt::Display for Prefix {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.0)
     }
 }
 

@@ -327,13 +327,16 @@ pub enum Consistency {
 }
 
 /// The expectation of a compare-and-set.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum CasExpectation {
     /// The key does not exist.
+    #[display("absent")]
     Absent,
     /// The key has this mod revision.
+    #[display("of revision {_0}")]
     ModRevision(u64),
     /// The key has this value.
+    #[display("{}", EscapedBytes(_0))]
     Value(Bytes),
 }
 

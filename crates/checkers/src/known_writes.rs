@@ -5,7 +5,7 @@
 //! use this table: it needs one pass, finds most violations without a search, and names both
 //! sources.
 
-use std::{collections::BTreeMap, fmt};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
@@ -38,11 +38,12 @@ pub struct KnownWrite<'a> {
 }
 
 /// The source of the information about a write.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, derive_more::Display)]
 pub enum KnownWriteEvidence<'a> {
     /// A call that wrote or read the value.
     Operation(&'a Operation),
     /// A watch that reported the change.
+    #[display("watch {} on node {}", _0.watcher, _0.node)]
     Watch(&'a ReceivedWatchMessage),
 }
 
@@ -67,17 +68,6 @@ impl KnownWriteEvidence<'_> {
     /// A violation that this source reveals.
     pub(crate) const fn violation(&self, rule: Rule, what: String) -> Violation {
         Violation { at_us: self.at_us(), rule, node: Some(self.node()), what }
-    }
-}
-
-impl fmt::Display for KnownWriteEvidence<'_> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Operation(operation) => operation.fmt(formatter),
-            Self::Watch(watched) => {
-                write!(formatter, "watch {} on node {}", watched.watcher, watched.node)
-            }
-        }
     }
 }
 

@@ -2,10 +2,7 @@
 
 use std::fmt;
 
-use super::{
-    Call, CasExpectation, Consistency, LockHold, Operation, Outcome, Response, Staleness,
-    WriteIdentity,
-};
+use super::{Call, Consistency, LockHold, Operation, Outcome, Response, Staleness, WriteIdentity};
 
 impl fmt::Display for Operation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -82,16 +79,6 @@ impl fmt::Display for Call {
     }
 }
 
-impl fmt::Display for CasExpectation {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Absent => formatter.write_str("absent"),
-            Self::ModRevision(revision) => write!(formatter, "of revision {revision}"),
-            Self::Value(value) => write!(formatter, "{}", EscapedBytes(value)),
-        }
-    }
-}
-
 impl fmt::Display for Outcome {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (revision, repeated, response) = match self {
@@ -148,14 +135,9 @@ impl fmt::Display for Outcome {
 }
 
 /// A time in microseconds, formatted in seconds.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display("{}.{:03} s", _0 / 1_000_000, _0 / 1_000 % 1_000)]
 pub struct SecondsDisplay(pub u64);
-
-impl fmt::Display for SecondsDisplay {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}.{:03} s", self.0 / 1_000_000, self.0 / 1_000 % 1_000)
-    }
-}
 
 /// Formats a key or value for messages: escaped and truncated.
 #[derive(Debug, Clone, Copy)]

@@ -1,6 +1,6 @@
 //! The values of etcd's flags, in the syntax of Go's package `flag`.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use mainstay_node::parse_duration;
 
@@ -17,11 +17,12 @@ pub(super) enum Kind {
 }
 
 /// The value of a flag.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub(super) enum Value {
     Bool(bool),
     /// Wide enough for Go's signed and unsigned integers.
     Number(i128),
+    #[display("{}ns", _0.as_nanos())]
     Duration(Duration),
     Text(String),
 }
@@ -46,17 +47,6 @@ impl Kind {
                 duration(text.trim()).map(Value::Duration).ok_or(why)
             }
             Self::Text | Self::Retired => Ok(Value::Text(text.to_owned())),
-        }
-    }
-}
-
-impl fmt::Display for Value {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Bool(switch) => switch.fmt(formatter),
-            Self::Number(number) => number.fmt(formatter),
-            Self::Duration(duration) => write!(formatter, "{}ns", duration.as_nanos()),
-            Self::Text(text) => text.fmt(formatter),
         }
     }
 }
