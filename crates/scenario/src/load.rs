@@ -1,7 +1,6 @@
 //! Reads a scenario file with the configuration that it names, and checks it.
 
 use std::{
-    collections::BTreeSet,
     fs,
     io::{self, Read as _},
     path::Path,
@@ -12,7 +11,7 @@ use crate::{
     error::{LineError, ScenarioError},
     fault::Fault,
     file::ScenarioFile,
-    measure::{AFTERMATH_MS, Measurements},
+    measure::AFTERMATH_MS,
     options::{self, GivenOption, NodeOptions},
     player::MissedStep,
     reader::{self, Field, Parsed, Table, unknown},
@@ -113,10 +112,8 @@ impl ScenarioFile {
             simulation: Simulation::read(table, &topology)?,
             steps: Step::read_all(table, &topology)?,
             random: table.read("random", RandomFaults::read)?,
-            bounds: Measurements::new(),
-            warnings: Vec::new(),
-            seed_dependent_steps: BTreeSet::new(),
             topology,
+            ..Self::default()
         })
     }
 

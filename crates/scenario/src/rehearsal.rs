@@ -88,6 +88,7 @@ pub(crate) fn rehearse(file: &ScenarioFile, seed: u64) -> (Vec<(u64, Action)>, V
     (actions, missed)
 }
 
+#[derive(Default)]
 struct ModelCluster {
     now_ms: u64,
     places: Vec<Place>,
@@ -102,14 +103,7 @@ impl ModelCluster {
     fn new(file: &ScenarioFile, leader: u32) -> Self {
         let (places, mut voters) = (file.topology.places(), file.topology.nodes_by_zone());
         voters.retain(|node| places[*node as usize].cluster == 0);
-        Self {
-            now_ms: 0,
-            places,
-            voters,
-            leader: Some(leader),
-            active: Vec::new(),
-            lost_disks: BTreeSet::new(),
-        }
+        Self { places, voters, leader: Some(leader), ..Self::default() }
     }
 
     fn has_fault(&self, node: u32, is_meant: fn(Fault) -> bool) -> bool {

@@ -17,7 +17,7 @@ pub(crate) struct SseMessage {
 }
 
 /// Parses bytes into messages.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct SseParser {
     buffer: BytesMut,
     /// The number of bytes at the start of the buffer that are known to contain no line break.
@@ -45,15 +45,7 @@ pub(crate) enum SseError {
 
 impl SseParser {
     pub(crate) fn new(message_bytes_max: usize) -> Self {
-        Self {
-            buffer: BytesMut::new(),
-            scanned: 0,
-            message_bytes_max,
-            at_start: true,
-            event: String::new(),
-            id: String::new(),
-            data: None,
-        }
+        Self { message_bytes_max, at_start: true, ..Self::default() }
     }
 
     /// Adds the next bytes of the stream.
@@ -70,7 +62,7 @@ impl SseParser {
                 }
                 continue;
             }
-            self.take_field(&line)?;
+            self.take_field(&line);
         }
         Ok(None)
     }
@@ -107,7 +99,7 @@ impl SseParser {
         Ok(Some(line.to_owned()))
     }
 
-    fn take_field(&mut self, line: &str) -> Result<(), SseError> {
+    fn take_field(&mut self, line: &str) {
         let (name, value) = line.split_once(':').unwrap_or((line, ""));
         let value = value.strip_prefix(' ').unwrap_or(value);
         match name {
@@ -123,7 +115,6 @@ impl SseParser {
             // A comment has an empty name; unknown fields are ignored.
             _ => {}
         }
-        Ok(())
     }
 
     /// The message completed by an empty line; `None` if it has no data.
