@@ -17,7 +17,7 @@ use crate::{
     output::{
         Output,
         format::{Encoding, show_ms},
-        stdio::BufferedStdout,
+        stdio::{BufferedStdout, note, show_json},
         table::cut,
     },
 };
@@ -55,11 +55,9 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let Some(explanation) = explain(&arguments, client).await? else {
         if output == Output::Json {
-            let mut screen = BufferedStdout::new();
-            screen.json(&serde_json::Value::Null)?;
-            screen.finish()?;
+            show_json(&serde_json::Value::Null)?;
         } else {
-            crate::output::stdio::note("there is no such key");
+            note("there is no such key");
         }
         return Ok(Exit::NotHeld);
     };

@@ -43,6 +43,7 @@ use crate::{
         format::{count_irregular, parse_duration},
         stdio::{StdStream, line, note, write_in_background},
     },
+    stop_signals::StopSignals,
 };
 
 /// How long the nodes may take to serve requests and to elect the first leader.
@@ -422,31 +423,11 @@ struct Signals {
     restart: SignalStream,
 }
 
-/// SIGINT and SIGTERM.
-struct StopSignals {
-    interrupt: SignalStream,
-    terminate: SignalStream,
-}
-
 impl Signals {
     fn new() -> anyhow::Result<Self> {
-        let stop = StopSignals {
-            interrupt: signal(SignalKind::interrupt()).context("listen for SIGINT")?,
-            terminate: signal(SignalKind::terminate()).context("listen for SIGTERM")?,
-        };
         Ok(Self {
-            stop,
+            stop: StopSignals::listen()?,
             restart: signal(SignalKind::user_defined1()).context("listen for SIGUSR1")?,
         })
-    }
-}
-
-impl StopSignals {
-    /// Waits for the next signal.
-    async fn next(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
     }
 }

@@ -27,7 +27,7 @@ use crate::{
         Output,
         error_report::note,
         format::{count_irregular, show_ms, show_time},
-        stdio::{BufferedStdout, line},
+        stdio::{line, show_json},
         table::Table,
     },
 };
@@ -115,7 +115,7 @@ pub(crate) async fn run(
         BackupCommand::Now => {
             let base = client.archive_base().await?.value;
             match output {
-                Output::Json => json_line(&serde_json::to_value(base)?)?,
+                Output::Json => show_json(&serde_json::to_value(base)?)?,
                 Output::Simple | Output::Table => {
                     line(&format!("archived a base at {}", point(&base)))?;
                 }
@@ -128,7 +128,7 @@ pub(crate) async fn run(
         BackupCommand::Drills { start: true, .. } => {
             let started = client.start_drill().await?.value.started;
             match output {
-                Output::Json => json_line(&json!({ "started": started }))?,
+                Output::Json => show_json(&json!({ "started": started }))?,
                 Output::Simple | Output::Table if started => {
                     line("a drill begins; `mainstay backup drills` will show it")?;
                 }
@@ -139,7 +139,7 @@ pub(crate) async fn run(
         BackupCommand::Drills { limit, .. } => {
             let drills = client.drills(limit).await?.value;
             match output {
-                Output::Json => json_line(&serde_json::to_value(&drills)?)?,
+                Output::Json => show_json(&serde_json::to_value(&drills)?)?,
                 Output::Simple | Output::Table => {
                     line(drills_table(&drills.drills, output).trim_end())?;
                 }
@@ -170,7 +170,7 @@ async fn status(client: &Client, output: Output) -> anyhow::Result<Exit> {
         backup = client.backup().await?.value;
     }
     match output {
-        Output::Json => json_line(&serde_json::to_value(&backup)?)?,
+        Output::Json => show_json(&serde_json::to_value(&backup)?)?,
         Output::Simple | Output::Table => line(status_text(&backup, output).trim_end())?,
     }
     if awaits_first_base(&backup) {
@@ -244,7 +244,7 @@ async fn verify(access: ArchiveAccess, client: &Client, output: Output) -> anyho
         }
     };
     if output == Output::Json {
-        json_line(&json!(found))?;
+        show_json(&json!(found))?;
     } else {
         let problems = found.problems.iter().map(|problem| format!("problem\t{problem}\n"));
         line(&format!(
@@ -281,12 +281,6 @@ fn drills_table(drills: &[Drill], output: Output) -> String {
         ]);
     }
     table.show(output)
-}
-
-fn json_line(document: &serde_json::Value) -> anyhow::Result<()> {
-    let mut screen = BufferedStdout::new();
-    screen.json(document)?;
-    screen.finish()
 }
 
 #[cfg(test)]
