@@ -134,24 +134,21 @@ impl FormatUpgradeTask {
     /// and has to raise it if it takes over.
     pub(crate) async fn run(self) {
         let mut warned_at = Instant::now();
-        let mut applied = self.node.store.position();
         let mut changes = ClusterChanges::of(&self.node);
         loop {
-            // A new cluster raises its format immediately after its first entry.
-            if self.present() > 0 {
-                world::sleep_aligned(INTERVAL).await;
-            } else if applied.changed().await.is_err() {
-                return;
-            }
+            let is_new_cluster = self.present() == 0;
             if !self.may_raise() {
                 self.record.set(None);
-                if self.present() > 0 {
-                    changes.next().await;
-                }
+                changes.next().await;
                 warned_at = Instant::now();
-                continue;
             }
-            self.raise_as_far_as_possible(&mut warned_at).await;
+            // A new cluster raises its format immediately after its first entry.
+            if !is_new_cluster {
+                world::sleep_aligned(INTERVAL).await;
+            }
+            if self.may_raise() {
+                self.raise_as_far_as_possible(&mut warned_at).await;
+            }
         }
     }
 
