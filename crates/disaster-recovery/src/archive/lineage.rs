@@ -9,7 +9,10 @@ use mainstay_world::BoxFuture;
 use crate::{
     Archive, ArchiveError,
     archive::{
-        object_names::BaseSnapshotName, point::RestorePoint, segment::ChainEnd,
+        digest::Digest,
+        object_names::BaseSnapshotName,
+        point::RestorePoint,
+        segment::{ChainEnd, Segment},
         site_record::SiteRecord,
     },
 };
@@ -31,6 +34,13 @@ pub(crate) enum ChainEnding {
     Ended(ChainEnd, RestorePoint),
     /// Its newest segment cannot be read, so other chains may follow.
     Unknown(ArchiveError),
+}
+
+/// The newest segment of a chain.
+pub(crate) struct NewestSegment {
+    pub(crate) number: u64,
+    /// The segment and its digest, or why it is missing or damaged.
+    pub(crate) content: Result<(Segment, Digest), ArchiveError>,
 }
 
 /// The chain that a site writes or follows.
@@ -105,23 +115,32 @@ impl Archive {
         })
     }
 
+    /// Finds and reads the newest segment; `None` if the chain has none. A store that fails says
+    /// nothing about the segment, so that is an error.
+    pub(crate) async fn read_newest(&self) -> Result<Option<NewestSegment>, ArchiveError> {
+        let Some(number) = self.newest_segment(0).await? else { return Ok(None) };
+        let missing = || ArchiveError::Missing { name: self.names().segment(number) };
+        match self.segment(number).await.and_then(|found| found.ok_or_else(missing)) {
+            Err(error @ ArchiveError::Store { .. }) => Err(error),
+            content => Ok(Some(NewestSegment { number, content })),
+        }
+    }
+
     /// Whether this chain has ended; an error only if the store does not respond.
     pub(crate) async fn ending(&self) -> Result<ChainEnding, ArchiveError> {
-        let read = async {
-            let Some(number) = self.newest_segment(0).await? else { return Ok(ChainEnding::Empty) };
-            let missing = || ArchiveError::Missing { name: self.names().segment(number) };
-            let (segment, _digest) = self.segment(number).await?.ok_or_else(missing)?;
-            Ok::<_, ArchiveError>(match segment.end() {
-                Some(end) => ChainEnding::Ended(*end, segment.to),
-                None => {
-                    ChainEnding::Open { number, epoch: segment.written_by.epoch, at: segment.to }
-                }
-            })
+        let segment = match self.read_newest().await {
+            Ok(Some(NewestSegment { content: Ok((segment, _digest)), .. })) => segment,
+            Ok(None) => return Ok(ChainEnding::Empty),
+            Err(error) if error.is_outage() => return Err(error),
+            Err(error) | Ok(Some(NewestSegment { content: Err(error), .. })) => {
+                return Ok(ChainEnding::Unknown(error));
+            }
         };
-        match read.await {
-            Err(error) if !error.is_outage() => Ok(ChainEnding::Unknown(error)),
-            read => read,
-        }
+        let Segment { number, written_by, to: at, .. } = segment;
+        Ok(match segment.end() {
+            Some(end) => ChainEnding::Ended(*end, at),
+            None => ChainEnding::Open { number, epoch: written_by.epoch, at },
+        })
     }
 
     /// The END of this chain and its point; `None` if the newest segment is not an END, or is

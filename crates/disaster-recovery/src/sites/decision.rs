@@ -187,9 +187,12 @@ impl<'a> Decision<'a> {
         let is_urgent = self.facts.is_overdue || checks_order;
         let time_limit = self.sites.with_store_calls(URGENT_TAIL_MAX, 4);
         let search = async {
-            let number = archive.newest_segment(0).await?.unwrap_or(0);
-            let found = archive.readable_segment(number).await?;
-            Ok(self.note_tail(number, found))
+            let Some(newest) = archive.read_newest().await? else {
+                return Ok(self.note_tail(0, None));
+            };
+            let found =
+                newest.content.ok().map(|(segment, digest)| ChainTail::of(&segment, digest));
+            Ok(self.note_tail(newest.number, found))
         };
         if !is_urgent {
             return search.await;
