@@ -208,7 +208,8 @@ impl<'a> Decision<'a> {
     async fn archivers_tail(&mut self) -> Result<Tail, SiteStepError> {
         let archiver = self.sites.archiver();
         let reopened_at = self.view.site.reopened_at();
-        if reopened_at.is_some() {
+        let known = archiver.shared.state.borrow().tail_of(self.view.chain.id).map(|tail| tail.to);
+        if reopened_at.is_some_and(|at| known.is_none_or(|known| known.position.index < at.index)) {
             // A node that does not lead may not have seen the newest segment.
             archiver.take_inventory().await;
         }
