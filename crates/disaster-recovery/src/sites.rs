@@ -67,7 +67,7 @@ use crate::{
     archiver::writer_identity::identity,
 };
 
-pub(crate) use self::witness_client::{ENDPOINTS_MAX, WitnessClient};
+pub(crate) use self::witness_client::{ENDPOINTS_MAX, ProbedWitness, WitnessClient};
 pub use self::{
     commands::CheckedOrder, observations::SiteObservations, order_error::RoleChangeError,
     plan::RoleChangePlan, witness_client::WitnessError,

@@ -5,7 +5,9 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 use mainstay_api::RulesRequest;
 use mainstay_client::Endpoint;
 use mainstay_consensus::ProposeError;
-use mainstay_kv::{ArchiveAck, Command, FailoverMode, PAIR_FORMAT, Pair, PairRules, Proposal};
+use mainstay_kv::{
+    ArchiveAck, Command, FailoverMode, PAIR_FORMAT, Pair, PairRules, PairWitness, Proposal,
+};
 use mainstay_world::{self as world, BoxFuture, Instant};
 
 use crate::{
@@ -116,8 +118,8 @@ impl PairHandle {
         Box::pin(async move {
             let sites = self.sites.as_ref().ok_or_else(|| refused("this node has no archive"))?;
             let witness = sites.witness_at(&witness_endpoints(urls)?);
-            let cluster_id = witness.probe().await.map_err(|why| refused(why.to_string()))?;
-            Ok(format!("this site can use cluster {cluster_id} as its witness"))
+            let probed = witness.probe().await.map_err(|why| refused(why.to_string()))?;
+            Ok(format!("this site can use cluster {} as its witness", probed.cluster_id))
         })
     }
 
@@ -186,21 +188,22 @@ impl PairHandle {
         urls: &[String],
         dry_run: bool,
     ) -> Result<Vec<String>, PairChangeError> {
-        let mut witness = self
-            .probe_witness(witness_endpoints(urls)?)
-            .await
-            .map_err(|why| refused(why.to_string()))?;
+        let endpoints = witness_endpoints(urls)?;
+        let probed =
+            self.probe_witness(&endpoints).await.map_err(|why| refused(why.to_string()))?;
         let sites = self.sites.as_ref().expect("the witness was probed through them");
         if sites.observations().witness.paused_until_ms.is_some() {
             return Err(refused(
                 "the pause of automatic failover would stay at the earlier witness; run mainstay dr resume first",
             ));
         }
-        let voters = sites.witness_at(&witness.endpoints).voters().await;
+        let voters = sites.witness_at(&endpoints).voters().await;
         let voters = voters.map_err(|why| refused(why.to_string()))?;
-        let reached = sites.witness_at(&voters.endpoints).responding().await;
+        // A URL is added only if the witness responds there.
+        let reached = voters.endpoints.len() - probed.silent_urls;
         let urls = voters.endpoints.join(",");
-        witness.endpoints = voters.endpoints;
+        let witness =
+            PairWitness { endpoints: voters.endpoints, cluster_id: Some(probed.cluster_id) };
         if !dry_run {
             let rules =
                 PairRules { witness: Some(witness), has_left: false, ..stored.rules.clone() };

@@ -15,6 +15,7 @@ use crate::{
         decision::{PairFacts, next_rules},
         other_site::OtherSiteSearch,
     },
+    sites::ProbedWitness,
 };
 
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -222,20 +223,22 @@ impl PairHandle {
         if !is_new || is_known || stored.rules.epoch != facts.epoch {
             return None;
         }
-        Some(self.probe_witness(endpoints).await.map(|witness| facts.witnesses.push(witness)))
+        Some(self.probe_witness(&endpoints).await.map(|probed| {
+            facts.witnesses.push(PairWitness { endpoints, cluster_id: Some(probed.cluster_id) });
+        }))
     }
 
     /// The witness at `endpoints`, if the pair can move there now. The archive must work, because
     /// the standby learns of the move through it.
     pub(super) async fn probe_witness(
         &self,
-        endpoints: Vec<String>,
-    ) -> Result<PairWitness, WitnessProbeError> {
+        endpoints: &[String],
+    ) -> Result<ProbedWitness, WitnessProbeError> {
         let sites = self.sites.as_ref().ok_or(WitnessProbeError::NoArchive)?;
-        let cluster_id = sites.witness_at(&endpoints).probe().await?;
+        let probed = sites.witness_at(endpoints).probe().await?;
         if !self.is_archived().await {
             return Err(WitnessProbeError::ArchiveUnusable);
         }
-        Ok(PairWitness { endpoints, cluster_id: Some(cluster_id) })
+        Ok(probed)
     }
 }

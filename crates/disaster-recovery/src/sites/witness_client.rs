@@ -55,6 +55,13 @@ pub(crate) struct WitnessClient {
     compaction_due: AtomicU64,
 }
 
+/// A witness that the pair can use.
+pub(crate) struct ProbedWitness {
+    pub(crate) cluster_id: u64,
+    /// At how many of its URLs no node has responded.
+    pub(crate) silent_urls: usize,
+}
+
 /// The URLs at which a witness is known, and its size.
 pub(crate) struct WitnessVoters {
     /// The URLs, sorted.
@@ -107,13 +114,14 @@ impl WitnessClient {
         Some(self.client.with_options(options).sites_of_voters().await.ok()?.header.cluster_id)
     }
 
-    /// Checks a witness before the pair begins to use it, and returns its cluster id. It must respond,
-    /// must be independent of both sites, and all its URLs that respond must lead to the same cluster.
-    pub(crate) async fn probe(&self) -> Result<u64, WitnessError> {
+    /// Checks a witness before the pair begins to use it. It must respond, must be independent of
+    /// both sites, and all its URLs that respond must lead to the same cluster.
+    pub(crate) async fn probe(&self) -> Result<ProbedWitness, WitnessError> {
         // No pair has the id 0; the read only shows that this site may use the witness.
         let cluster_id = self.read(0).await?.cluster_id;
         self.check_independent_of(&self.replica.gate().pair().rules.sites).await?;
         let responses = join_all(self.endpoints.iter().map(|url| self.cluster_at(url))).await;
+        let silent_urls = responses.iter().filter(|response| response.is_none()).count();
         for (url, response) in self.endpoints.iter().zip(responses) {
             if let Some(other) = response.filter(|id| *id != cluster_id) {
                 return Err(WitnessError(format!(
@@ -121,13 +129,7 @@ impl WitnessClient {
                 )));
             }
         }
-        Ok(cluster_id)
-    }
-
-    /// At how many of the witness's URLs a node responds.
-    pub(crate) async fn responding(&self) -> usize {
-        let responses = join_all(self.endpoints.iter().map(|url| self.cluster_at(url))).await;
-        responses.iter().flatten().count()
+        Ok(ProbedWitness { cluster_id, silent_urls })
     }
 
     /// Asks the witness for its voters. If this client has fewer URLs than there are voters, the result
@@ -139,7 +141,10 @@ impl WitnessClient {
         if endpoints.len() < voters.len() {
             let advertised =
                 voters.iter().filter_map(|voter| voter.client_urls.first()?.parse().ok());
-            let checks = advertised.map(|url: Endpoint| url.to_string()).map(async |url| {
+            let further = advertised
+                .map(|url: Endpoint| url.to_string())
+                .filter(|url| !self.endpoints.contains(url));
+            let checks = further.map(async |url| {
                 (self.cluster_at(&url).await == Some(cluster.header.cluster_id)).then_some(url)
             });
             let reachable = join_all(checks).await.into_iter().flatten();
