@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_consensus::{Cluster, Log, Replica};
+use mainstay_consensus::{Cluster, Log};
 use mainstay_world::{Instant, sleep};
 use tracing::info;
 
@@ -15,12 +15,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const FORMAT_WAIT_MAX: Duration = Duration::from_secs(3);
 
 /// Logs the lines once a linearizable read succeeds: etcd, too, is silent without a quorum.
-pub(crate) async fn log_when_ready(
-    log: &Log,
-    replica: &Replica,
-    cluster: &Cluster,
-    config: &Config,
-) {
+pub(crate) async fn log_when_ready(log: &Log, cluster: &Cluster, config: &Config) {
     if !config.logs_etcd_readiness {
         return;
     }
@@ -30,12 +25,7 @@ pub(crate) async fn log_when_ready(
     {
         sleep(PAUSE).await;
     }
-    let (began, newest) = (Instant::now(), cluster.versions().formats.1);
-    while replica.settings().format < newest
-        && began.elapsed() < FORMAT_WAIT_MAX + 2 * log.commit_time()
-    {
-        sleep(PAUSE).await;
-    }
+    log.wait_for_format(cluster.versions().formats.1, FORMAT_WAIT_MAX).await;
     info!("ready to serve client requests");
     info!(service = "", status = "SERVING", "grpc service status changed");
     for socket in config.client_sockets() {

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use mainstay_world as world;
+
 use crate::{
     leader::KnownLeader,
     log::disk_space::LowDiskWritePolicy,
@@ -54,6 +56,14 @@ impl NodeState {
     /// The time that a commit takes if nothing fails; zero without a cluster.
     pub(super) fn commit_time(&self) -> Duration {
         self.running().map_or(Duration::ZERO, |running| running.peers.timeouts().commit())
+    }
+
+    /// See [`Log::wait_for_format`](crate::Log::wait_for_format).
+    pub(super) async fn wait_for_format(&self, format: u64, patience: Duration) {
+        let mut applied = self.store.position();
+        let is_raised = |_applied: &_| self.store.format().now() >= format;
+        let raised = async { drop(applied.wait_for(is_raised).await) };
+        let _in_time = world::timeout(patience + 2 * self.commit_time(), raised).await;
     }
 }
 

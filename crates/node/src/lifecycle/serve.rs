@@ -82,7 +82,7 @@ async fn run_loops(node: &ServingNode, config: &Config) -> Infallible {
         restarted("switchover-drills", switchovers),
         restarted("enforced-settings", || enforced_settings::run(log, replica, cluster)),
         restarted("sampling", || ticker::run(state, log, cluster, console)),
-        etcd_readiness::log_when_ready(log, replica, cluster, config),
+        etcd_readiness::log_when_ready(log, cluster, config),
         monitor::run(node.monitored(), &state.metrics),
     );
     std::future::pending().await

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_kv::{AUTH_FORMAT, Auth, AuthCommand, Store, auth::Secret};
-use mainstay_world::{Instant, secret_bytes, sleep};
+use mainstay_world::{Instant, secret_bytes, timeout};
 
 use crate::{
     auth::{authorizer::Caller, passwords::salt, rules::Access, tokens::TokenPolicy},
@@ -21,9 +21,8 @@ use crate::{
 /// The length of the key that signs tokens.
 const TOKEN_KEY_LEN: usize = 32;
 
-/// How long a change waits for the format that has users, and the polling interval.
+/// How long a change waits for the format that has users.
 const FORMAT_WAIT: Duration = Duration::from_millis(1_500);
-const FORMAT_CHECK: Duration = Duration::from_millis(50);
 
 impl Service {
     /// Sets which tokens this node issues, instead of [`TokenPolicy::DEFAULT`].
@@ -174,18 +173,9 @@ impl Service {
         context: &RequestContext,
         change: AuthCommand,
     ) -> Result<WriteResult<u64>, ServiceError> {
-        self.await_format(context).await;
+        let raised = self.log().wait_for_format(AUTH_FORMAT, FORMAT_WAIT);
+        let _in_time = timeout(context.deadline.since(Instant::now()), raised).await;
         self.write_audited(context, command::change_auth(change)).await
-    }
-
-    /// Waits briefly for the format that has users: a new cluster raises its format just after
-    /// it has begun to serve.
-    async fn await_format(&self, context: &RequestContext) {
-        let until =
-            context.deadline.min(Instant::now() + FORMAT_WAIT + 2 * self.log().commit_time());
-        while self.settings().format < AUTH_FORMAT && Instant::now() < until {
-            sleep(FORMAT_CHECK).await;
-        }
     }
 
     /// Hashes a new password, if the caller may set it.

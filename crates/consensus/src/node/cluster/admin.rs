@@ -17,11 +17,7 @@ use mainstay_world::{self as world, BoxFuture, Instant};
 use crate::{
     leader::KnownLeader,
     network::leader_call::CalledLeader,
-    node::{
-        cluster::Cluster,
-        raft_node::RaftNode,
-        signals::{PAUSE, wait_for_change},
-    },
+    node::{cluster::Cluster, raft_node::RaftNode, signals::wait_for_change},
 };
 
 /// How long a request waits for the replicated format that it needs. A new cluster raises its format
@@ -109,27 +105,27 @@ impl Cluster {
         })
     }
 
-    /// Waits briefly for the format, unless a member is known not to support it.
+    /// Waits briefly for the format that has reserved member ids, unless a member is known not to
+    /// support it.
     async fn wait_for_reservations_format(&self, deadline: Instant) -> Result<(), MembershipError> {
         let running = self.core.running().ok_or(MembershipError::NotReady)?;
-        let give_up = deadline.min(Instant::now() + FORMAT_WAIT_MAX + 2 * self.core.commit_time());
-        while self.core.store.format().now() < RESERVATIONS_FORMAT {
+        let is_in_force = || self.core.store.format().now() >= RESERVATIONS_FORMAT;
+        let is_unsupported = || {
             let peers = running.peers.links.peer_versions().all();
             let formats = peers.values().map(|peer| peer.formats).chain([self.versions().formats]);
-            if formats.map(|formats| formats.1).any(|newest| newest < RESERVATIONS_FORMAT) {
-                return Err(MembershipError::NotUpgraded);
-            }
-            if Instant::now() >= give_up {
-                let has_leader = self.status().has_quorum;
-                return Err(if has_leader {
-                    MembershipError::NotUpgraded
-                } else {
-                    MembershipError::NoLeader
-                });
-            }
-            world::sleep(PAUSE).await;
+            formats.map(|(_oldest, newest)| newest).any(|newest| newest < RESERVATIONS_FORMAT)
+        };
+        if !is_in_force() && !is_unsupported() {
+            let raised = self.core.wait_for_format(RESERVATIONS_FORMAT, FORMAT_WAIT_MAX);
+            let _in_time = world::timeout(deadline.since(Instant::now()), raised).await;
         }
-        Ok(())
+        if is_in_force() {
+            Ok(())
+        } else if is_unsupported() || self.status().has_quorum {
+            Err(MembershipError::NotUpgraded)
+        } else {
+            Err(MembershipError::NoLeader)
+        }
     }
 
     /// Runs a membership change on this node if it leads, or else sends it to the leader once.
