@@ -87,9 +87,6 @@ impl BatchWindow {
     /// Waits until fewer than `limit` batches are in flight, and returns a permit for one more.
     /// `None` if that takes longer than `wait`.
     async fn admit_below_within(&self, limit: u32, wait: Duration) -> Option<OwnedSemaphorePermit> {
-        if let Some(permit) = self.try_admit_below(limit) {
-            return Some(permit);
-        }
         // This many permits are free only then. All but one are given back.
         let free = Arc::clone(&self.permits).acquire_many_owned(BATCHES_MAX + 1 - limit);
         world::timeout(wait, free).await.ok()?.ok()?.split(1)
