@@ -40,6 +40,8 @@ pub struct AppendGuard {
 }
 
 impl AppendGuard {
+    /// A guard that checks leaders against this node's committed log in `storage`. No leader is
+    /// suspected and no term is verified yet; 0 stands for none in both fields.
     pub(crate) fn new(storage: Storage, store: SharedStore) -> Self {
         Self {
             storage,
@@ -68,9 +70,14 @@ impl AppendGuard {
         self.verified_term.fetch_max(term, Relaxed);
     }
 
-    /// Whether an append may be passed to openraft. It is rejected, and a fork is reported, if it
-    /// proves that the leader's log differs from this node's committed log. A leader whose commit
-    /// index is merely lower than this node's is admitted, but marked as a suspect.
+    /// Whether an AppendEntries request may be passed to openraft. This guards against a fork: a
+    /// leader that lacks entries which this node has committed. Raft rules that out, unless a
+    /// member has forgotten what it acknowledged, for example because its disk was restored from a
+    /// copy.
+    ///
+    /// A request that proves a fork is rejected, and the fork is reported. A leader whose commit
+    /// index is merely lower than this node's is admitted, but published as a suspect, so that the
+    /// repair task examines its log.
     pub(crate) async fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let term = request.vote.leader_id.term;
         let leader = request.vote.leader_id.voted_for;
@@ -80,7 +87,9 @@ impl AppendGuard {
             return false;
         }
         let Some(committed) = self.committed_for(term) else { return true };
-        // An entry that this node has already must have the same bytes, if it has the same term.
+        // If a member has forgotten its vote, a term can have had two leaders, whose entries differ
+        // despite equal index and term. So the last entry of the request that this node already has
+        // is compared byte for byte.
         let own_last = self.storage.last().map(|last| last.index);
         let resent = request.entries.partition_point(|entry| Some(entry.log_id.index) <= own_last);
         let last_resent = request.entries[..resent].last().cloned().map(stored_entry);
@@ -92,7 +101,8 @@ impl AppendGuard {
             self.report(leader);
             return false;
         }
-        // The log of a new leader that has not written much may simply be shorter.
+        // A lower commit index proves nothing, because a new leader may not have advanced it yet.
+        // But the leader's log may also be too short, so it is examined, once for each term.
         let is_behind = request.leader_commit.map(|id| id.index) < Some(committed.index);
         if is_behind && self.verified_term.load(Relaxed) < term {
             self.suspect.send_replace(leader);
@@ -101,8 +111,10 @@ impl AppendGuard {
     }
 
     /// Whether a message from the `leader` of `term`, which names the log positions `theirs`, may
-    /// be passed to openraft. A fork is reported if a position contradicts this node's committed
-    /// log, or if the term has another leader already. After a fork, every message is rejected.
+    /// be passed to openraft. It is rejected if it proves a fork, that is, that the cluster's log
+    /// has diverged from what this node has committed: a position contradicts the committed log, or
+    /// the term already has another leader. The fork is reported, and all later messages are
+    /// rejected.
     pub(crate) fn admits_positions(
         &self,
         term: u64,
@@ -110,15 +122,18 @@ impl AppendGuard {
         mut theirs: impl Iterator<Item = LogPosition>,
     ) -> bool {
         if self.store.damage().is_forked() {
+            // This tells the repair task which leader to compare logs with.
             self.suspect.send_replace(leader);
             return false;
         }
         let Some(committed) = self.committed_for(term) else { return true };
-        // While a snapshot is installed, the log may still have entries that it replaces.
+        // While a snapshot is being installed, the log may still have stale entries that it
+        // replaces. So the log is used for comparison only if it holds the last committed entry.
         let own_position_at = |index| {
             let holds_committed = self.storage.position_at(committed.index) == Some(committed);
             self.storage.position_at(index).filter(|_own| holds_committed)
         };
+        // In openraft, a committed vote names the node that has won the election of its term.
         let is_second_leader = self
             .storage
             .vote()

@@ -133,6 +133,7 @@ impl StateMachine {
             membership: OpenraftMembership::default(),
             applier,
             planted_bugs,
+            // Set once the stored log has been replayed at startup.
             is_replayed: false,
         }
     }
@@ -195,7 +196,9 @@ impl StateMachine {
         self.set_membership(next);
     }
 
-    /// Replaces the membership. If it includes this node, the store is told the index of its entry.
+    /// Replaces the membership. If it includes this node, the store is told the index of its log
+    /// entry: a node that has joined serves no stale reads until it has applied the log up to the
+    /// entry that made it a member.
     fn set_membership(&mut self, next: StoredMembership) {
         let is_member = next.get_node(&self.node_id).is_some();
         if is_member && let Some(entry) = next.log_id() {
@@ -251,7 +254,8 @@ impl StateMachine {
         failed.map_or(Ok(()), Err)
     }
 
-    /// Decodes the committed entry at `index`, and checks that this version supports its command.
+    /// Decodes the committed entry at `index` into an envelope (a command with its time stamp and
+    /// origin), and checks that this binary supports the data format that the command requires.
     /// Returns the envelope and its size after decompression.
     fn decode(&self, bytes: &[u8], index: u64) -> Result<(Envelope, usize), ApplyError> {
         let (envelope, compressed_values) =
@@ -265,13 +269,15 @@ impl StateMachine {
                 cache.keep_compressed(value);
             }
         }
+        // The first settings of an empty store also set its data format, so the check needs this.
         let is_store_empty = || self.store.read(|store| store.sequence() == 0);
         let command = &envelope.proposal.command;
         self.versions
             .check_command(command, is_store_empty)
             .map_err(|source| ApplyError::Rules { index, source })?;
         if matches!(command, Command::RaiseFormat { .. }) {
-            // The entries up to here have the old format, and are purged soon.
+            // The log up to here is in the old data format, which the next release cannot apply. It
+            // is marked, so that it is purged soon.
             self.store.note_old_format(index);
         }
         Ok((envelope, decoded_len))
@@ -339,7 +345,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         received: SnapshotData,
     ) -> Result<(), io::Error> {
         let (store, removed) = match received {
-            // At start: storage has already brought log and snapshot into line.
+            // This node's own file, at startup. The storage has already made the log consistent
+            // with it, so nothing is purged here.
             SnapshotData::Stored(reader) => {
                 let restored = snapshot::restore_with_removed(
                     reader,
@@ -350,8 +357,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 .await;
                 let (store, removed) =
                     restored.map_err(|error| self.report_failure("the newest snapshot", error))?;
-                // The format may have been raised before this snapshot; the entries that it covers
-                // can be purged.
+                // If the data format has ever been raised, the log may still hold entries in an
+                // older one from before this snapshot. They are marked, so that they are purged
+                // soon.
                 let (oldest_format, _newest) = self.versions.formats;
                 if store.settings().format > oldest_format
                     && let Some(last) = &meta.last_log_id
@@ -364,6 +372,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             SnapshotData::Unreadable => {
                 return Err(io::Error::other("the newest snapshot cannot be opened"));
             }
+            // The leader's snapshot, already decoded. `removed` holds the ids of former members,
+            // which are never admitted again. The log entries that it replaces are purged.
             SnapshotData::Received { store, removed } => {
                 self.planted_bugs.snapshot_received();
                 if let Some(last) = &meta.last_log_id {
@@ -380,6 +390,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.set_membership(meta.last_membership.clone());
         self.store.replace_removed(removed);
         if let Some(last) = &self.last_applied {
+            // Members compare their state hashes by log index. The 0 says that no further entries
+            // are waiting to be applied.
             self.store.read(|store| self.store.hashes().record(last.index, store, 0));
             self.buggify.note(|| {
                 self.store.read(|store| NodeEvent::SnapshotInstalled {
@@ -388,6 +400,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                     hash: store.hash(),
                 })
             });
+            // `leader_id` is the term, and `true` says that a snapshot has replaced the store.
             let batch = self.store.publish(*last.leader_id, last.index, true);
             self.store.feed().publish(batch);
         }

@@ -21,13 +21,17 @@ struct Samples {
 }
 
 impl ApplyLag {
-    /// Takes a sample: at the time `now`, the log was `committed` and `applied` up to these
-    /// indexes. While an earlier sample still waits to be applied, that one is kept.
+    /// Records that at the time `now`, the log was `committed` and `applied` up to these indexes.
+    /// The samples bound how stale the store is: `reached` is the time of the newest sample whose
+    /// commit index has been applied, and `awaited` is a later sample that has not been applied
+    /// yet.
     pub(crate) fn record(&self, now: Instant, committed: u64, applied: u64) {
         let mut samples = self.advanced_to(applied);
         if committed <= applied {
             *samples = Samples { reached: Some(now), awaited: None };
         } else {
+            // An earlier sample is kept. If each new one replaced it, a store that always lags a
+            // little would never reach any.
             samples.awaited.get_or_insert((now, committed));
         }
     }
@@ -38,8 +42,9 @@ impl ApplyLag {
         self.advanced_to(applied).reached
     }
 
-    /// Locks the samples. If the awaited sample's commit index has been `applied`, it first becomes
-    /// the reached one.
+    /// Locks the samples of the commit index, and brings them up to date with the `applied` index.
+    /// If the commit index of the `awaited` sample has now been applied, its time becomes
+    /// `reached`: the store has everything that was committed at that time.
     fn advanced_to(&self, applied: u64) -> MutexGuard<'_, Samples> {
         let mut samples = self.0.lock();
         if let Some((at, _index)) = samples.awaited.take_if(|(_at, index)| *index <= applied) {

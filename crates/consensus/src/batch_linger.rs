@@ -27,9 +27,10 @@ pub(crate) struct BatchLinger {
 }
 
 impl BatchLinger {
-    /// Starts a batch with `first`. Soon after a large batch, it waits up to [`LINGER_MAX`] for
-    /// half as many requests from `queue`; a request for which `may_wait` is false ends that wait.
-    /// The caller adds the requests that are left in `queue`.
+    /// Starts a batch of requests with `first`, and may wait briefly for more, so that under load
+    /// they share the cost of one batch. If a recent batch was large, this waits up to
+    /// [`LINGER_MAX`] until the new one has half that size. A request for which `may_wait` is false
+    /// ends the wait. The caller adds the requests that are still in `queue` to the returned batch.
     pub(crate) async fn start<T>(
         &mut self,
         first: T,
@@ -51,8 +52,9 @@ impl BatchLinger {
             };
             let _filled = world::timeout(LINGER_MAX, filling).await;
         }
-        // Yields, so that requests that have already arrived at a socket can join the batch. That
-        // takes a system call, and is in vain while requests come one by one.
+        // Yielding lets requests that have already arrived at a socket join the batch, but costs a
+        // system call. It is skipped when traffic is sparse: the queue is empty, and the previous
+        // batch had a single request and began (`lone_at`) at least `LINGER_MAX` ago.
         if !queue.is_empty() || self.lone_at.is_none_or(|at| at.elapsed() < LINGER_MAX) {
             tokio::task::yield_now().await;
         }

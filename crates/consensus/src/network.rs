@@ -148,9 +148,10 @@ struct Follower {
 }
 
 impl Follower {
-    /// Handles the follower's response that it lacks the entry `index`. If it had acknowledged that
-    /// entry in `term` `before` the request was sent, its disk has lost data, and the operator is
-    /// told.
+    /// Handles the follower's response that it lacks the entry `index`. `before` is what the
+    /// follower had acknowledged when the request was sent. If it had acknowledged this entry to
+    /// the leader of `term`, its disk has lost data, and the repair task is asked to tell the
+    /// operator.
     fn note_conflict(&self, before: FollowerLog, term: u64, index: u64) {
         if let Some(had) = self.acknowledged.note_conflict(self.id, before, term, index) {
             let text = format!(
@@ -188,6 +189,7 @@ impl PeerNetwork {
             Ok(_) => Err(unexpected_response()),
             Err(error) => Err(error),
         };
+        // A deliberate bug that tests can switch on. It is never active in production.
         planted!(
             self.buggify,
             CountVoteTwice,
@@ -209,7 +211,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<AppendOutcome, RpcError> {
         let term = rpc.vote.leader_id.term;
+        // The request is numbered before it is sent, so that its response confirms this leader only
+        // for reads that began before that.
         let number = self.links.read_acks.next_number();
+        // What the follower has acknowledged so far. A conflict within that part of the log would
+        // show that it has lost data.
         let before = self.follower.acknowledged.of(self.follower.id);
         let previous = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
@@ -246,6 +252,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let link = || current_link(links, &self.link);
             let follower = &self.follower;
             let term = self.storage.vote().map_or(0, |vote| vote.term);
+            // What the follower has acknowledged so far. A conflict within that part of the log
+            // would show that it has lost data.
             let before = follower.acknowledged.of(follower.id);
             let purged = self.storage.purged().map_or(0, |purged| purged.index);
             let responses = log_stream::run(&mut self.connection, links, link, purged, input)
@@ -254,6 +262,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let recorder = &self.recorder;
             let synced = LogTraceEvent::SyncedBy(self.link.node_id);
             let responses = responses.inspect(move |response| match response {
+                // The follower has accepted the append, and has the log up to `last`.
                 Ok(Ok(Some(last))) => {
                     follower.acknowledged.note(follower.id, before, term, last.index);
                     recorder.reached(synced, last.index);

@@ -119,7 +119,8 @@ impl ReadQueue {
     /// The read index for a follower: the commit index, after a quorum has confirmed that this node
     /// leads. `None` if it cannot be confirmed.
     pub(crate) async fn index(&self) -> Option<u64> {
-        // The queue of a node without a leader may be stalled.
+        // Only a leader can answer. Any other node declines without queueing, since its queue may
+        // be stalled by local reads that wait for a leader.
         if !self.task.node.leadership.borrow().leads {
             return None;
         }
@@ -153,15 +154,19 @@ async fn serve_rounds(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadReque
     }
 }
 
-/// Waits for a request and until another round may start, then returns all waiting requests. The
-/// round is in flight until the permit is dropped. `None` when the queue is closed.
+/// Collects the next *round*: the read requests that will share one read index. Waits for a first
+/// request and until `rounds`, which limits how many are in flight, admits another. The round
+/// counts as in flight until the returned permit is dropped. `None` when the queue is closed.
 async fn next_round<T>(
     rounds: &BatchWindow,
     waiting: &mut mpsc::Receiver<T>,
     linger: &mut BatchLinger,
 ) -> Option<(OwnedSemaphorePermit, Vec<T>)> {
     let first = waiting.recv().await?;
+    // Earlier rounds get up to `STAGGER` to finish, so that more requests share this one. The 0 is
+    // the previous batch's size in bytes: a round has no payload.
     let permit = rounds.admit_after_earlier(STAGGER, 0).await;
+    // Soon after a large round, this waits briefly for more requests. Any read may be delayed so.
     let mut round = linger.start(first, waiting, |_any| true).await;
     while let Ok(next) = waiting.try_recv() {
         round.push(next);
@@ -187,6 +192,7 @@ impl ReadTask {
             readers.retain(|reader| !reader.response.is_closed());
             let seen = *leadership.borrow_and_update();
             if !seen.leads {
+                // Only a leader can answer followers. Dropping their senders gives them `None`.
                 followers.clear();
             }
             if readers.is_empty() && followers.is_empty() {
@@ -240,6 +246,8 @@ impl ReadTask {
     async fn index_from_leader(&self, seen: KnownLeader) -> Option<u64> {
         let leader = seen.leader?;
         let link = self.node.peers.links.find(leader)?;
+        // Naming the leader that this node follows counts as a confirmation, which can save that
+        // leader a round trip. A node that has never voted has none to name.
         let call = FollowedLeader::of(&self.node.storage)
             .map_or(PeerRequest::ReadIndex, PeerRequest::ReadIndexFor);
         let called = CalledLeader { node: leader, seen, leadership: self.node.leadership.clone() };
@@ -276,7 +284,8 @@ impl ReadTask {
     async fn confirmed_index(&self) -> Option<u64> {
         // Messages to voters are numbered. Only responses to those sent from now on count.
         let first_number = self.node.peers.links.read_acks.next_number();
-        // `LeaseRead` only fetches the index; the lease is not relied on.
+        // `LeaseRead` fetches the index without sending messages; the lease is not trusted as proof
+        // of leadership. It fails if no quorum has been heard from lately.
         let Some(read) = self.unconfirmed_index(ReadPolicy::LeaseRead).await else {
             return self.index_by_heartbeats(first_number).await;
         };
@@ -284,6 +293,7 @@ impl ReadTask {
         let (nearest, others) = self.nearest_quorum(&read.membership);
         let round_trip = nearest.iter().filter_map(|link| link.times().round_trip()).max();
         let hedge_after = HEDGE_MIN + 2 * round_trip.unwrap_or_default();
+        // `maybe_done` lets the second `select!` await these calls even if they have finished.
         let mut asking_nearest =
             pin!(maybe_done(self.request_confirmations(&nearest, this_leader)));
         tokio::select! {

@@ -172,8 +172,10 @@ impl WriteRecorder {
         self.recorded.lock().spans_dropped
     }
 
-    /// Records that the log up to `index` has been synced or committed, and makes a span for each
-    /// traced write whose sync that completes. Does nothing while no write is timed.
+    /// Records a *milestone*: the time at which the log up to `index` was synced by some node, or
+    /// committed. Timed writes look these times up once they are applied. A traced write that is
+    /// applied already gets a span if this is a late node's sync of its entry. Does nothing while
+    /// no write is timed.
     pub(crate) fn reached(&self, event: LogTraceEvent, index: u64) {
         if self.interested.load(Relaxed) == 0 {
             return;
@@ -184,6 +186,8 @@ impl WriteRecorder {
             recorded.milestones.pop_front();
         }
         recorded.milestones.push_back(reached);
+        // `replicating` holds the applied writes that still wait for late syncs. Each of them
+        // counts in `interested`, which keeps the recording on, until it expires.
         let has_expired = |write: &mut TracedWrite| reached.at.since(write.sent) > REPLICATING_FOR;
         while recorded.replicating.pop_front_if(has_expired).is_some() {
             self.interested.fetch_sub(1, Relaxed);
@@ -215,6 +219,8 @@ impl WriteRecorder {
         let milestones = recorded.milestones.iter();
         let spans: Vec<_> = milestones.filter_map(|reached| write.span_of(*reached)).collect();
         recorded.keep(spans);
+        // `interested` counts each remembered write, to keep syncs being recorded. If the new write
+        // displaces the oldest, the count stays the same.
         if recorded.replicating.len() == REPLICATING_MAX {
             recorded.replicating.pop_front();
         } else {
@@ -326,6 +332,8 @@ impl WriteStopwatch {
     pub(crate) fn applied(&self, index: u64) {
         let sent = self.laps.lock().last_end;
         let time_of = |milestone| self.recorder.time_of(milestone, index, sent);
+        // If no commit time was recorded, the present stands in for it. Followers can commit the
+        // entry before this node has synced it; the sync stage then ends at the commit.
         let committed = time_of(LogTraceEvent::Committed).unwrap_or_else(Instant::now);
         self.add(
             WriteStage::Sync,

@@ -257,8 +257,9 @@ impl Sites {
         self.phase_of(&self.replica().site())
     }
 
-    /// The phase of `site`. A cluster whose role has never changed stores none: it is joining if it was
-    /// started as a standby, and otherwise fenced until its site name has been found to be free.
+    /// The phase of `site`. A cluster whose role has never changed has no stored phase. It is
+    /// `Joining` if it was started as a standby. Otherwise it is `Fenced`, and becomes `Primary`
+    /// once it is admitted, that is, once it has found that no other cluster has its site name.
     fn phase_of(&self, site: &Site) -> Phase {
         let is_admitted = self.options.archiver.shared.inputs.borrow().is_admitted;
         let when_new = if !self.replica().gate().rules().is_primary(site) {
@@ -280,8 +281,9 @@ impl Sites {
         let site = self.replica().site();
         let phase = self.phase_of(&site);
         let mut pair = self.replica().gate().pair();
-        // A fenced cluster has no stored rules (version 0). It uses the witness that the pair which
-        // holds its name has recorded in the archive.
+        // `pair` holds the replicated settings (rules) of the pair of sites; version 0 means that
+        // none are stored. A new cluster that is blocked because an existing pair uses its site
+        // name takes the witness from the settings that this pair has recorded in the archive.
         if pair.version == 0
             && phase != Phase::Primary
             && let Some(recorded) = self.observations.borrow().recorded_rules.clone()

@@ -74,8 +74,10 @@ pub(crate) fn outline(
     LogOutline { node_id, term, last, is_end_known: true, terms, phase, members }
 }
 
-/// Reads the first of the `wanted` entries that this node's open log has, for a peer. The response
-/// is empty if it has none or cannot read them. Damage that the read meets is reported to `damage`.
+/// Reads log entries for a peer that repairs its own log. `wanted` is a range of indexes within one
+/// term. The response starts at the first of them that this node has, and is limited in size. It is
+/// empty if this node has none or cannot read them. Damage that the read meets is reported to
+/// `damage`.
 pub(crate) async fn entries(
     storage: &Storage,
     damage: &DamageReports,
@@ -91,7 +93,8 @@ pub(crate) async fn entries(
     let range = first..wanted.last.min(held.last).saturating_add(1);
     let mut read = storage.try_read(range.clone(), RESPONSE_BYTES_MAX).await;
     if read.is_err() {
-        // With a limit of 0 bytes only the first frame is read, which may be intact.
+        // The damage may lie further on. A limit of 0 bytes reads only the first frame (one
+        // checksummed block of entries), which may be intact.
         read = storage.try_read(range, 0).await;
     }
     if let Err(error) = &read {

@@ -11,8 +11,10 @@ pub(crate) const PERIOD_MS: u64 = 60 * 60 * 1_000;
 /// The page of the manual for damage that stays.
 pub(crate) const RUNBOOK: &str = "docs/runbook/damaged-data.md";
 
-/// Checks whether another attempt of `action` against `damage` would exceed the limit. If so,
-/// returns a description of the recent `attempts` that have used it up.
+/// Checks whether another repair attempt of `action` against `damage` would exceed the limit of
+/// [`ATTEMPTS_MAX`] in an hour. If so, returns a description of the recent `attempts` that have
+/// used it up. All actions that restart the node share one limit, whatever the damage. For other
+/// actions, only attempts against the same damage count.
 pub(crate) fn exhausted(
     action: Action,
     damage: &str,

@@ -31,8 +31,8 @@ pub struct Repairs {
 
 impl Repairs {
     /// Starts the tasks that find and repair damage while the node runs. They wait until the node
-    /// is in a cluster, and finish a repair that `start` has begun. If that repair has given up the
-    /// data directory, another task joins the cluster again.
+    /// is a member of a cluster. `start` is the repair stage of the node's startup, whose record
+    /// may name an unfinished repair for these tasks to complete.
     pub fn start(
         start: StartRepair,
         node: &LocalNode,
@@ -43,6 +43,8 @@ impl Repairs {
         let state = Arc::new(RepairState::new(Arc::clone(history), start.record.clone()));
         let (scrub, scrub_requests) = ScrubState::new();
         let repairs = Self { mode: start.options.mode, state, scrub: Arc::new(scrub) };
+        // The repair has set the whole data directory aside, so the node must join its cluster
+        // again as a new member, in place of the `former` one.
         if let Some(Pending::Rejoin(former)) = &start.record.pending {
             let state = Arc::clone(&repairs.state);
             let rejoining =

@@ -75,8 +75,9 @@ impl RunningNode {
         }
     }
 
-    /// Responds to a repair call of the member `peer`: for state hashes, a grant, or a copy of
-    /// data.
+    /// Responds to a repair call of the member `peer`. It asks for hashes of the store to compare
+    /// with its own, about a *grant* (the permission to leave the cluster for a repair), or for a
+    /// copy of data.
     async fn respond(&self, peer: u64, request: PeerRequest) -> PeerResponse {
         match request {
             PeerRequest::Hashes(request) => {

@@ -113,6 +113,7 @@ async fn find_lost_values(state: &OfflineState, damage: &mut Vec<String>) -> Vec
         if load_values(&all).await.is_ok() {
             continue;
         }
+        // Some value in this batch is unreadable, so each is read separately to find out which.
         for (index, value) in batch.values().enumerate() {
             let Some(cold) = value.as_cold() else { continue };
             if load_values(&MissingValues::from_iter([cold])).await.is_ok() {
@@ -122,6 +123,7 @@ async fn find_lost_values(state: &OfflineState, damage: &mut Vec<String>) -> Vec
             if !damage.contains(&clause) {
                 damage.push(clause);
             }
+            // The key counts as lost only if the value is its current one, not an older version.
             if let Some(key) = store.key_in(&batch, index)
                 && let Some((revision, _sub_revision)) = store.position_in(&batch, index)
                 && mod_revision(store, &key) == Some(revision)

@@ -90,10 +90,13 @@ struct Current {
 }
 
 impl RepairState {
-    /// The state at the start of a run. A node that has restarted for a repair, as the record
-    /// `at_start` shows, still holds the grant for that repair.
+    /// The repair state of a node that has just started; `at_start` is its stored repair record. If
+    /// that has a pending step, the node has restarted for a repair, and still holds the grant for
+    /// it: the permission to be away from the cluster, which only one member has at a time.
     pub(crate) fn new(history: Arc<dyn History>, at_start: RepairRecord) -> Self {
         let started = Instant::now();
+        // Keeping writes that the cluster has lost is also stored as a pending step, but it is no
+        // repair and holds no grant.
         let is_away = at_start.pending.is_some() && at_start.loss().is_none();
         let grant_since = is_away.then_some(started);
         let current = Mutex::new(Current { grant_since, ..Current::default() });

@@ -21,9 +21,11 @@ pub enum EndPut {
 }
 
 impl EndPut {
-    /// The state from the moment at which this node proposes that the site enter the phase `to`.
-    /// A proposal to reopen as the primary can take effect even after it has timed out, so the END
-    /// marker must not be sent afterwards.
+    /// Returns the state that applies once this node proposes that the site enter the phase `to`.
+    ///
+    /// The END marker is the archive object that lets the standby become the primary in a
+    /// switchover. A proposal to make this site the primary again can commit even after it has
+    /// timed out. From then on the marker must not be sent, or both sites could take writes.
     #[must_use]
     pub const fn proposing(self, to: Phase) -> Self {
         match (self, to) {

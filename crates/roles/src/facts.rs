@@ -116,30 +116,41 @@ impl SiteFacts {
     }
 
     /// The longest time span of acknowledged writes that a failover to this standby would lose, in
-    /// milliseconds, judged by the primary's last report at the witness. The bound holds once the
-    /// standby has applied the segment that this report names.
+    /// milliseconds. It is judged by the primary's last status report to the witness, the third
+    /// cluster that arbitrates between the sites. The bound holds once the standby has applied the
+    /// archive segment that this report names.
     ///
     /// # Errors
     /// Why no bound is known.
     pub fn loss_ms_max(&self, witness: &WitnessState) -> Result<u64, Obstacle> {
+        // An operator has dissolved the pair of sites, so the primary promises nothing.
         if self.rules.has_left {
             return Err(Obstacle::Left);
         }
         let report =
             witness.current_report(self.rules.witness_version).ok_or(Obstacle::Unreported)?;
+        // The report predates the current primary's first write if it is from an earlier epoch, or
+        // is the one that this primary made while it was still failing over (`replaces` is set).
         let is_from_before_opening = report.epoch < self.chain.epoch
             || (report.epoch == self.chain.epoch && report.replaces.is_some());
         if is_from_before_opening {
             // A primary must report before it lets the archive lag without bound, and this one has
-            // not reported since it opened. So the bound of its rules still holds.
+            // not reported since it took over. So the bound follows from the pair's settings.
             return match self.rules.ack {
+                // Writes are acknowledged only once archived, and that setting has not changed
+                // since the report.
                 ArchiveAck::After if self.rules.gate_version == report.rules_version => Ok(0),
+                // This standby has applied nothing from the new primary, so the usual limit on the
+                // archive's lag is assumed.
                 _ if self.is_chain_empty => Ok(self.lag_ms_max),
                 _ => Err(Obstacle::Unreported),
             };
         }
+        // A primary reports no bound while it acknowledges writes that it cannot archive in time.
         let bound = report.loss_ms_max.ok_or(Obstacle::Ineligible(report.revision))?;
-        // The bound means something only if both sites have shown that they use the same archive.
+        // The bound holds only if both sites use the same archive: the primary must have found this
+        // standby's test object (the proof) there, and the standby must not have missed a reported
+        // segment since.
         if report.has_read(self.cluster_id, Some(self.store)) && !self.doubts_store {
             Ok(bound)
         } else if report.proof.is_none() {
@@ -149,8 +160,10 @@ impl SiteFacts {
         }
     }
 
-    /// Checks that this standby may fail over: no other site claims a later epoch, the primary's
-    /// permit has expired, and the loss of writes is bounded. Returns that bound in milliseconds.
+    /// Checks that this standby may fail over, given the state of the `witness`: no site is taking
+    /// over in a later epoch, the primary's lease there (the permit) has expired, and the loss of
+    /// writes is bounded. Returns the longest time span of acknowledged writes that can be lost, in
+    /// milliseconds.
     pub(crate) fn check_failover(&self, witness: &WitnessState) -> Result<u64, Obstacle> {
         if let Some(claim) = witness.claim_after(self.chain.epoch) {
             return Err(Obstacle::OtherHolder(claim.cluster_id));
@@ -158,9 +171,12 @@ impl SiteFacts {
         if let (Some(primary), Some(_permit)) = (&witness.primary, witness.permit) {
             return Err(Obstacle::PrimaryAlive(primary.endpoint.clone()));
         }
-        // The END marker of an abandoned failover can appear late. The primary keeps the lag of the
-        // archive bounded for as long as it expects one.
+        // An abandoned failover may have sent an END marker, the object that closes the primary's
+        // archive, and that put can complete late. While the primary's report expects such a
+        // marker, the primary keeps the archive's lag within `lag_ms_max`. So that is the bound if
+        // the expected marker is the one that this standby has found.
         let has_found_end = matches!(self.read.segments.known(), Some(Segments::Ended(_)));
+        // The 0 accepts an expected marker at any segment number.
         let expected_end = witness.pending_end(self.chain.epoch, 0);
         if has_found_end && expected_end.is_some_and(|end| end.number == self.next_segment) {
             return Ok(self.lag_ms_max);

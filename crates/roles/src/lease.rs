@@ -24,29 +24,38 @@ pub enum LeaseStep {
     Idle,
 }
 
-/// Decides what a node does about the permit, the primary's lease at the witness, after it has read
-/// the state of the `witness`.
+/// Decides what a node does about the permit, after it has read the state of the `witness`. The
+/// permit is the primary's lease at that third cluster; the standby may take over once it has
+/// expired. A site that takes over first claims a later epoch there, by writing its own status
+/// report in place of the primary's.
 #[must_use]
 pub fn lease_step(facts: &SiteFacts, witness: &WitnessState) -> LeaseStep {
     let epoch = facts.chain.epoch;
-    // A site that drains keeps the permit, so that no failover loses its last entries.
+    // A site that still archives its last entries for a switchover (`Draining`) keeps the permit,
+    // so that no failover loses them.
     let wants_permit = matches!(facts.phase, Phase::Primary | Phase::Draining(_));
+    // Another site has irrevocably become the primary, so this one closes for good.
     if (wants_permit || matches!(facts.phase, Phase::HandingOver(_)))
         && let Some(successor) = witness.successor_of(epoch)
     {
         return LeaseStep::Close(successor.cluster_id);
     }
+    // Another site is failing over but may still give up, so this one only stops for now.
     if wants_permit && let Some(claim) = witness.claim_after(epoch) {
         return LeaseStep::Stop(claim.cluster_id);
     }
+    // `has_ended` means that this site already knows that it has been replaced.
     if wants_permit && !facts.has_ended {
+        // The leader has reported that only the standby can use the archive. All nodes then let the
+        // permit expire, so that the standby can take over.
         if witness.report_of(facts.cluster_id, epoch).is_some_and(|own| own.yields) {
             return LeaseStep::Yield;
         }
         let held = witness.permit_of(facts.cluster_id, epoch);
         return held.map_or(LeaseStep::Take, LeaseStep::Renew);
     }
-    // A standby that still claims the next epoch has abandoned a failover.
+    // A standby that still claims the next epoch has abandoned a failover. It releases the permit,
+    // and restores the primary's report, which its claim has kept in `replaces`.
     if matches!(facts.phase, Phase::Standby | Phase::FILLING)
         && let Some(own_claim) = witness.report_of(facts.cluster_id, epoch + 1)
         && let Some(replaced) = &own_claim.replaces

@@ -61,8 +61,11 @@ pub use witness::{
     SharedBucketProof, SiteReport, WitnessState,
 };
 
-/// Decides the next step of a site's leader, or of any node of a fenced cluster, by the site's phase.
-/// A decision that is interrupted by a missing fact or an obstacle yields a read or a wait.
+/// Decides what a site does next about its role as primary or standby, by the site's phase. It runs
+/// on the leader, and on every node of a new cluster that may not take writes yet (`Fenced`).
+///
+/// The function for a phase returns `Err` when it cannot decide yet. That is a step too: read a
+/// missing fact, or wait for an obstacle to go away.
 #[must_use]
 pub fn next_step(facts: &SiteFacts) -> Step {
     let (Ok(step) | Err(step)) = match facts.phase {

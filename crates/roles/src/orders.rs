@@ -35,18 +35,23 @@ pub fn check_order(order: Order, facts: &SiteFacts) -> Step {
     step
 }
 
-/// Passes an operator's `order` to the check for its kind, or rejects it if it does not fit the site's
-/// phase. An order that was sent to the wrong site is rejected with the URL of the other one.
+/// Passes an operator's command (`order`), such as a switchover or failover, to the check for its
+/// kind. Returns the change of phase that begins it. `Err` is a fact to read first, or the reason
+/// to reject the command; if it was sent to the wrong site, that reason has the other site's URL.
 fn check_in_phase(order: Order, facts: &SiteFacts) -> Next {
     match (facts.phase, order) {
         (_, Order::Cancel | Order::ForcedCancel) => cancel(facts, order),
+        // A new cluster that may not take writes, or that was started as a standby but has keys of
+        // its own, can only be forced to replace the primary.
         (Phase::Fenced, _) => replace(facts, order),
         (Phase::Joining, _) if facts.has_own_data => replace(facts, order),
+        // This standby has not loaded a copy of the primary's state yet.
         (Phase::Joining | Phase::FILLING, _) => Err(Obstacle::NotFilled.into()),
         (Phase::Primary, Order::Failover | Order::ForcedFailover) => {
             let standby = facts.last_witness()?.and_then(|witness| witness.standby.clone());
             Err(Obstacle::IsPrimary(standby.unwrap_or_default().endpoint).into())
         }
+        // The remaining commands are all kinds of switchover.
         (Phase::Primary, _) => switch_over(facts, order),
         (Phase::Standby, Order::Failover | Order::ForcedFailover) => fail_over(facts, order),
         // A forced failover may replace one that waits for the witness.
@@ -59,14 +64,17 @@ fn check_in_phase(order: Order, facts: &SiteFacts) -> Next {
     }
 }
 
-/// Checks an order for a planned switchover at the primary, and returns the change that begins it.
-/// The witness and the archive must work, and the standby must have caught up.
+/// Checks an operator's command (`order`) for a planned switchover at the primary, and returns the
+/// change of phase that begins it. The witness and the archive must work, and the standby must have
+/// caught up. `Err` is a fact to read first, or the reason to reject the command.
 pub(crate) fn switch_over(facts: &SiteFacts, order: Order) -> Next {
     assert_eq!(facts.phase, Phase::Primary, "only the primary begins a switchover");
     let epoch = facts.chain.epoch;
+    // A failback returns to the pair's first primary (`home`), which is this site already.
     if order == Order::Failback && facts.chain.home == facts.cluster_id {
         return Err(Obstacle::IsHome.into());
     }
+    // An operator has dissolved the pair of sites.
     if facts.rules.has_left {
         return Err(Obstacle::NoWitness.into());
     }
@@ -75,29 +83,36 @@ pub(crate) fn switch_over(facts: &SiteFacts, order: Order) -> Next {
     facts.read.tail.require(Read::LastTail)?;
     facts.read.store_write.require(Read::StoreWrite)?;
     let has_caught_up = *facts.read.standby_report.require(Read::StandbyReport)?;
+    // Another site is taking over already.
     if let Some(claim) = witness.claim_after(epoch) {
         return Err(Obstacle::OtherHolder(claim.cluster_id).into());
     }
+    // The standby reads another object store than the one that this site writes.
     if let (Some(primary), Some(false)) = (&witness.primary, witness.shares_store()) {
         return Err(Obstacle::Unproven(primary.revision).into());
     }
     let standby = witness.switchover_target(facts.cluster_id, epoch);
     let standby = standby.filter(|_| has_caught_up).ok_or(Obstacle::StandbyLags)?;
     let to = Successor { cluster_id: standby.cluster_id, is_drill: order == Order::Drill };
+    // `Draining` archives the last entries while the switchover can still be undone. An older
+    // replicated format cannot store that phase, so it is skipped.
     let can_drain = facts.format >= DRAINING_FORMAT;
     Ok(facts.enter(if can_drain { Phase::Draining(to) } else { Phase::HandingOver(to) }, None))
 }
 
-/// Checks an order for a failover at the standby, and returns the change that begins it. A forced
-/// order counts as forced only if a safety check fails that it has to override.
+/// Checks an operator's command (`order`) for a failover at the standby, and returns the change of
+/// phase that begins it. If all safety checks pass, even a forced command runs as an ordinary
+/// failover. `Err` is a fact to read first, or the reason to reject the command.
 fn fail_over(facts: &SiteFacts, order: Order) -> Next {
     let takeover = match checked_loss_ms(facts) {
         Ok(_bound) => Takeover::Requested,
-        // Force does not help here: this site would close again as soon as it had opened.
+        // A third cluster has irrevocably become the primary. Force does not help: this site would
+        // have to stop taking writes as soon as it had begun.
         Err(wait @ Step::Wait(Obstacle::Replaced { .. })) => return Err(wait),
         Err(Step::Wait(_overridden)) if order == Order::ForcedFailover => Takeover::Forced,
         Err(read_or_wait) => return Err(read_or_wait),
     };
+    // A failover has to write to the archive, in order to shut the old primary out.
     facts.read.store_write.require(Read::StoreWrite)?;
     Ok(facts.enter(Phase::TakingOver(takeover), Some(Event::Ordered)))
 }
@@ -109,10 +124,13 @@ fn fail_over(facts: &SiteFacts, order: Order) -> Next {
 /// The read of a fact that is needed first, or a wait with the check that has failed.
 pub fn checked_loss_ms(facts: &SiteFacts) -> Result<u64, Step> {
     let witness = facts.require_witness()?;
+    // A third cluster has irrevocably become the primary.
     if let Some(successor) = facts.other_successor(witness) {
         return Err(Obstacle::Replaced { by: successor.cluster_id, home: facts.chain.home }.into());
     }
     let bound = facts.check_failover(witness)?;
+    // The bound holds only if this standby can get to the newest archive segment that the primary
+    // has reported to the witness. If it cannot, the sites may use different archives.
     if *facts.read.reported_segment.require(Read::ReportedSegment)? == ReportedSegment::Missing {
         let revision = witness.primary.as_ref().map_or(0, |primary| primary.revision);
         return Err(Obstacle::Unproven(revision).into());
@@ -120,11 +138,15 @@ pub fn checked_loss_ms(facts: &SiteFacts) -> Result<u64, Step> {
     Ok(bound)
 }
 
-/// Checks an order at a new cluster that takes no writes yet. The only valid one is a forced failover
-/// at a cluster whose site name is in use in an existing pair: it then replaces that pair's primary.
+/// Checks an operator's command (`order`) at a new cluster that takes no writes yet, such as one
+/// restored from a backup. The only valid command is a forced failover, and only if an existing
+/// pair of sites uses this cluster's site name: the cluster then replaces that pair's primary.
+/// Returns the change of phase that begins this. `Err` is a fact to read first, or the reason to
+/// reject the command.
 fn replace(facts: &SiteFacts, order: Order) -> Next {
     let Some(home) = replacement::name_holder(facts)? else {
-        // There is no primary to replace.
+        // The name is free, so there is no primary to replace. A `Fenced` cluster will soon take
+        // writes anyway. Otherwise the cluster was started as a standby, but has keys of its own.
         let is_admitted_soon = facts.phase == Phase::Fenced;
         return Err(if is_admitted_soon { Obstacle::Busy } else { Obstacle::HasOwnData }.into());
     };
@@ -136,11 +158,18 @@ fn replace(facts: &SiteFacts, order: Order) -> Next {
     Ok(Step::Change(Change { phase: Phase::Replacing, chain, event: Some(Event::Ordered) }))
 }
 
-/// Checks an order to cancel the switchover or the ordered failover that is under way, and returns the
-/// change that takes it back. It is too late once the old primary is irrevocably closed.
+/// Checks an operator's command (`order`) to cancel the switchover or the manual failover that is
+/// under way, and returns the change of phase that undoes it. `Err` is a fact to read first, or the
+/// reason to reject the command.
+///
+/// It is too late once the old primary is shut out for good: by an END marker, the last object of
+/// its archive, which names the next primary, or by a successor's report at the witness.
 fn cancel(facts: &SiteFacts, order: Order) -> Next {
     let is_too_late = match facts.phase {
+        // This site already knows that it has been replaced.
         Phase::Draining(_) | Phase::HandingOver(_) if facts.has_ended => true,
+        // No END marker is sent while a primary archives its last entries, or while a standby loads
+        // a base backup.
         Phase::Draining(_) | Phase::Filling { is_forced: true } => false,
         Phase::HandingOver(_) => {
             let tail = facts.read.tail.attempt(Read::Tail(facts.chain))?;
@@ -148,6 +177,7 @@ fn cancel(facts: &SiteFacts, order: Order) -> Next {
             let has_end = tail.is_some_and(|tail| tail.end.is_some());
             let has_successor =
                 witness.is_some_and(|witness| witness.claim_after(facts.chain.epoch).is_some());
+            // An older replicated format does not let a closed site become the primary again.
             let can_reopen = facts.format >= DRAINING_FORMAT;
             let is_too_late = has_end || has_successor || !can_reopen;
             // An END marker that is not there yet may be on its way, so only force reopens the site.
@@ -156,6 +186,7 @@ fn cancel(facts: &SiteFacts, order: Order) -> Next {
             }
             is_too_late
         }
+        // It is too late if an END marker names this standby as the next primary.
         Phase::TakingOver(Takeover::Requested | Takeover::Forced) => standby::has_own_end(facts)?,
         Phase::Replacing => match replacement::has_closed_primary(facts, facts.chain) {
             // An order that is stuck because the archive is down must still be cancellable.
@@ -180,9 +211,11 @@ pub enum Outcome {
     Superseded,
 }
 
-/// What has become of an operator's order, which was `stored` at this site as a change of its phase.
-/// `facts` describe the site some time after that change. `has_failed_over` says whether a failover
-/// has happened since, and `witness` is the last response of the witness.
+/// Determines what has become of an operator's switchover or failover. `stored` is the change of
+/// phase that began it at this site, and `facts` describe the site some time later.
+/// `has_failed_over` says whether a failover has happened since, and `witness` is the witness's
+/// last response. Every change of primary raises the epoch, so the result follows from the site's
+/// phase and the number of epochs since.
 #[must_use]
 pub fn outcome(
     stored: &Change,
@@ -200,8 +233,8 @@ pub fn outcome(
             _ => Outcome::Superseded,
         };
     };
-    // The order was a switchover. The successor takes writes once it has archived a segment, or has
-    // reported that it cannot.
+    // The command was a switchover. The new primary is known to take writes once it has archived a
+    // segment, or has reported no bound on the loss, which it does when it cannot archive.
     let reports_open = witness
         .report_of(to.cluster_id, stored.chain.epoch + 1)
         .is_some_and(|report| report.newest.is_some() || report.loss_ms_max.is_none());
@@ -213,6 +246,7 @@ pub fn outcome(
             Outcome::Done
         }
         (Phase::Draining(_) | Phase::HandingOver(_), 0) | (Phase::Standby, 1) => Outcome::Pending,
+        // This site is the primary again in the same epoch, so the switchover was abandoned.
         (Phase::Primary, 0) => Outcome::Undone,
         // A drill switches over and back, which takes two epochs.
         (Phase::Primary, 2) if to.is_drill => Outcome::Done,

@@ -34,14 +34,18 @@ impl Phase {
     /// It loads a base of the chain, and is an ordinary standby afterwards.
     pub(crate) const FILLING: Self = Self::Filling { is_forced: false };
 
-    /// Derives the phase from the role and the takeover that are stored for a site. A new cluster
-    /// (chain id 0) is stored as a primary whatever its phase, so the caller gives that as `when_new`.
+    /// Derives the phase from what the replicated state stores for a site: its role, and the kind
+    /// of failover under way (`takeover`). A cluster whose role has never changed (chain id 0) is
+    /// stored as a primary whatever its phase, so the caller supplies that phase as `when_new`.
     #[must_use]
     pub fn of(site: &Site, when_new: Self) -> Self {
         match (site.role, site.takeover) {
             (SiteRole::Primary, _) if site.chain.id == 0 => when_new,
             (SiteRole::Primary, _) => Self::Primary,
             (SiteRole::Draining(successor), _) => Self::Draining(successor),
+            // `Closed` means that the site takes no writes. It covers three phases: a new cluster
+            // that replaces the primary by force, a primary that hands over to a named successor,
+            // and a primary that has found itself replaced.
             (SiteRole::Closed(_), Some(_forced)) => Self::Replacing,
             (SiteRole::Closed(Some(successor)), None) => Self::HandingOver(successor),
             (SiteRole::Closed(None), None) => Self::Deposed,

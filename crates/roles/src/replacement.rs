@@ -11,8 +11,10 @@ use crate::{
     Step, WitnessState, step::Next,
 };
 
-/// The next step of a new cluster, which takes no writes yet. It is admitted, unless a cluster of an
-/// existing pair holds its site name: then it stays fenced.
+/// The next step of a new cluster, which takes no writes until it knows that it is not a second
+/// primary. It is allowed to take them (`Admit`) unless a cluster of an existing pair of sites has
+/// its site name: then it stays blocked (fenced). `home` is the id of that pair. `Err` is a fact to
+/// read first, or a reason to wait.
 pub(crate) fn check_name(facts: &SiteFacts) -> Next {
     let Some(home) = name_holder(facts)? else { return Ok(Step::Admit) };
     // This cluster may have abandoned an attempt to replace that pair's primary. If a delayed call of
@@ -40,12 +42,15 @@ pub(crate) fn name_holder(facts: &SiteFacts) -> Result<Option<u64>, Step> {
     facts.read.name_holder.require(Read::NameHolder).copied()
 }
 
-/// The next step of a fenced cluster that an operator has ordered to replace the primary of a pair.
-/// It claims a higher epoch at the witness, waits for the old primary's permit to expire, ends that
-/// primary's archive chain with an END marker, and opens. Without a witness it only does the last two.
+/// The next step of a new cluster that an operator has forced to replace the primary of a pair of
+/// sites. It reports a higher epoch to the witness (its claim), and waits for the old primary's
+/// lease there (the permit) to expire. It then ends that primary's archive chain with an END marker
+/// that names this cluster, and begins to take writes. Without a reachable witness it only does the
+/// last two. `Err` is a fact to read first, or a reason to wait.
 pub(crate) fn replace(facts: &SiteFacts) -> Next {
-    // The chain's tail is read before the pair's rules. If the pair moves to another witness in
-    // between, that adds a segment, and the put of the END marker fails.
+    // The chain's newest segment is read before the pair's settings, which name the witness. If the
+    // pair changes its witness in between, that adds a segment, so the END marker finds its number
+    // taken and nothing is decided at the wrong witness.
     let tail = facts.require_tail()?;
     match tail.end {
         Some(end) if facts.is_successor(&end) => return Ok(facts.open(&end)),
@@ -53,9 +58,11 @@ pub(crate) fn replace(facts: &SiteFacts) -> Next {
         Some(end) => return Ok(facts.enter_after(&end, Phase::Replacing, None)),
         None => {}
     }
+    // The attempt can be abandoned only while it has not shut the old primary out for good.
     if facts.is_overdue && !has_closed_primary(facts, facts.chain)? {
         return Ok(facts.abandon(Obstacle::Overdue));
     }
+    // The epoch rises by two, to outrank a standby that fails over at the same time.
     let end = facts.failover_end(REPLACEMENT_EPOCHS);
     if let Some(witness) = witness_unless_lost(facts, facts.chain.home)? {
         let has_claimed = witness.report_of(end.successor, end.successor_epoch).is_some();
@@ -69,6 +76,7 @@ pub(crate) fn replace(facts: &SiteFacts) -> Next {
             return Ok(Step::Claim(Box::new(Claim {
                 version: witness.version,
                 report: facts.report_after(&end, &last),
+                // The old primary may still rely on its permit, so that is left to expire.
                 permit: PrimaryLeaseChange::Keep,
             })));
         }

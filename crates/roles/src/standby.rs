@@ -22,37 +22,50 @@ pub(crate) fn join(facts: &SiteFacts) -> Next {
     if facts.has_own_data { Err(Obstacle::HasOwnData.into()) } else { Ok(Step::Join) }
 }
 
-/// The next step of a standby that needs a base backup of the primary. It loads one from its archive
-/// chain, unless another site has taken over: then it moves to that site's chain first.
+/// The next step of a standby that needs a base backup of the primary. It loads one (`Fill`) from
+/// the archive chain that it follows; each primary writes a chain of its own. If another site has
+/// taken over, it moves to that site's chain first. `Err` is a fact to read first, or a reason to
+/// wait.
 pub(crate) fn fill(facts: &SiteFacts) -> Next {
+    // The backup was needed for a forced failover, which has run out of time.
     if facts.phase.takeover().is_some() && facts.is_overdue {
         return Ok(facts.abandon(Obstacle::Overdue));
     }
     let successor = facts.last_witness()?.and_then(|witness| facts.other_successor(witness));
     match facts.require_tail()?.end {
+        // The chain has an END marker, which names another site as the next primary.
         Some(end) if !facts.is_successor(&end) => Ok(facts.enter_after(&end, Phase::FILLING, None)),
+        // Only the witness knows of the new primary.
         None if successor.is_some() => rejoin(facts, Obstacle::OtherSuccessor),
         _ => Ok(Step::Fill),
     }
 }
 
-/// The next step of a standby, whether or not it is failing over. It first applies all that the
-/// primary's archive chain holds. Only when it has caught up does it begin or continue a failover.
+/// The next step of a standby, whether or not it is failing over (`takeover`). It first applies all
+/// segments of the primary's archive chain, and begins or continues a failover only when it has
+/// caught up. A failover takes the permit, the primary's lease at the witness, unless it is forced,
+/// and then closes the chain with an END marker. `Err` is a fact to read first, or a reason to
+/// wait.
 pub(crate) fn follow(facts: &SiteFacts) -> Next {
     let takeover = facts.phase.takeover();
+    // A failover that takes too long is abandoned, unless its END marker is found.
     if takeover.is_some() && facts.is_overdue && !has_own_end(facts)? {
         return Ok(facts.abandon(Obstacle::Overdue));
     }
-    // The witness is consulted before the chain, so the chain must hold all that the primary has
-    // reported there. A failover that needs the permit instead reads the witness when it claims it.
+    // The witness's response is taken before the archive is read, so any segment that the primary
+    // has reported in it must be found. A failover that needs the permit skips this, because
+    // `claim_permit` reads the witness afresh.
     let needs_permit = matches!(takeover, Some(Takeover::Automatic | Takeover::Requested));
     let witness = if needs_permit { None } else { facts.last_witness()? };
     match facts.read.segments.require(Read::Segments)? {
+        // New entries were applied, and more may follow.
         Segments::Applied => return Ok(Step::Idle),
         Segments::Ended(end) => return continue_after_end(facts, end),
         Segments::Broken(why) => return skip_gap(facts, Obstacle::BrokenChain(why.clone())),
         Segments::NoneNew => {}
     }
+    // The archive has nothing new. If the witness knows of a newer primary or segment, this standby
+    // is missing part of the archive.
     if let Some(witness) = witness {
         if facts.other_successor(witness).is_some() {
             return skip_gap(facts, Obstacle::OtherSuccessor);
@@ -66,6 +79,7 @@ pub(crate) fn follow(facts: &SiteFacts) -> Next {
         None => witness.map_or(Ok(Step::Idle), |witness| consider_failover(facts, witness)),
         Some(Takeover::Forced) => force_end(facts, facts.next_segment),
         Some(Takeover::Automatic | Takeover::Requested) => {
+            // A failover raises the epoch by 1.
             match claim_permit(facts, &facts.failover_end(1))? {
                 Permit::Held => Ok(end_chain(facts, facts.next_segment)),
                 Permit::NotYet(step) => Ok(step),
@@ -88,8 +102,9 @@ fn has_applied_reported_segment(facts: &SiteFacts) -> Result<bool, Step> {
     Ok(*facts.read.reported_segment.require(Read::ReportedSegment)? == ReportedSegment::Applied)
 }
 
-/// Begins an automatic failover if the primary's permit has expired and the loss is bounded. If
-/// automatic failover is paused or only observed, the standby just records that it would take over.
+/// Begins an automatic failover if the primary's lease at the witness (the permit) has expired and
+/// the loss of writes is bounded. If automatic failover is paused or set to `Observe`, the standby
+/// only records in its history that it would take over.
 fn consider_failover(facts: &SiteFacts, witness: &WitnessState) -> Next {
     if facts.check_failover(witness).is_err() {
         return Ok(Step::Idle);
@@ -97,7 +112,8 @@ fn consider_failover(facts: &SiteFacts, witness: &WitnessState) -> Next {
     match facts.rules.failover {
         FailoverMode::Off => Ok(Step::Idle),
         FailoverMode::On if witness.paused_until_ms.is_none() => {
-            // A site that cannot write the END marker must not keep the primary from its permit.
+            // A failover has to write to the archive. A site that cannot must not take the permit,
+            // because that would stop the primary for nothing.
             facts.read.store_write.require(Read::StoreWrite)?;
             Ok(facts.enter(Phase::TakingOver(Takeover::Automatic), None))
         }
@@ -115,13 +131,16 @@ enum Permit {
     Denied(Obstacle),
 }
 
-/// Decides how a standby that fails over gets the permit, the primary's lease at the witness, for the
-/// epoch after the END marker `end`. `Err` is a read that is needed first, or a wait if one failed.
+/// Decides how a standby that fails over gets the permit, the primary's lease at the witness. It
+/// does so by a claim: one transaction that takes the lease and replaces the primary's status
+/// report with its own. `end` is the END marker by which it closes the old primary's archive; it
+/// names the new epoch. `Err` is a fact to read first, or a wait if such a read has failed.
 ///
-/// Every decision claims the permit anew, even if the site holds it. That changes the version of
-/// the report at the witness, so that a delayed attempt to give the permit back fails.
+/// Each decision claims the permit anew, even if an earlier one has taken it. That changes the
+/// report's version, so that a delayed attempt to give the permit back fails.
 fn claim_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Permit, Step> {
     assert!(facts.is_successor(end), "a site claims the permit only for itself");
+    // The claim of this same decision has succeeded.
     if facts.read.has_permit {
         return Ok(Permit::Held);
     }
@@ -134,11 +153,13 @@ fn claim_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Permit, Step> {
     let ttl = Duration::from_millis(facts.rules.permit_ttl_ms);
     let mut permit = PrimaryLeaseChange::Take(ttl);
     let has_claimed_before = witness.report_of(end.successor, end.successor_epoch).is_some();
+    // These checks need the old primary's report, which the first claim replaces.
     if !has_claimed_before {
         if let Err(why) = facts.check_failover(witness) {
             return Ok(Permit::Denied(why));
         }
-        // A pause stops only an automatic failover, and only while the chain has not ended.
+        // An operator's pause stops only an automatic failover, and only before the END marker
+        // exists.
         let obeys_pause = facts.phase == Phase::TakingOver(Takeover::Automatic)
             && facts.read.segments.known() == Some(&Segments::NoneNew);
         if obeys_pause {
@@ -147,6 +168,7 @@ fn claim_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Permit, Step> {
             }
             permit = PrimaryLeaseChange::TakeUnlessPaused(ttl);
         }
+        // The loss is bounded only once the primary's newest reported segment is applied.
         if !has_applied_reported_segment(facts)? {
             return Ok(Permit::NotYet(Step::Idle));
         }
@@ -160,8 +182,10 @@ fn claim_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Permit, Step> {
     Ok(Permit::NotYet(Step::Claim(Box::new(Claim { version: witness.version, report, permit }))))
 }
 
-/// The last steps of a failover: the standby creates the END marker as the segment `number` of the old
-/// primary's chain, and opens once that exists. It gives up if an END marker names another site.
+/// The last steps of a failover. The standby creates an END marker as the segment `number` of the
+/// old primary's archive chain, which shuts that primary out and names this site as the next one.
+/// Once the marker exists, the site begins to take writes. It gives up if the marker names another
+/// site.
 fn end_chain(facts: &SiteFacts, number: u64) -> Step {
     let may_end = facts.read.has_permit || facts.phase == Phase::TakingOver(Takeover::Forced);
     assert!(may_end, "a standby ends the chain only with the permit, or by force");
@@ -172,8 +196,9 @@ fn end_chain(facts: &SiteFacts, number: u64) -> Step {
     }
 }
 
-/// Ends the old primary's archive chain at the segment `number` in a forced failover, without the
-/// permit. Gives up if a later chain exists, because another site has then taken over already.
+/// In a forced failover: closes the old primary's archive with an END marker as the segment
+/// `number`, without first taking that primary's lease at the witness. Gives up if the archive has
+/// a chain of segments from a later epoch, because another site has then taken over already.
 fn force_end(facts: &SiteFacts, number: u64) -> Next {
     if *facts.read.has_later_chain.require(Read::HasLaterChain)? {
         return Ok(facts.abandon(Obstacle::OtherSuccessor));
@@ -181,20 +206,25 @@ fn force_end(facts: &SiteFacts, number: u64) -> Next {
     Ok(end_chain(facts, number))
 }
 
-/// The next step of a standby that has applied its archive chain up to the END marker `end`. It becomes
-/// the primary if the marker names it, and otherwise follows the chain of the site that is named.
+/// The next step of a standby that has applied its primary's archive chain up to `end`, the END
+/// marker that closes the chain and names the next primary. If that is this site, it begins to take
+/// writes (`open`). Otherwise it follows the named site's chain. `Err` is a fact to read first, or
+/// a reason to wait.
 fn continue_after_end(facts: &SiteFacts, end: &ChainEnd) -> Next {
     let is_switchover = end.kind != ChainEndKind::Failover;
     if !facts.is_successor(end) {
-        // A failover makes the revision jump, which no chain records. So it takes a new base backup.
+        // A failover makes the new primary's revision jump, and no archived entry records that. So
+        // after a failover this site has to load a new base backup (`FILLING`).
         let phase = if is_switchover { Phase::Standby } else { Phase::FILLING };
         return Ok(facts.enter_after(end, phase, None));
     }
-    // A site whose disks were restored may have been the primary of the next chain already.
+    // If the next chain has segments, this site has been its primary already, and its disks were
+    // restored to an earlier state since. It then reloads its state from that chain.
     let next_chain = chain_after(facts.chain, end);
     if *facts.read.has_segments.require(Read::HasSegments(next_chain.id))? {
         return Ok(facts.enter_after(end, Phase::FILLING, None));
     }
+    // Only a failover with a witness has to take the permit, the primary's lease there, first.
     if is_switchover || !facts.rules.has_witness {
         return Ok(facts.open(end));
     }
@@ -220,26 +250,32 @@ fn skip_gap(facts: &SiteFacts, why: Obstacle) -> Next {
         return Ok(facts.enter(Phase::Filling { is_forced }, Some(Event::Refill(why))));
     }
     let tail = facts.require_tail()?;
+    // The END marker, which closes the old primary's archive, goes after the newest segment, even
+    // if this standby could not apply that segment.
     if is_forced {
         let first_free_number = facts.next_segment.max(tail.number + 1);
         return force_end(facts, first_free_number);
     }
+    // An END marker beyond the gap names another primary, and this standby cannot get there.
     if tail.end.is_some_and(|end| !facts.is_successor(&end)) {
         return Err(Obstacle::OtherSuccessor.into());
     }
     rejoin(facts, why)
 }
 
-/// Makes this site the standby of a new primary that only the witness names: the archive has a base
-/// backup of that primary, but no END marker that leads to its chain. In any other case the site
-/// waits, normally for the reason `why`.
+/// Makes this site the standby of a new primary that only the witness names. Normally the END
+/// marker, the last segment of the old primary's archive chain, leads to the new one. This handles
+/// a missing marker, by loading a base backup from the new primary's chain (`FILLING`). In any
+/// other case it returns `Err`: a fact to read first, or a wait, normally for the reason `why`.
 pub(crate) fn rejoin(facts: &SiteFacts, why: Obstacle) -> Next {
     let successor = facts.last_witness()?.and_then(|witness| facts.other_successor(witness));
     let Some(&SiteReport { cluster_id, epoch, chain: Some(id), .. }) = successor else {
         return Err(why.into());
     };
     match facts.read.successor_chain.require(Read::SuccessorChain(id))? {
+        // The marker exists, so the site has to follow it instead.
         SuccessorChain::AfterEnd => Err(why.into()),
+        // This site's object store has no base backup of the new primary.
         SuccessorChain::Missing => Err(Obstacle::OtherArchive(cluster_id).into()),
         SuccessorChain::WithoutEnd => {
             let chain = Chain { id, epoch, ..facts.chain };

@@ -55,9 +55,12 @@ impl SiteFacts {
         }
     }
 
-    /// The report by which this site claims at the witness to be the primary after the END marker
-    /// `end`. It keeps the time, the revision and the loss bound of the `last` report there: when the
-    /// site opens, it needs them to skip the old primary's revisions and to record what was lost.
+    /// The status report that this site writes to the witness in order to take over as the primary.
+    /// `end` is the END marker that closes the old primary's archive and names the new epoch.
+    ///
+    /// The report overwrites the `last` one there, so it copies that one's time, revision and loss
+    /// bound. The site needs them later, to skip the old primary's revisions and to record what was
+    /// lost.
     pub(crate) fn report_after(&self, end: &ChainEnd, last: &SiteReport) -> SiteReport {
         let Chain { id, epoch, .. } = chain_after(self.chain, end);
         SiteReport {
@@ -69,6 +72,8 @@ impl SiteFacts {
             wall_ms: last.wall_ms,
             revision: last.revision,
             loss_ms_max: last.loss_ms_max,
+            // The warning that an abandoned failover's marker may still appear is dropped if it
+            // concerns an earlier epoch.
             pending_end: last.pending_end.filter(|pending| pending.epoch >= epoch),
             ..SiteReport::default()
         }

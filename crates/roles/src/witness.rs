@@ -152,9 +152,10 @@ pub struct SharedBucketProof {
 }
 
 impl SiteReport {
-    /// Whether the primary that made this report has found, in its own archive, the proof object of
-    /// the standby `cluster_id`, whose archive URL has the fingerprint `store`. That shows that both
-    /// sites use the same archive.
+    /// Whether the primary that made this report has found, in its own archive, the test object
+    /// (the proof) that the standby `cluster_id` wrote. That shows that both sites use the same
+    /// archive. `store` is the fingerprint of the standby's archive URL. A primary of an early
+    /// release looks for no such object, and always passes.
     #[must_use]
     pub fn has_read(&self, cluster_id: u64, store: Option<u64>) -> bool {
         let is_read = self.proof.is_some_and(|proof| {
@@ -199,8 +200,9 @@ impl WitnessState {
     #[must_use]
     pub fn successor_of(&self, epoch: u64) -> Option<&SiteReport> {
         let claim = self.claim_after(epoch)?;
-        // A site that may still withdraw its claim keeps the report that it replaces. An early
-        // release does not, so its claim never counts as final.
+        // While a failover can still be abandoned, the new site's report carries the old primary's
+        // in `replaces`. Early releases never set that field, so their reports never count as
+        // final.
         (claim.replaces.is_none() && !claim.predates_proofs()).then_some(claim)
     }
 

@@ -20,8 +20,8 @@ impl ApplyPlantedBugs {
         Self { buggify, is_just_restored: false, received_snapshots: 0 }
     }
 
-    /// In a simulation, corrupts the entries that are about to be applied, as the planted bug
-    /// demands: it swaps, alters, repeats or skips one. Does nothing in production.
+    /// Corrupts the committed entries that are about to be applied, if the simulator has planted
+    /// such a bug on purpose, to test that its checkers notice. Does nothing in production.
     pub(super) fn entries<R>(&mut self, entries: &mut VecDeque<CommittedEntry<R>>) {
         if !self.buggify.is_watched() {
             return;
@@ -30,10 +30,14 @@ impl ApplyPlantedBugs {
         if self.buggify.is_planted(Bug::ApplyOutOfOrder) && entries.len() > 1 {
             entries.swap(0, 1);
         }
+        // Drops the reads from transactions for which no proposer waits on this node. One that
+        // reads a compacted revision then succeeds here, although it fails on the leader.
         if self.buggify.is_planted(Bug::ForgiveCompactedRead) {
             let followed = entries.iter_mut().filter(|entry| entry.responder.is_none());
             followed.filter_map(|entry| entry.envelope.as_mut()).for_each(forgive_reads);
         }
+        // The remaining bugs repeat or skip the first command after the node has loaded its own
+        // snapshot at startup.
         let first = entries.iter().position(|entry| entry.envelope.is_some());
         if let Some(first) = first
             && std::mem::take(&mut self.is_just_restored)
@@ -55,7 +59,8 @@ impl ApplyPlantedBugs {
     fn inject_store_faults<R>(&self, entries: &mut VecDeque<CommittedEntry<R>>) {
         for entry in entries {
             let Some(envelope) = &mut entry.envelope else { continue };
-            // The id of a lease is derived from the time, so responses would show a wrong one.
+            // Lease grants keep their time: the lease id is derived from it, so clients would see
+            // the fault in the response.
             if !matches!(envelope.proposal.command, Command::LeaseGrant { .. })
                 && let Some(days) = self.buggify.take_fault(StoreFault::WrongTime)
             {
@@ -71,7 +76,8 @@ impl ApplyPlantedBugs {
         }
     }
 
-    /// Returns `limits`, unless the bug is planted that applies everything in one slice.
+    /// Returns the `limits` on how much is applied in one go. If the simulator has planted the bug
+    /// `ApplyInOneSlice`, to test that its checkers notice, the limits are lifted.
     pub(super) fn batch_limits(&self, limits: BatchLimits) -> BatchLimits {
         if self.buggify.is_planted(Bug::ApplyInOneSlice) {
             return BatchLimits { changes: u64::MAX, unprepared_keys: usize::MAX };

@@ -100,10 +100,12 @@ impl PendingSnapshot {
             });
             let Some(chunk) = chunk else { break };
             bytes += chunk.len();
+            // Cold values are those that are kept in value files instead of memory.
             let cold = self.walk.as_ref().map_or(&[][..], |walk| walk.cold_values());
             write_chunk(&mut writer, self.storage.value_files(), chunk, cold).await?;
             self.buggify.pause(CrashPoint::SnapshotChunkEncoded).await;
-            // A chunk of references to cold values is a fraction of the work of a full one.
+            // A chunk that only refers to cold values is small and cheap, so pauses are spaced by
+            // bytes, and not by chunks.
             if bytes - bytes_at_last_pause >= SNAPSHOT_CHUNK_BYTES / 2 {
                 bytes_at_last_pause = bytes;
                 throttle.pause().await;
@@ -120,14 +122,18 @@ impl PendingSnapshot {
         Ok(index)
     }
 
-    /// Checks that the state which was written, up to the entry `index`, is intact: the store's
-    /// content must match its hash, and another voter must confirm that hash.
+    /// Checks that the state which was just written to a snapshot, up to the entry `index`, is
+    /// intact, so that corrupted memory never replaces a good snapshot. The store's content must
+    /// match its hash, and another voter must confirm that hash, unless none that could do so
+    /// responds.
     async fn verify(&self, index: u64) -> io::Result<()> {
+        // The walk that wrote the snapshot has checked the versions of the keys on its way.
         if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotIterator::are_versions_intact) {
             let location = "the versions of keys".to_owned();
             self.store.damage().report(Damage::Memory { location });
         }
-        // The scrub reports the damage that it finds, which makes the confirmation below fail.
+        // A scrub checks the rest of the store. Its result can be ignored: damage is reported, here
+        // as above, and any reported damage makes `confirm` fail.
         let _is_intact =
             MemoryScrub::new(self.store.clone(), Scrub::begin_without_versions).run().await;
         planted!(self.buggify, SnapshotFromDamagedLeader, return Ok(()));
@@ -204,7 +210,8 @@ pub(super) async fn restore_with_removed(
 ) -> io::Result<(Store, BTreeSet<u64>)> {
     let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
     let mover = ValueMover::new(storage.value_files().clone(), storage.value_options());
-    // The cold values of a preloaded store belong to a storage that was closed.
+    // Cold values, those in value files, are read through the storage that loaded them. That of a
+    // preloaded store has been closed, so a store with such values is loaded again.
     let store = match preloaded.filter(|store| store.cold_value_bytes() == 0) {
         Some(store) => *store,
         None => restore_store(reader, versions, Some(mover)).await?,

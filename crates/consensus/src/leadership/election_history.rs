@@ -104,13 +104,18 @@ impl ElectionHistory {
         self.reported(election);
     }
 
-    /// Adds an election to those in memory, in term order. It replaces an earlier record of the
-    /// same term, except that an observation never replaces the winner's report. Elections that are
-    /// complete, or exceed [`OPEN_MAX`], move to the stored history.
+    /// Records an election for the operator's election history. `from_winner` says whether this is
+    /// the winner's own report, which is more detailed than what another node observes. It replaces
+    /// an earlier record of the same term, except that an observation never replaces the winner's.
+    ///
+    /// Records wait in memory (`open`), in term order. The oldest moves to the stored history when
+    /// its winner has reported all phases, or when more than [`OPEN_MAX`] are waiting.
     fn note(&self, election: Election, from_winner: bool) {
         let mut state = self.state.lock();
         let term = election.term;
+        // A leadership transfer that an earlier leader has announced is over with this election.
         state.announced.take_if(|(announced_in, _cause)| *announced_in < term);
+        // The stored history is append-only and in term order, so this record comes too late.
         if term <= state.stored_term {
             return;
         }

@@ -42,6 +42,8 @@ struct Campaign {
 }
 
 impl ElectionRecorder {
+    /// A recorder that starts from the node's current view of leadership, with no campaign under
+    /// way.
     pub(crate) fn new(node: NodeHandle, detector: PeerMonitor, elections: ElectionHistory) -> Self {
         let seen = *node.leadership.borrow();
         Self {
@@ -51,6 +53,7 @@ impl ElectionRecorder {
             seen,
             last_leader: seen.leader,
             campaign: None,
+            // A placeholder until this node wins an election.
             elected_for: ElectionCause::NoLeader,
             unsettled_since: None,
         }
@@ -78,9 +81,10 @@ impl ElectionRecorder {
         campaign.times.requested(Instant::now());
     }
 
-    /// Takes the current view of leadership, `next`, and compares it with the previous one. It
-    /// advances or ends this node's campaign, and records an election when this node or another has
-    /// won.
+    /// Updates the operator's election history from `next`, this node's current view of who leads,
+    /// by comparing it with the previous view. It advances or ends this node's campaign (its
+    /// attempt to be elected, from the first pre-vote on), and records an election when any node
+    /// has won.
     pub(crate) fn follow(&mut self, next: KnownLeader) {
         let now = Instant::now();
         let before = self.seen;
@@ -93,6 +97,8 @@ impl ElectionRecorder {
         self.seen = next;
         self.last_leader = next.leader.or(self.last_leader);
         match (self.campaign.as_mut(), next.leader) {
+            // This node has won. If the previous leader has announced a leadership transfer, its
+            // reason is the true cause of the election.
             (Some(campaign), _) if is_elected => {
                 campaign.cause =
                     self.elections.announced_cause(next.term).unwrap_or(campaign.cause);
@@ -117,6 +123,8 @@ impl ElectionRecorder {
             _ => {}
         }
         self.finish_won_campaign();
+        // `unsettled_since` is when the last election was recorded. Its details have had time to
+        // arrive by now, so it is written to the stored history even if some are missing.
         if self.unsettled_since.take_if(|since| now.since(*since) >= SETTLED_AFTER).is_some() {
             self.elections.flush();
         }

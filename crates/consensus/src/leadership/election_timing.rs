@@ -47,8 +47,9 @@ impl CampaignPhaseTimes {
 
     /// Records that a quorum has voted for this node in `term`.
     pub(crate) fn elected(&mut self, term: u64, now: Instant) {
-        // A candidacy can begin and end between two observations. It then counts from the request
-        // that started it.
+        // The node's role is only sampled, so its time as a candidate in `term` may have been
+        // missed. It then counts from the last pre-vote request. Without such a request the start
+        // is unknown, and a start that was recorded for another term is discarded.
         match self.requested {
             Some(requested) => self.candidate(term, requested),
             None => self.candidate = self.candidate.filter(|(known, _since)| *known == term),

@@ -168,10 +168,14 @@ impl PeerMonitor {
         };
         let mut state = self.0.state.lock();
         let mut heard = state.detector.heartbeat(peer, &heartbeat, now);
+        // An incarnation number is the wall-clock time at which the peer's process started. The
+        // detector rejects a lower number than it has seen, as a delayed heartbeat of an earlier
+        // process.
         if matches!(heard, Err(Ignored::OldIncarnation { .. })) {
             let in_a_row = state.old_incarnations.entry(peer).or_default();
             *in_a_row += 1;
-            // The peer has restarted with its wall clock set back, so it is watched anew.
+            // So many in a row mean that the peer has restarted with its clock set back. The
+            // detector must forget the higher number to accept its heartbeats again.
             if *in_a_row >= OLD_INCARNATIONS_MAX {
                 state.detector.forget(peer);
                 let _watched = state.detector.watch(peer, now);

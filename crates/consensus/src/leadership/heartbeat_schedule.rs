@@ -54,6 +54,7 @@ impl HeartbeatSchedule {
     /// period.
     pub(crate) fn begin_round(&mut self, now: Instant, is_calm_follower: bool) -> Duration {
         self.calm_since = is_calm_follower.then(|| self.calm_since.unwrap_or(now));
+        // A configured period that is longer than the slow one is kept as it is.
         self.is_slowed = self.period <= CALM_PERIOD_TO_LEADER
             && self.calm_since.is_some_and(|since| now.since(since) >= CALM_FOR);
         self.round()

@@ -77,6 +77,9 @@ impl HeartbeatTask {
                 disk_pressure: self.disk_pressure(leadership),
                 unheard: peers.unheard_voters(),
             };
+            // A follower that finds its leader crashed ends the leader's lease early, so that it
+            // may vote. It reports the crash to the others for as long as the leader still looks
+            // crashed.
             let has_ended_lease = *ended_lease.borrow_and_update() == Some(leadership.term);
             let links = LinkReport {
                 lossy: peers.lossy_links(),
@@ -85,9 +88,11 @@ impl HeartbeatTask {
             };
             let beat = self.heartbeat(leadership, election);
             let oldest_sync = Duration::from_millis(beat.oldest_sync_ms);
+            // The timeouts adapt to the measured disk and network times.
             peers.links.own_times.observe_disk(oldest_sync, beat.last.index);
             peers.update_timeouts(leadership.leader, |link| self.open_round_trip(leadership, link));
-            // Also on a follower: if it is elected, this bounds its staleness until the next round.
+            // Tracks how far applying lags behind the commit index. A follower does so too: if it
+            // is elected, this sample bounds the staleness of its store until the next round.
             let committed = self.node.committed_index();
             self.apply_lag.record(Instant::now(), committed, self.node.applied_index());
             self.log_health.sample();
@@ -101,6 +106,8 @@ impl HeartbeatTask {
             self.send_round(&mut schedule, leadership, &beat, faults, links);
             // Keeps the period on average, without catching up after a pause.
             next_round = world::aligned((next_round + round).max(Instant::now()), round);
+            // The next round starts early if leadership changes while this node sends at the slow
+            // rate, or if this node has just found its leader crashed.
             tokio::select! {
                 biased;
                 () = world::sleep_until(next_round) => {}
@@ -112,9 +119,10 @@ impl HeartbeatTask {
         }
     }
 
-    /// The newest election that this node has won, for [`REPORT_FOR`] after it was first reported.
-    /// It is reported even if leadership has been lost since, because no other node knows its
-    /// cause.
+    /// The election to announce in this node's heartbeats: the newest one that it has won, until it
+    /// has been announced for [`REPORT_FOR`]. `reporting` remembers between calls which election
+    /// that is, and since when. It is announced even if leadership has been lost since, because no
+    /// other node knows why the election was held.
     fn election_to_report(&self, reporting: &mut Option<Reporting>) -> Option<Election> {
         let election = self.elections.newest_won()?;
         reporting.take_if(|reporting| reporting.term != election.term);
@@ -193,7 +201,8 @@ impl HeartbeatTask {
         };
         let responds = |id| id == own_id || detector.level(id) == Some(Level::Alive);
         let membership = node.membership();
-        // Without a shortage of disk space, a missing quorum has another cause.
+        // If no voter's disk is nearly full, this is true even when too few voters respond, so that
+        // an outage is not mistaken for a lack of disk space.
         let has_quorum_with_space = !membership.voter_ids().any(is_nearly_full)
             || has_quorum(membership.voter_sets(), |id| !is_nearly_full(id) && responds(id));
         disk_space.check(leadership.leads, has_quorum_with_space)

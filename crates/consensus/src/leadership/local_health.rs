@@ -48,15 +48,17 @@ impl LocalHealth {
             && self.node.storage.progress().oldest_unfinished.is_none()
     }
 
-    /// The faults for which this leader should transfer leadership, each as the cause of the
-    /// election that would follow. `is_alone` says that it is the only voter, and so needs no
-    /// acknowledgements.
+    /// The faults for which this leader should transfer leadership. Each is an [`ElectionCause`],
+    /// which is recorded as the reason for the election that follows. `is_alone` says that this
+    /// node is the only voter, and so needs no acknowledgements.
     pub(crate) fn faults(&self, is_alone: bool) -> Vec<ElectionCause> {
         let node = &self.node;
         let is_damaged = node.store.damage().of_store().is_some() || self.prolongs_dispute();
-        // Followers may still hear it and not replace it, while their responses arrive too late for
-        // it to commit anything.
+        // Set if no quorum has acknowledged this leader for too long. The followers may still hear
+        // it, and so elect nobody else, while their responses arrive too late for it to commit
+        // anything.
         let quorum_age = node.overdue_quorum().filter(|_age| !is_alone);
+        // How late this node's timers fire on average.
         let lag = self.lag.lock().mean;
         let slow_part = self.detector.placement_reports().slow_part(node.peers.node_id);
         let faults = [
@@ -83,9 +85,11 @@ impl LocalHealth {
         (oldest >= budget).then_some(ElectionCause::Stall { oldest_sync_ms, budget_ms })
     }
 
-    /// Whether this leader keeps a dispute over the store's hash from being settled. That is so if
-    /// a living voter, whose hash could decide it, needs entries that this node has purged: a node
-    /// in a dispute sends no snapshot, while another leader may still have those entries.
+    /// Whether a dispute cannot be settled while this node leads. In a dispute, no majority of the
+    /// voters has the same store hash, and writes are rejected. A live voter that lags could break
+    /// the tie once it has caught up. If it needs entries that this node has purged, it cannot
+    /// catch up, because a node in a dispute sends no snapshot. Another leader may still have those
+    /// entries.
     fn prolongs_dispute(&self) -> bool {
         let Self { node, detector, .. } = self;
         planted!(node.buggify, SnapshotFromDamagedLeader, return false);

@@ -84,6 +84,7 @@ impl LogHealth {
         let leadership = *shared.node.leadership.borrow();
         if let Some(end) = shared.leader_end(leadership) {
             state.ends.observe(now, end, shared.lag_max());
+            // A node that is catching up must not wait for entries that the leader does not have.
             state.recovery.limit_to(end);
         }
         let applied = shared.node.applied_index();
@@ -91,10 +92,13 @@ impl LogHealth {
             state.applied = applied;
             state.applied_since = now;
         }
+        // A node that has lost contact may miss entries, so it must catch up again before it counts
+        // as ready.
         if !shared.has_contact(leadership) {
             state.recovery.restart();
         }
         let leads_in = leadership.leads.then_some(leadership.term);
+        // What was observed about the followers is valid only for the term in which this node led.
         if state.leads_in != leads_in {
             state.leads_in = leads_in;
             state.replication = ReplicationWatch::default();
@@ -104,6 +108,7 @@ impl LogHealth {
         }
         shared.test_forwarding(leadership);
         shared.test_links_after_silence();
+        // Faults are logged only while there is a leader whose log this node could keep up with.
         let has_leader = leadership.leads
             || shared.leader_link(leadership).is_some_and(|link| link.claims_to_lead());
         if has_leader {
@@ -147,6 +152,8 @@ impl LogHealth {
             last_index = health.map(|health| health.last.index).max(node.matched(id)).unwrap_or(0);
             oldest_sync = health.map(|health| health.oldest_sync);
         }
+        // The log must include the entries that the leader has had for `lag_max`, and those that
+        // this node itself needed to catch up after its last start or outage.
         last_index >= state.ends.overdue().max(state.recovery.required())
             && oldest_sync.unwrap_or_default() < shared.lag_max()
             && state.replication.failures.iter().all(|failure| failure.member != id)
@@ -188,6 +195,9 @@ impl Shared {
             return Some(LogFault::CannotForward);
         }
         let applied = self.node.applied_index();
+        // An entry is overdue once the leader has had it for `lag_max`. If it is not applied,
+        // either the leader does not commit, or this node has stopped applying, or it applies too
+        // slowly.
         if applied < state.ends.overdue() {
             let is_stuck =
                 applied == state.applied && state.applied_since.elapsed() >= self.lag_max();
@@ -231,9 +241,10 @@ impl Shared {
         }
     }
 
-    /// If a connection of this node has fallen silent for no known reason, has this node and all
-    /// members test whether their links carry large messages. The results show whether another
-    /// leader would do better.
+    /// Tests for links that lose large messages, if a connection for forwarded requests or for the
+    /// log has fallen silent although its peer still responds to the small heartbeats. This node
+    /// tests its own links, and asks the other members to test theirs. The results show whether
+    /// another leader would have better links.
     fn test_links_after_silence(&self) {
         let links = &self.node.peers.links;
         let silent = links.all().into_iter().filter(|link| link.take_unexplained_silence());

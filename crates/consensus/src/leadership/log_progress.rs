@@ -18,7 +18,8 @@ impl LogEnds {
     /// Records that the leader's log ends at the index `end`. Entries that the leader has had for
     /// `lag_max` become overdue: every healthy node should have applied them by then.
     pub(crate) fn observe(&mut self, now: Instant, end: u64, lag_max: Duration) {
-        // A new leader may lack entries that its predecessor has not committed.
+        // The log can become shorter: a new leader may lack uncommitted entries of its predecessor.
+        // No recorded index may then lie beyond the new end.
         self.overdue = self.overdue.min(end);
         self.recent.iter_mut().for_each(|(_at, earlier)| *earlier = end.min(*earlier));
         if end > self.recent.back().map_or(self.overdue, |(_at, newest)| *newest) {
@@ -62,13 +63,15 @@ pub(crate) struct FollowerProgress {
 }
 
 impl FollowerProgress {
-    /// Updates from a new sample since when the follower has been stalled and since when it has
-    /// been responding, and when its disk last had a fault. It is stalled while the leader waits
-    /// for it and nothing moves.
+    /// Updates this follower's timestamps from a new `sample`: the start of its current stall, the
+    /// start of its current run of heartbeat responses, and its last disk fault. A follower is
+    /// stalled while the leader waits for it, and it neither acknowledges entries nor reports that
+    /// data is still arriving.
     pub(crate) fn observe(&mut self, now: Instant, sample: FollowerSample) {
         let has_moved = sample.matched > self.last.matched
             || sample.progress_reports != self.last.progress_reports;
-        // The time in which it was away says nothing about its links.
+        // A follower that responds again starts with no stall: its downtime is no evidence of a bad
+        // link.
         let is_back = sample.responds && !self.last.responds;
         let since = self.stalled_since.filter(|_since| !has_moved && !is_back).unwrap_or(now);
         self.stalled_since = sample.is_waited_for.then_some(since);

@@ -50,9 +50,12 @@ impl KnownOptions {
         self.of_peers.of(id, self.detector.peer_health(id)?.incarnation)
     }
 
-    /// Why the options of the voter `id` do not allow it to lead; `None` if they do, or are
-    /// unknown. They must fit the stored rules between this site and its standby. Until such rules
-    /// are stored, a voter only needs an archive if most voters have one.
+    /// Why the startup options of the voter `id` make it unfit to lead; `None` if they do not, or
+    /// are unknown. A leader must be able to use the archive in the object store.
+    ///
+    /// The pair rules are the replicated settings for that archive and the standby site. Once they
+    /// are stored, the voter's options must fit them. Until then, a voter is unfit only if it has
+    /// no archive configured while most voters have one.
     pub(crate) fn obstacle(&self, id: u64) -> Option<LeadObstacle> {
         let options = self.of(id)?;
         match self.store.gate().stored_pair() {

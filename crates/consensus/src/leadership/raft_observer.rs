@@ -73,12 +73,14 @@ pub(crate) async fn follow(
     }
 }
 
-/// The view of leadership that follows `before`, once the node `node_id` has `observed` a change.
+/// Computes who leads, as seen by the node `node_id`, from its previous view `before` and the newly
+/// `observed` state.
 ///
-/// openraft reports a new leader only once its vote is written, so a node whose disk hangs would
-/// keep naming the old leader, or itself. A member's own claim to lead therefore counts if its term
-/// is later, or has no known leader yet. Safety does not depend on that: a node that is wrongly
-/// taken for the leader rejects requests.
+/// openraft reports a new leader only once this node has saved its vote, so a node whose disk hangs
+/// would keep naming the old leader, or itself. A member that says in a heartbeat that it leads
+/// (`claim`) is therefore believed if its term is later than openraft's, or if it is the same term
+/// and openraft knows no leader. Safety does not depend on that: a node that is wrongly taken for
+/// the leader rejects requests.
 fn next_leadership(
     before: KnownLeader,
     observed: &ObservedState,

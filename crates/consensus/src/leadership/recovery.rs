@@ -49,12 +49,14 @@ impl Recovery {
     /// done when it has applied that index.
     pub(crate) fn advance(&mut self, sample: RecoverySample) {
         if self.stage == Stage::AwaitsTerm {
-            // Until an entry of its term is applied, not even the leader knows what is committed.
+            // Until an entry of the leader's term is applied, the commit index is not reliable. The
+            // end of the leader's log, if it is known, serves as the target meanwhile.
             let has_applied_term = sample.applied_term == sample.known_term;
             let upper_bound = sample.leader_end.filter(|_end| !has_applied_term);
             self.required = upper_bound.unwrap_or(sample.committed_index);
-            // An append may arrive before the node knows that its sender leads. The node's entries
-            // of an earlier term would then pass for those of the present leader.
+            // An append from a term later than `known_term` means that there is a new leader of
+            // which this node has not learned yet. `has_applied_term` then refers to the old
+            // leader, and proves nothing.
             if has_applied_term && sample.has_contact && sample.append_term <= sample.known_term {
                 self.stage = Stage::AwaitsEntries;
             }

@@ -96,6 +96,7 @@ fn link_state(
     let may_be_disk = (stalled_since.is_some() || is_one_way)
         && progress.has_had_disk_fault(now, timeouts.replication_stall());
     match (stalled_since, link.large_messages.loss()) {
+        // The disk is blamed only if no loss of large messages points to the link itself.
         (_, None) if may_be_disk => LinkState::BlockedByDisk,
         (Some(since), _) => LinkState::Stalled(now.since(since)),
         (None, Some(loss)) => LinkState::LosesLarge {

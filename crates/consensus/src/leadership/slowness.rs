@@ -78,7 +78,9 @@ impl SlownessDetector {
         samples: &IntervalSamples,
         peers: &BTreeMap<u64, PlacementReport>,
     ) -> PlacementReport {
-        // Times under suspicion must not become the usual ones.
+        // Each series compares its recent times with its usual ones, which it learns from the past.
+        // It learns only while the disk or the links are calm, that is neither reported as slow nor
+        // suspected of it. Otherwise slow times would come to count as usual.
         let is_disk_calm = self.disk.is_calm();
         let are_links_calm = self.links.is_calm();
         self.syncs.record(&samples.syncs, is_disk_calm);
@@ -87,7 +89,9 @@ impl SlownessDetector {
         for (peer, round_trips) in &samples.round_trips {
             self.round_trips.entry(*peer).or_default().record(round_trips, are_links_calm);
         }
-        // A busy event loop prolongs all measurements, and would do so on the next leader as well.
+        // `busy_us` is how much later than usual this node's timers fire. That delay comes from a
+        // busy event loop and is part of every measurement. It is discounted, because the same load
+        // would slow down the next leader as well.
         let lags = self.lags.recent.zip(self.lags.usual);
         let busy_us = lags.map_or(0, |(recent, usual)| recent.saturating_sub(usual));
         self.disk.update(self.slow_disk(peers, busy_us));
@@ -98,6 +102,7 @@ impl SlownessDetector {
             round_trips_us: round_trips
                 .filter_map(|(id, series)| Some((*id, series.recent?)))
                 .collect(),
+            // `named` holds the evidence while a part is reported as slow.
             slow: self.disk.named.into_iter().chain(self.links.named).collect(),
             ..PlacementReport::default()
         }
@@ -125,6 +130,7 @@ impl SlownessDetector {
         busy_us: u64,
     ) -> Option<Slowness> {
         let is_slower = |us: u64, reference_us| {
+            // A round trip waits for this node's event loop several times.
             let us = us.saturating_sub(busy_us.saturating_mul(ROUND_TRIP_WAITS));
             self.links.exceeds(us, reference_us, ROUND_TRIP_FLOOR_US)
         };
@@ -225,8 +231,10 @@ impl Verdict {
         us >= threshold - hysteresis
     }
 
-    /// Takes the evidence of one interval; `None` if the part was not slow in it. The verdict
-    /// changes only after several intervals in a row have contradicted it.
+    /// Updates the verdict on the disk or the links with one interval's `evidence` of slowness;
+    /// `None` if that part was not slow in it. `named` is set while the part is reported as slow.
+    /// It is set or cleared only after several intervals in a row have contradicted it, which
+    /// `contrary` counts.
     fn update(&mut self, evidence: Option<Slowness>) {
         self.contrary += 1;
         let agrees = evidence.is_some() == self.named.is_some();

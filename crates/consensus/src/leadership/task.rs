@@ -61,10 +61,11 @@ impl Drop for ElectionTimer {
 }
 
 impl LeadershipTask {
-    /// Until the node stops: gathers the facts about this node and the other voters, asks the pure
-    /// decision function for the next step, and performs it. A step ends the leader's lease,
-    /// requests a pre-vote, starts a leadership transfer, or waits until the facts may have
-    /// changed.
+    /// Drives elections and leadership transfers until the node stops. Each round gathers the facts
+    /// about this node and the other voters, asks the pure function `mainstay_leadership::next` for
+    /// the next step, and performs it. A follower may end the lease of a crashed leader, which
+    /// frees it to vote, or request a pre-vote. A leader may start a leadership transfer. Otherwise
+    /// the task waits until the facts may have changed.
     pub(crate) async fn run(mut self) {
         let mut timer = ElectionTimer { raft: self.node.raft.clone(), is_on: None };
         let mut leadership = self.node.leadership.clone();
@@ -72,10 +73,12 @@ impl LeadershipTask {
         let mut failure = self.node.storage.failure();
         let mut peers = self.node.peers.links.peer_changes();
         let origin = self.source.origin;
+        // The state that the decision function keeps between its calls.
         let mut memory = Memory::default();
         let mut transfer: Option<world::JoinHandle<()>> = None;
         loop {
             let seen = *leadership.borrow_and_update();
+            // The recorder notes the cause and the timing of elections.
             self.recorder.follow(seen);
             let detector_due_in = self.source.detector.check(self.source.local_health.own_health());
             let is_transferring = transfer.as_ref().is_some_and(|job| !job.is_finished());
@@ -106,8 +109,10 @@ impl LeadershipTask {
                 changed = leadership.changed() => changed,
                 changed = failure.changed() => changed,
                 changed = peers.changed() => changed,
+                // After a won election, the recorder waits for the first applied entry of the term.
                 changed = applied.changed(), if self.recorder.is_taking_over() => changed,
                 () = world::sleep_until(planned) => {
+                    // How late the timer fires is a measure of this node's overload.
                     self.source.local_health.timer_fired(planned.elapsed());
                     Ok(())
                 }
@@ -118,9 +123,12 @@ impl LeadershipTask {
         }
     }
 
-    /// Whether openraft's own timer must run. A sole voter elects itself by that timer, unless its
-    /// log has forked. A leader needs it for Raft's heartbeats once its storage has failed, because
-    /// the task that otherwise triggers them ends then.
+    /// Whether openraft's own timer must run. It is normally off, because this task starts
+    /// elections and the heartbeat task triggers Raft's heartbeats. There are two exceptions.
+    ///
+    /// A leader whose storage has failed needs the timer for Raft's heartbeats, because the
+    /// heartbeat task has ended. A sole voter elects itself by the timer, unless its log has
+    /// forked: it has committed entries that a leader lacked, and must take no part in Raft.
     fn needs_election_timer(&self, seen: KnownLeader) -> bool {
         if seen.leads {
             return self.node.has_failed_storage();
@@ -135,17 +143,18 @@ impl LeadershipTask {
         if is_at_rest { aligned(now + ALIGNMENT / 2, ALIGNMENT).since(now) } else { TICK }
     }
 
-    /// Makes openraft end the lease of the leader in `seen`, so that this follower may vote for
-    /// another node immediately. openraft does that when it is told of a leadership transfer, so it
-    /// is told of one from that leader to itself.
+    /// Makes openraft end the lease of the leader in `seen`. During that lease a follower rejects
+    /// other candidates, so ending it lets this node vote immediately. openraft ends the lease when
+    /// it is told of a leadership transfer, so it is given a made-up transfer with that leader as
+    /// both source and target.
     async fn end_lease(&self, seen: KnownLeader) {
         let Some(leader) = seen.leader else { return };
         let notice =
             TransferLeaderRequest::new(Vote::new_committed(seen.term, leader), leader, None);
         // If openraft has stopped, that is reported elsewhere.
         let _ = self.node.raft.handle_transfer_leader(notice).await;
-        // Waits for openraft's queue, so that the next heartbeat reports the log with the leader's
-        // last append.
+        // Called only to wait until openraft has processed its queue. The heartbeat that the next
+        // line triggers then reports a log that includes the leader's last append.
         self.openraft_term().await;
         self.source.detector.lease_ended(seen.term);
     }

@@ -84,13 +84,18 @@ impl LeaderTransfer {
     pub(crate) async fn perform(self: Arc<Self>, transfer: Transfer) {
         let Transfer { cause, is_resignation, ref to } = transfer;
         let target = self.first_responsive(to).await;
-        // Why this leader was elected only delays the decision to transfer, which has been made.
+        // `Untold` is a placeholder for the cause of this leader's own election. That cause only
+        // affects how soon a leader decides to transfer, and the decision has been made.
         let facts = self.source.facts(self.seen(), ElectionCause::Untold, true);
         if target.as_ref().is_ok_and(|id| !transfer.is_still_wanted(*id, &facts)) {
             return info!(%cause, "the leadership transfer is no longer needed");
         }
         let deadline = Instant::now() + self.time_limit(target.clone().ok(), Timeouts::hand_over);
+        // A leader resigns when its links cannot carry the log, so it does not insist that the
+        // target catches up first.
         let outcome = self.hand_over(async { target }, cause, is_resignation, deadline).await;
+        // Warns if a faulty leader may still be in charge. `NoLeader` means that it no longer
+        // leads.
         if let Err(error) = self.log(cause, outcome)
             && cause.is_leader_fault()
             && error != HandOverError::NoLeader
@@ -115,7 +120,8 @@ impl LeaderTransfer {
     ) -> Result<u64, HandOverError> {
         let mut voters = self.source.voters_except(leader, self.seen());
         let Some(id) = to else {
-            // An operator gets no successor whose options would make it transfer leadership again.
+            // For an operator's request, skips voters whose startup options do not fit the archive
+            // in use. Such a voter would only transfer leadership again.
             voters.retain(|voter| {
                 cause != ElectionCause::Operator || voter.defects[Defect::Options] == 0
             });
@@ -163,6 +169,8 @@ impl LeaderTransfer {
         let held_max = self.time_limit(Some(wanted), Timeouts::catch_up);
         let held_until = Instant::now() + held_max;
         let held = world::timeout(held_max, self.proposals.hold()).await;
+        // Proposals are still in flight. The transfer goes on only if the target may lag, or if
+        // this leader has lost its quorum and the target is better placed to commit them.
         if held.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
             return Err(lagging());
         }
@@ -175,6 +183,9 @@ impl LeaderTransfer {
         if !has_caught_up && !may_lag {
             return Err(lagging());
         }
+        // The network layer reads this when it sends the transfer request. A target that has not
+        // caught up campaigns with the log that it has, and wins only if that has every committed
+        // entry.
         *self.notice.lock() = TransferNotice { cause, has_caught_up };
         if self.node.raft.trigger().transfer_leader(wanted).await.is_err() {
             return Err(HandOverError::ShuttingDown);

@@ -48,8 +48,13 @@ enum DiskReserveState {
 }
 
 impl LowDiskWritePolicy {
-    /// Which proposals a leader accepts, given the state of its own disk `reserve`, and whether a
-    /// quorum of the voters has free space.
+    /// Which proposals a leader accepts while disks may be nearly full. `reserve` is the state of
+    /// the space that it has set aside for writing log on a nearly full disk.
+    ///
+    /// If a quorum of the voters has free space, the leader accepts everything until its reserve is
+    /// exhausted, and then nothing until a voter with space has taken over. Without such a quorum,
+    /// it accepts only proposals that free space or keep the cluster working, and nothing once its
+    /// reserve is exhausted.
     const fn of(reserve: DiskReserveState, has_quorum_with_space: bool) -> Self {
         match (reserve, has_quorum_with_space) {
             (DiskReserveState::Unused | DiskReserveState::InUse, true) => Self::All,
@@ -153,6 +158,8 @@ pub fn frees_space(command: &Command) -> bool {
         | Command::Tick
         | Command::RaiseFormat { .. }
         | Command::Auth(_) => true,
+        // Of the commands that manage a primary or standby site, only `Fill` carries bulk data: a
+        // part of a base backup that a new standby loads.
         Command::Site(command) => !matches!(**command, SiteCommand::Fill { .. }),
         Command::Txn(txn) => writes_nothing_new(txn),
         Command::Put(_)

@@ -105,8 +105,9 @@ impl LogRetention {
         retention
     }
 
-    /// Once a second, takes a snapshot if one is due and purges the log, until the node stops. A
-    /// node whose log has forked keeps everything.
+    /// Once a second, takes a snapshot if one is due and purges the log, until the node stops.
+    /// Neither is done on a node whose log has forked, which means that it has committed entries
+    /// that a leader lacks.
     async fn run(self: Arc<Self>) {
         let NodeHandle { store, storage, .. } = &self.task.node;
         // The largest size of the store since the disk of a member became nearly full.
@@ -120,8 +121,10 @@ impl LogRetention {
             let bytes = store.read(|store| store.space().bytes);
             let matched_by_full = self.matched_by_full_members();
             peak_bytes = if matched_by_full.is_some() { peak_bytes.max(bytes) } else { 0 };
-            // Such a member may have no room for the entries that have shrunk the store. If it
-            // lags, they are purged, so that it gets the smaller store as a snapshot instead.
+            // A member with a nearly full disk may have no room for the very entries that shrink
+            // the store. If it still lacks entries from the previous round and the store has shrunk
+            // enough, a snapshot is forced and the log purged. The member then receives the smaller
+            // store as a snapshot instead of those entries.
             let full_member_lags = matched_by_full.is_some_and(|index| index < previous_log_end);
             let forces_snapshot = full_member_lags && frees_enough(0, peak_bytes, bytes);
             previous_log_end = storage.last().map_or(0, |last| last.index);
@@ -157,6 +160,8 @@ impl LogRetention {
         let _guard = self.one_at_a_time.lock().await;
         let NodeHandle { store, raft, .. } = &self.task.node;
         let state_bytes = store.read(own_snapshot_bytes);
+        // The bytes that log compression has saved so far. `is_snapshot_due` measures the growth
+        // since this snapshot against these two values.
         let saved_bytes = store.saved_log_bytes();
         let beginning = raft.with_state_machine(|machine| {
             let pending = machine.begin_snapshot();
@@ -166,6 +171,8 @@ impl LogRetention {
         let index = pending?.write().await?;
         self.snapshot_state_bytes.store(state_bytes, Ordering::Relaxed);
         self.saved_before_snapshot.store(saved_bytes, Ordering::Relaxed);
+        // This writes no second snapshot: openraft's snapshot builder returns the file just
+        // written.
         raft.trigger().snapshot().await.map_err(io::Error::other)?;
         let mut metrics = raft.data_metrics();
         let noticed = world::timeout(NOTICE_DEADLINE, async {
@@ -183,9 +190,10 @@ impl LogRetention {
         Ok(index)
     }
 
-    /// Whether a snapshot should be taken now. It is due if the log after the last one has entries
-    /// of an old format, too many bytes or too many entries; if too many value files are unused; or
-    /// if it would free enough space on a nearly full disk.
+    /// Whether a snapshot should be taken now. It is due if the log after the last snapshot has
+    /// entries in an outdated data format, too many bytes or too many entries; if too many value
+    /// files are kept only for the last snapshot; or if it would free enough space on a nearly full
+    /// disk. Value files hold the "cold" values, which are not kept in memory.
     fn is_snapshot_due(&self) -> bool {
         let NodeHandle { store, storage, .. } = &self.task.node;
         // A standby that is still receiving its first copy of the data cannot take one.
@@ -197,14 +205,18 @@ impl LogRetention {
         let unused_bytes = self.unused_bytes(covered, state_bytes);
         let freed_bytes = storage.bytes_since(covered) + unused_bytes;
         let saved_before = self.saved_before_snapshot.load(Ordering::Relaxed);
+        // Adds back what compression has saved since the last snapshot, because the time to replay
+        // the log at a restart depends on its uncompressed size.
         let uncompressed_bytes = freed_bytes + store.saved_log_bytes().saturating_sub(saved_before);
         let cold_bytes = store.read(Store::cold_value_bytes);
         let bytes_max = storage.log_bytes_between_snapshots(state_bytes, cold_bytes);
         let entries = storage.last().map_or(0, |last| last.index.saturating_sub(covered));
+        // Replaying the entries should take no longer than loading the store's key versions.
         let entries_max = ENTRIES_MIN.max(store.read(Store::version_count));
         let state_bytes_before = self.snapshot_state_bytes.load(Ordering::Relaxed);
-        // The snapshot of a wrong store would outlast a restart, and be sent to others. So it is
-        // put off while no other voter has confirmed the state.
+        // Voters compare hashes of their stores. While those that could confirm this node's hash do
+        // not respond, the limits are raised to put the snapshot off: a snapshot of a corrupt store
+        // would survive a restart, and be sent to other nodes.
         let factor = if store.agreement().awaits_confirmation() { UNCONFIRMED_FACTOR } else { 1 };
         covered < store.old_format_upto()
             || uncompressed_bytes / factor > bytes_max
@@ -214,17 +226,22 @@ impl LogRetention {
                 && frees_enough(freed_bytes, state_bytes_before, state_bytes))
     }
 
-    /// The bytes that a new snapshot of `state_bytes` would free besides log: value files that only
-    /// the last snapshot refers to, and what that snapshot has beyond twice the new size because
-    /// values have moved to files since. `covered` is the last index of the last snapshot.
+    /// The bytes that a new snapshot of size `state_bytes` would free, not counting the log.
+    /// `covered` is the last log index of the current snapshot.
+    ///
+    /// Values can move out of memory into value files ("cold" values), and a snapshot then only
+    /// refers to them. So a new snapshot frees the value files that only the current one still
+    /// needs. It may also be much smaller than the current one, if values have moved out since.
     fn unused_bytes(&self, covered: u64, state_bytes: u64) -> u64 {
         let NodeHandle { store, storage, .. } = &self.task.node;
-        // The last snapshot was received and not installed; no own one can replace it yet.
+        // The current snapshot came from a leader and is not installed yet. A snapshot taken now
+        // would be older, and could not replace it.
         if self.task.node.applied_index() < covered {
             return 0;
         }
         let has_cold = store.read(|store| store.cold_value_bytes() > 0);
         let last_bytes = storage.snapshot().filter(|_| has_cold).map_or(0, |info| info.bytes);
+        // The current snapshot counts only with what it has beyond twice the size of the new one.
         storage.unused_value_bytes() + last_bytes.saturating_sub(state_bytes.saturating_mul(2))
     }
 
@@ -250,26 +267,34 @@ impl LogRetention {
     }
 
     /// Purges old entries that the newest snapshot covers. A tail of the log is kept for followers
-    /// that were away briefly. More is kept, up to a bound, for members that lag and for the
-    /// archive. With `keeps_nothing`, only the archive is considered.
+    /// that were away briefly. More is kept, up to a bound, for members that lag, and for the
+    /// archive in the object store if it does not have those entries yet. With `keeps_nothing`, no
+    /// entries are kept for members, so that one that lags gets a snapshot.
     async fn purge(&self, keeps_nothing: bool) {
         let RetentionTask { node, disk_space, archive_floor, log_bytes_min, .. } = &self.task;
         let mut tail_bytes = 0;
         let mut bytes_for_lagging = 0;
+        // A nearly full disk keeps no tail, and only a little for members that lag.
         if !keeps_nothing && disk_space.is_nearly_full() {
             bytes_for_lagging = SHORT_BYTES_MIN;
         } else if !keeps_nothing {
             tail_bytes = (node.store.read(own_snapshot_bytes) / 2).max(*log_bytes_min);
-            // A member that is further behind is sent the whole store, with its cold values.
+            // The alternative to keeping log is to send the member the whole store, including the
+            // values that are kept in files. So the larger the store, the more log is worth
+            // keeping.
             let sent_bytes = node.store.read(|store| store.space().bytes);
             bytes_for_lagging = tail_bytes.max(sent_bytes / 2).saturating_mul(KEPT_FOR_PEERS);
         }
         let Some(covered) = node.storage.snapshot().and_then(|info| info.last) else { return };
-        // openraft ignores a received snapshot whose entries it has, but the file is the newest.
+        // openraft ignores a snapshot from the leader if it already has those entries, although the
+        // file has become the newest snapshot on disk. It purges only up to a snapshot that it
+        // knows, so it is told of that file here.
         if node.applied_index() >= covered.index && self.snapshot_known_to_raft() < covered.index {
             let _ = node.raft.trigger().snapshot().await;
         }
         let by_size = node.storage.index_at_bytes_from_end(tail_bytes).unwrap_or(0);
+        // Entries in an outdated data format are not kept in the tail: the next release cannot read
+        // them.
         let upto = by_size.max(node.store.old_format_upto()).min(covered.index);
         let mut bound = node.storage.index_at_bytes_from_end(bytes_for_lagging);
         planted!(node.buggify, KeepLogForSlowMember, bound = None);
@@ -287,14 +312,16 @@ impl LogRetention {
     /// Purges the log up to the index `upto`, even if a member still needs those entries, but not
     /// beyond the snapshot that openraft knows.
     pub(crate) async fn purge_now(&self, upto: u64) {
-        // openraft purges no further. It would go on sending the entries in between, on streams that
-        // are ended at once, and so replicate nothing.
+        // openraft never purges beyond its snapshot. With a higher `upto`, it would keep trying to
+        // send the entries in between, while `force_purge` ended every replication stream that
+        // needs them. The member would then get neither entries nor a snapshot.
         let upto = upto.min(self.snapshot_known_to_raft());
         let purged = self.task.node.storage.purged().map_or(0, |purged| purged.index);
         if upto > purged {
             // If openraft has stopped, that is reported elsewhere.
             let _ = self.task.node.raft.trigger().purge_log(upto).await;
-            // openraft waits for the streams that may still send these entries.
+            // openraft delays the purge while a replication stream may still send these entries, so
+            // such streams are ended.
             self.task.node.peers.links.force_purge(upto);
         }
     }

@@ -54,9 +54,10 @@ pub(crate) struct Autopilot {
 }
 
 impl Autopilot {
-    /// Runs autopilot until the node stops. A leader samples its learners four times a second, and
-    /// once a second makes the most urgent membership change. A follower only tells each new leader
-    /// which members were silent, and sleeps until the leader changes.
+    /// Runs autopilot, which promotes learners and removes dead voters, until the node stops. A
+    /// leader samples its learners four times a second. Once a second it works out which membership
+    /// changes it recommends (its "advice"), and makes the most urgent one. A follower only tells
+    /// each new leader which members were silent, and sleeps until the leader changes.
     pub(crate) async fn run(self) {
         let mut leadership = self.node.leadership.clone();
         let mut membership = self.node.peers.membership.clone();
@@ -65,6 +66,7 @@ impl Autopilot {
         loop {
             let seen = *leadership.borrow_and_update();
             if !seen.leads {
+                // The learners' readiness for promotion and the advice are valid only on a leader.
                 self.changes.readiness(|readiness, _now| readiness.clear());
                 self.record.set_advice(Vec::new());
                 led_term = None;
@@ -84,7 +86,9 @@ impl Autopilot {
                 self.make_next_change(seen.term).await;
             }
             if self.learners().is_empty() {
-                // Rounding must not end the pause before the advice is due.
+                // Without learners there is nothing to sample until the advice is due.
+                // `sleep_aligned` rounds its wake-up time, so half a rounding step is added to keep
+                // it from waking early.
                 let pause = next_advice.since(Instant::now()) + world::ALIGNMENT / 2;
                 tokio::select! {
                     biased;
@@ -105,10 +109,14 @@ impl Autopilot {
         if self.node.membership().voter_sets().len() > 1 {
             return self.complete(term).await;
         }
+        // Every member responds and there is no learner, so all downtimes and recommendations are
+        // cleared without pinging anyone.
         if !self.needs_check() {
             self.note_silent(term, BTreeSet::new(), true);
             return self.record.set_advice(Vec::new());
         }
+        // Pings the members. With `false`, learners get no exemption from the usual time for which
+        // they must keep up before promotion.
         let Ok(check) = self.changes.check(false).await else { return };
         let silent = check.view.members.iter().filter(|(_id, member)| !member.responds);
         let silent: BTreeSet<u64> = silent.map(|(id, _member)| *id).collect();
@@ -118,7 +126,8 @@ impl Autopilot {
         let dead_after_ms = self.node.store.read(|store| store.settings().dead_after_ms);
         let advice = advise(&check.view, &downtimes, Duration::from_millis(dead_after_ms));
         self.record.set_advice(advice.clone());
-        // The promotion of a member that was added as a voter completes an operator's request.
+        // A member that an operator added as a voter starts as a learner. Promoting it completes
+        // that request, so it is done even while autopilot is disabled.
         let is_requested = |advice: &Recommendation| {
             let member = check.view.members.get(&advice.id);
             advice.action == AutopilotAction::Promote
@@ -128,6 +137,8 @@ impl Autopilot {
         let Some(most_urgent) = most_urgent else { return };
         let id = most_urgent.id;
         let operation = match most_urgent.action {
+            // Promoting a learner also removes the unresponsive voter of the same name, if there is
+            // one.
             AutopilotAction::Replace | AutopilotAction::Promote => MemberOperation::Promote { id },
             AutopilotAction::Remove => MemberOperation::Remove { id },
             AutopilotAction::Complete | AutopilotAction::Wait => return,
@@ -241,6 +252,7 @@ impl Autopilot {
             replaces: None,
             why: "a former leader left a change of voters half done".to_owned(),
         };
+        // `(0, 0)` is a placeholder: the failures tolerated before and after are not computed here.
         self.record.decided(term, advice, outcome.as_ref().map(|()| (0, 0)));
     }
 

@@ -127,8 +127,8 @@ impl MembershipChanger {
         self.readiness(|readiness, now| readiness.not_ready_reason(id, now, stable))
     }
 
-    /// Checks a requested membership change against the rules, and makes it unless the request is a
-    /// dry run. Returns what was, or would be, changed.
+    /// Checks that a requested membership change is valid and leaves a quorum, and makes it unless
+    /// the request is a dry run. Returns what was, or would be, changed.
     ///
     /// If this leader is to be removed, it transfers leadership by `deadline` and returns
     /// [`MembershipError::NoLeader`]: the request has to be sent to the next leader.
@@ -138,12 +138,16 @@ impl MembershipChanger {
         deadline: Instant,
     ) -> Result<MemberChange, MembershipError> {
         let started = Instant::now();
-        // Before the lock: anybody who reaches the peer port can send a claim to a reserved id, and
-        // a false one must not block other changes.
+        // This may wait for another node, so it runs before the lock is taken. Anybody who reaches
+        // the peer port can ask for a member id that is reserved for a new node (a `Claim`), and a
+        // bogus request must not block other changes.
         let requested = self.resolve(&request.operation).await?;
         let guard = self.try_lock().ok_or(MembershipError::Busy)?;
+        // This operation promotes a learner as soon as it has caught up, without the usual wait.
         let at_once = matches!(request.operation, MemberOperation::PromoteCaughtUp { .. });
         let mut check = self.check(at_once).await?;
+        // `Describe` updates a member's record. Its new address may be one that another member has
+        // left but is still recorded with. `directory_id` is the member's node id.
         if let ChangeRequest::Describe(record) = &requested {
             self.release_former_addresses(&mut check.view, record.directory_id);
         }
@@ -160,6 +164,7 @@ impl MembershipChanger {
             }
         );
         let decision = decide(&check.view, &requested, force)?;
+        // `after` is the number of failures that the cluster tolerates after the change.
         assert!(decision.after >= 0, "{decision:?} leaves no quorum");
         let mut change = self.describe(&check.view, &requested, &decision);
         change.dry_run = request.dry_run;
@@ -191,8 +196,9 @@ impl MembershipChanger {
         }
     }
 
-    /// Turns an operation into the request on which the rules decide. Where that needs facts about
-    /// another node, such as the identity of one that is to be added, the node is asked.
+    /// Turns an operation into a [`ChangeRequest`], which has all that is needed to decide on it.
+    /// Where that takes facts about another node, such as the identity of one that is to be added,
+    /// the node is asked.
     async fn resolve(&self, requested: &MemberOperation) -> Result<ChangeRequest, MembershipError> {
         Ok(match requested {
             MemberOperation::Add { peer_address, id } => {
@@ -202,13 +208,17 @@ impl MembershipChanger {
                 ChangeRequest::Promote(*id)
             }
             MemberOperation::Remove { id } => ChangeRequest::Remove(*id),
+            // Updates a member's record, which includes its address.
             MemberOperation::Describe(record) => {
                 self.check_new_address(record).await?;
                 ChangeRequest::Describe(record.clone())
             }
+            // Sets a member id aside for a node that will run at this address.
             MemberOperation::Reserve { peer_address, peer_urls, is_learner } => {
                 self.resolve_reservation(peer_address, peer_urls, *is_learner).await
             }
+            // That node has started and asks for the id. `directory` is the random id of its new
+            // data directory.
             MemberOperation::Claim { peer_address, directory } => {
                 ChangeRequest::Claim(self.identify_claimant(peer_address, *directory).await?)
             }
@@ -220,8 +230,9 @@ impl MembershipChanger {
     }
 
     /// If a member's `updated` record has a new peer address, checks that the member responds
-    /// there. Once a wrong address was recorded, a node that restarts would know no other way to
-    /// reach it. An operator's relocation and a cluster's only member are not checked.
+    /// there. If a wrong address were recorded, a node that restarts would have no way to reach the
+    /// member. The check is skipped for the only member of a cluster, and for an address that an
+    /// operator has written to this node's data directory when moving the members.
     async fn check_new_address(&self, updated: &MemberRecord) -> Result<(), MembershipError> {
         let MembershipChangeContext { node, local_identity, .. } = &self.0.context;
         let MemberRecord { directory_id: id, peer_address: address, .. } = updated;
@@ -250,15 +261,19 @@ impl MembershipChanger {
         urls: &[String],
         is_learner: bool,
     ) -> ChangeRequest {
-        // Usually nothing runs there yet. A node that is missed here claims the reservation later.
+        // Usually nothing runs at the address yet, so the wait is bounded. A node that is too slow
+        // to respond here asks for the reserved id later.
         let timeouts = self.node().peers.timeouts();
         let found =
             world::timeout(timeouts.dial() + timeouts.silence(), self.identify(address, None));
         let found = found.await.ok().and_then(Result::ok);
+        // A cluster id of 0 means that the node is in no cluster.
         let Some(mut node) = found.filter(|node| node.cluster_id == 0) else {
             let id = world::random_u64().max(1);
             return ChangeRequest::Reserve(reserved(id, address, urls, is_learner));
         };
+        // The node keeps its own id. It is recorded as a reservation that it has already claimed,
+        // because `is_learner` in there decides whether it is promoted as soon as it has caught up.
         let claimed_by = Some(node.record.directory_id);
         node.record.reservation = Some(Reservation { is_learner, claimed_by });
         if node.record.peer_address == address {
@@ -267,9 +282,10 @@ impl MembershipChanger {
         ChangeRequest::Add(node)
     }
 
-    /// Identifies the node that claims the member id reserved for `address`. The claim is not
-    /// authenticated, so it counts only if a node with the id `directory` responds there, gives
-    /// that address as its own, and is in no cluster.
+    /// Identifies a new node that asks for ("claims") the member id which an operator has reserved
+    /// for `address`. `directory` is the random id of that node's data directory. The request is
+    /// not authenticated, so it counts only if the node that responds at `address` has that
+    /// directory, gives that address as its own, and is in no cluster.
     async fn identify_claimant(
         &self,
         address: &str,
@@ -283,9 +299,10 @@ impl MembershipChanger {
         Ok(node)
     }
 
-    /// Checks that a member id is reserved for `address`, and that the node with the id `directory`
-    /// may take it. This comes before dialling, so that a claim cannot make the leader connect to
-    /// an arbitrary address.
+    /// Checks that a member id is reserved for `address`, and that the new node which asks for it
+    /// may take it. `directory` is the random id of that node's data directory. This check comes
+    /// before dialling, so that such a request cannot make the leader connect to an arbitrary
+    /// address.
     fn check_claim(&self, address: &str, directory: u64) -> Result<(), MembershipError> {
         let membership = self.node().membership();
         let mut records: Vec<_> =
@@ -347,7 +364,8 @@ impl MembershipChanger {
     pub(crate) async fn check(&self, at_once: bool) -> Result<MembershipPrecheck, MembershipError> {
         let node = self.node();
         let leadership = *node.leadership.borrow();
-        // The ids of removed nodes are complete once an entry of this term is applied.
+        // The view includes the store's list of removed node ids, which may be incomplete until an
+        // entry of this term is applied.
         if !leadership.leads || node.store.applied_term() != leadership.term {
             return Err(MembershipError::NoLeader);
         }
@@ -393,6 +411,8 @@ impl MembershipChanger {
         requested: &ChangeRequest,
         decision: &MembershipDecision,
     ) -> MemberChange {
+        // The id and name come from the updated record if the plan has one, else from the record in
+        // the request. A request that has only an id takes the name from `view`.
         let (id, name) = match (&decision.plan, requested) {
             (MembershipPlan::Describe(record), _)
             | (
@@ -447,6 +467,7 @@ impl MembershipChanger {
             MembershipPlan::Remove { id, leads: true, .. } => {
                 return self.hand_over(&check.view, *id, deadline).await;
             }
+            // `instead_of` are unresponsive learners of the same name, which the new one replaces.
             MembershipPlan::Add { record, instead_of, .. } => {
                 let added = BTreeMap::from([(record.directory_id, record.clone())]);
                 ChangeMembers::Batch(vec![
@@ -458,11 +479,14 @@ impl MembershipChanger {
             MembershipPlan::Remove { id, voter: false, .. } => {
                 ChangeMembers::RemoveNodes(BTreeSet::from([*id]))
             }
+            // Only updates the member's record, such as its address.
             MembershipPlan::Describe(record) => {
                 ChangeMembers::SetNodes(BTreeMap::from([(record.directory_id, record.clone())]))
             }
         };
         self.propose(guard, &check.membership, change).await?;
+        // An unclaimed record only reserves an id for a node that is yet to start, so there is
+        // nobody to tell.
         if let MembershipPlan::Add { record, .. } = plan
             && !record.is_unclaimed()
         {
@@ -533,6 +557,9 @@ impl MembershipChanger {
         };
         let Err(error) = outcome else { return Ok(()) };
         warn!(%error, "a change of members failed");
+        // `NoLeader` and `Busy` invite a retry. They are returned if no membership entry has been
+        // added since `before`, or if another change came first. Otherwise this change may still
+        // take effect.
         let is_untouched = node.peers.membership.borrow().entry == before;
         Err(match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) if is_untouched => {
@@ -552,6 +579,8 @@ impl MembershipChanger {
     fn send_assignment(&self, record: MemberRecord) {
         let LocalIdentity { cluster_id, epoch, .. } = *self.0.context.local_identity;
         let (channel, _announced) = self.node().peers.links.channel_to(&record.peer_address);
+        // The same message announces a new cluster to its founding members. A node accepts it only
+        // if it is listed in `founders`, so the added member is listed there.
         let founders = BTreeMap::from([(record.directory_id, record)]);
         let notice = ClusterAssignment { cluster_id, epoch, founders };
         #[expect(clippy::disallowed_methods, reason = "a task for one call")]
@@ -568,8 +597,8 @@ impl MembershipChanger {
 }
 
 /// The joint configuration of the old and the new voters, if `change` replaces the voters. openraft
-/// would skip that step for a change of a single voter; with it, the old voters also commit every
-/// change (ADR 1).
+/// would skip the joint step when only one voter changes. Building it here ensures that every
+/// change of voters is also committed by a quorum of the old voters (ADR 1).
 fn joint_configuration(
     membership: &StoredMembership,
     change: &ChangeMembers<u64, MemberRecord>,

@@ -53,13 +53,16 @@ struct Update {
 }
 
 impl MemberDowntimes {
-    /// Called on a newly elected leader. If it has a recent report, it continues to count from
-    /// that, except for members that it has heard since. Otherwise it starts from zero, and accepts
-    /// reminders from followers for a while. `heard` says when this node last heard a member.
+    /// Decides where a newly elected leader starts counting the downtimes of silent members. If it
+    /// has recent figures from an earlier leader, it continues from those, except for members that
+    /// it has heard since. Otherwise it starts from zero, and for a while lets followers send it
+    /// the figures that they have ("reminders"). `heard` says when this node last heard a member.
     pub(crate) fn take_over(&mut self, now: Duration, heard: impl Fn(u64) -> Option<Duration>) {
         match self.last_update {
             Some(Update { at, .. }) if now.saturating_sub(at) <= KNOWN_FOR => {
                 self.durations.retain(|id, _downtime| is_unheard_since(at, heard(*id)));
+                // The next check counts from the time of those figures, and no reminders are
+                // needed.
                 self.checked = Some(at);
                 self.reminded_until = Duration::ZERO;
             }
@@ -70,9 +73,10 @@ impl MemberDowntimes {
         }
     }
 
-    /// On a new leader that had no recent report, adopts the downtimes of which a follower reminds
-    /// it. Reminders that are late or old are ignored, and so are members that have responded
-    /// since. `heard` says when this node last heard a member.
+    /// On a new leader that started counting downtimes from zero, adopts a reminder: the previous
+    /// leader's last `report`, passed on by a follower. It is ignored if it arrives too long after
+    /// the election, or is itself too old. Members that have responded since the report are left
+    /// out. `heard` says when this node last heard a member.
     pub(crate) fn on_reminder(
         &mut self,
         now: Duration,
@@ -85,6 +89,8 @@ impl MemberDowntimes {
         }
         let reported_at = now.saturating_sub(age);
         for (id, downtime_ms) in &report.members {
+            // Once this leader has pinged the members itself, those without a downtime have
+            // responded.
             let has_responded = self.checked.is_some() && !self.durations.contains_key(id);
             if !has_responded && is_unheard_since(reported_at, heard(*id)) {
                 let downtime = self.durations.entry(*id).or_default();
@@ -126,6 +132,8 @@ impl MemberDowntimes {
         }
         self.durations.retain(|id, _downtime| silent.contains(id));
         let before = self.checked.take();
+        // This leader may be the one that is cut off, so no downtime is added. `checked` stays
+        // cleared, so that the next check does not count this gap either.
         if !has_quorum {
             return;
         }

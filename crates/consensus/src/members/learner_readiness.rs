@@ -44,9 +44,10 @@ struct LearnerProgress {
 }
 
 impl LearnerReadiness {
-    /// Records that the leader's log ends at the index `end`, and judges each of the `learners`. A
-    /// learner keeps up if it has no other problem, and has every entry that the leader had
-    /// [`BEHIND_MAX`] ago; on a slow link it gets longer.
+    /// Records that the leader's log ends at the index `end`, and updates since when each of the
+    /// `learners` has kept up. A learner keeps up if it has no other problem, and has every entry
+    /// that the leader had [`BEHIND_MAX`] ago. If an entry needs longer than that to reach the
+    /// learner, that time, `catch_up`, is used instead.
     pub(crate) fn check(&mut self, now: Duration, end: u64, learners: Vec<LearnerSample>) {
         self.ends.push_back((now, end));
         if self.ends.len() > SAMPLES_MAX {
@@ -55,6 +56,8 @@ impl LearnerReadiness {
         let before = std::mem::take(&mut self.learners);
         for LearnerSample { id, matched, catch_up, problem } in learners {
             let behind_max = BEHIND_MAX.max(catch_up);
+            // The newest sample that is old enough. Until there is one, the learner does not count
+            // as keeping up.
             let required =
                 self.ends.iter().rfind(|(at, _end)| now.saturating_sub(*at) >= behind_max);
             let keeps_up = problem.is_none() && required.is_some_and(|(_at, end)| matched >= *end);

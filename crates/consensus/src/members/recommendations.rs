@@ -64,8 +64,9 @@ fn on_reservation(record: &MemberRecord) -> Option<Recommendation> {
     })
 }
 
-/// Recommends to promote the learner `id` if the rules allow it, in place of a silent voter of the
-/// same name if there is one. Otherwise it recommends to wait, with the reason for the refusal.
+/// Recommends promoting the learner `id` if [`decide`] allows that without `force`. The learner
+/// then replaces an unresponsive voter of the same name, if there is one. Otherwise the
+/// recommendation is to wait, with the reason why the promotion is not allowed.
 fn on_learner(view: &ClusterView, id: u64) -> Recommendation {
     let name = view.name(id);
     let decision = decide(view, &ChangeRequest::Promote(id), false);
@@ -99,7 +100,7 @@ fn on_silent_voter(
     dead_after: Duration,
 ) -> Recommendation {
     let name = view.name(id);
-    // Silence is not counted while there is no quorum.
+    // The silence is not timed while the cluster has no quorum, so it can be zero.
     let silent = match silence.as_secs() {
         0 => "it does not respond to the leader".to_owned(),
         seconds => format!("it has not responded to the leader for {seconds} s"),
@@ -110,6 +111,7 @@ fn on_silent_voter(
         (Some(other), _) => {
             wait(format!("it does not answer; node {other} takes its place when it keeps up"))
         }
+        // The removal makes the quorum smaller, for example from three of four to two of three.
         (None, Ok(MembershipDecision { before, after, .. })) if after > before => {
             let why = format!(
                 "{silent}, and a replacement has a vote; failures \

@@ -73,12 +73,14 @@ async fn check_has_left(
     own: &LocalIdentity,
     change: &AddressChange,
 ) -> Result<(), RelocationRefusal> {
-    // The original of this directory would refuse a caller with its own id.
+    // If this directory is a copy, its original has the same node id and would reject a caller with
+    // that id. So the query is made under a random id; 0 is not a valid one.
     let stranger = LocalIdentity { node_id: world::random_u64().max(1), ..own.clone() };
     let dialer = Dialer::for_bootstrap(&world.net, &change.from, &stranger);
     let channel = RpcChannel::for_first_contact(dialer);
     match channel.call(&PeerRequest::BootstrapQuery).await {
-        // The former address may be another name of the new one.
+        // The old and the new address may lead to the same host. A member that responds there but
+        // advertises its new address has moved.
         Ok(PeerResponse::Bootstrap(state))
             if state.cluster_id == own.cluster_id
                 && state.node_id == change.node_id

@@ -188,7 +188,8 @@ impl ClusterView {
         self.members.get(&id).ok_or_else(unknown)
     }
 
-    /// Refuses a node of another cluster, or one that does not support the format in force.
+    /// Rejects a node that belongs to another cluster, or that does not support the version of the
+    /// replicated data format that this cluster uses. A node in no cluster has the cluster id 0.
     fn check_compatible(&self, candidate: &JoiningNode) -> Result<(), MembershipError> {
         let name = || candidate.record.name.clone();
         if candidate.cluster_id != 0 && candidate.cluster_id != self.cluster_id {
@@ -204,11 +205,14 @@ impl ClusterView {
         Ok(())
     }
 
-    /// Plans to add `candidate` as a learner; if it is a member already, its record is updated. Its
-    /// name may be that of members that do not respond: such learners are removed with this change,
-    /// and such a voter is replaced when the candidate is promoted.
+    /// Plans to add `candidate` as a learner; if it is a member already, its record is updated.
+    ///
+    /// The candidate may reuse the name of members that do not respond. Learners of that name
+    /// (`instead_of`) are removed with this change. A voter of that name (`replaces`) stays until
+    /// the candidate is promoted.
     fn add(&self, candidate: &JoiningNode) -> Result<MembershipPlan, MembershipError> {
         let record = &candidate.record;
+        // A node is identified by the id of its data directory.
         let id = record.directory_id;
         let name = || record.name.clone();
         if self.removed.contains(&id) {
@@ -218,7 +222,8 @@ impl ClusterView {
         if self.members.contains_key(&id) {
             return self.describe(record);
         }
-        // The node has claimed a reserved id, and is about to become a member under that one.
+        // This node has taken a member id that was reserved for its address, and is about to run
+        // under that id. Adding it under its present id would make it a member twice.
         if self.members.values().any(|member| member.record.is_claimed_by(id)) {
             let address = record.peer_address.clone();
             return Err(MembershipError::AddressTaken { address, name: name() });

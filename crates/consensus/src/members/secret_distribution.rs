@@ -34,9 +34,13 @@ pub(crate) struct SecretDistributor {
 }
 
 impl SecretDistributor {
-    /// Runs until the node stops. The leader has the members agree on a cluster secret if none is
-    /// in force, and then informs each member of it, once in each term. Every node supplies the
-    /// secret to voters that have called without it.
+    /// Distributes the cluster secret, with which members authenticate to each other, until the
+    /// node stops. The secret is "in force" once all members have stored it and callers must prove
+    /// that they know it.
+    ///
+    /// If no secret is in force, the leader has the members agree on one. Afterwards it tells each
+    /// member once per term to enforce it. In addition, every node sends the secret to voters whose
+    /// calls it has rejected for lack of it.
     pub(crate) async fn run(self) {
         // The members that are known to demand the secret, in the present term.
         let mut informed = BTreeSet::new();
@@ -74,8 +78,10 @@ impl SecretDistributor {
         }
     }
 
-    /// Whether there is nothing to do: the secret is in force, no peer has called without it and,
-    /// if this node leads, it has `informed` all members in its current `term`.
+    /// Whether the distribution of the cluster secret has nothing left to do: this node enforces
+    /// the secret, and has not had to reject a peer for lack of it since the last check. A leader
+    /// must also have told all members to enforce it; `informed` are those that it has told in
+    /// `term`.
     fn is_settled(&self, term: u64, informed: &BTreeSet<u64>) -> bool {
         let leadership = *self.node.leadership.borrow();
         let has_informed_all = || term == leadership.term && self.others().is_subset(informed);
@@ -127,11 +133,12 @@ impl SecretDistributor {
             == ClusterSecretResponse::Accepted(true)
     }
 
-    /// Sends the secret to each voter whose call was refused for lack of it. A follower does this
-    /// too: if a majority has lost the secret, so has the leader. A refused learner is only removed
-    /// from `informed`, so that the leader informs it again.
+    /// Sends the cluster secret to each voter whose call this node has rejected for lack of it.
+    /// Followers do this too, because the node that has lost the secret may be the leader itself. A
+    /// rejected learner is only removed from `informed`, the members that are known to have the
+    /// secret, so that the leader sends it again.
     ///
-    /// The secret goes to the recorded address, not to the caller, who may be anybody.
+    /// The secret goes to the member's recorded address, not to the caller, who may be an impostor.
     async fn inform_refused_voters(&self, informed: &mut BTreeSet<u64>) {
         for link in self.node.peers.links.all() {
             let id = link.node_id;

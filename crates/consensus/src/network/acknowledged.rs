@@ -44,9 +44,10 @@ impl Acknowledged {
         }
     }
 
-    /// Records that `follower` lacks the entry `index`. If it had acknowledged that entry in `term`
-    /// `before` the request was sent, it has lost entries. The last index that it had is then
-    /// returned, once for each such loss.
+    /// Records that `follower` lacks the entry `index`, and detects whether it has lost data.
+    /// `before` is what was known of its log when the request was sent. If it had acknowledged the
+    /// entry to the leader of `term` by then, this returns the last index that it had acknowledged.
+    /// Returns `None` for an ordinary conflict, and for a loss that was already reported.
     pub(crate) fn note_conflict(
         &self,
         follower: u64,
@@ -56,6 +57,8 @@ impl Acknowledged {
     ) -> Option<u64> {
         let had = before.last.filter(|last| last.term == term && index <= last.index)?.index;
         let mut all = self.0.lock();
+        // `reversions` counts the detected losses. If it has changed since the request was sent,
+        // another response has reported this loss.
         let log = all.get_mut(&follower).filter(|log| log.reversions == before.reversions)?;
         *log = FollowerLog { last: None, reversions: log.reversions + 1 };
         Some(had)

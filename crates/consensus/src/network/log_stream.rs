@@ -109,9 +109,9 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let mut outgoing = Box::pin(with_pings(requests, current_link(), Arc::clone(links)));
-    // openraft waits out its backoff inside this stream. Connecting before the first request would
-    // repeat a refused connection again and again without a pause. A stream that has ended must not
-    // be polled again.
+    // openraft applies its backoff by delaying the first request, so the connection is dialled only
+    // after that wait. Otherwise a refused connection would be retried without a pause. If
+    // `outgoing` ends here, it must not be polled again.
     let Some(first) = outgoing.next().await else { return Ok(stream::empty().left_stream()) };
     let outgoing = stream::iter([first]).chain(outgoing);
     let link = current_link();
@@ -124,9 +124,11 @@ where
         }
     };
     let speaks = |since| links.peer_versions().speaks(link.node_id, since);
+    // A notice is an append that only advances the commit index, and gets no response.
     let takes_notices = speaks(COMMIT_NOTICES_SINCE);
     let reports_progress = speaks(PROGRESS_SINCE);
-    // The peer may have gone back to an older release since the first ping was due.
+    // Pings are dropped for a peer that is too old to answer them. `with_pings` checks that too,
+    // but the peer may have been downgraded before this connection was made.
     let outgoing = outgoing.filter(move |next| {
         std::future::ready(reports_progress || matches!(next, Outgoing::Append(_)))
     });
@@ -141,7 +143,9 @@ where
         link,
         reports_progress,
         force_purge: links.forced_purges(),
-        // A request that only carries the commit may begin before the log, and holds back no purge.
+        // The stream fails when entries after `matched` are to be purged. An append that only
+        // advances the commit index may refer to an entry that was purged earlier; starting at
+        // `purged` keeps that earlier purge from failing the stream.
         matched: purged,
         has_ended: false,
     };
@@ -212,6 +216,7 @@ impl LogStreamState<'_> {
     ) -> Result<Option<AppendOutcome>, LogStreamError> {
         let is_ping = awaited.previous.is_none();
         let bytes = awaited.bytes;
+        // An append follows the entry `previous`, so this stream needs no entry up to that one.
         self.matched = self.matched.max(awaited.previous.unwrap_or(0));
         let matched = self.matched;
         let times = self.link.times();
@@ -222,7 +227,9 @@ impl LogStreamState<'_> {
         loop {
             let frame = tokio::select! {
                 biased;
-                // The sender lives as long as the node.
+                // The leader wants to purge entries that this follower still needs, and openraft
+                // purges none while a stream may send them. The wait cannot fail: the channel's
+                // sender lives as long as the node.
                 _purged = self.force_purge.wait_for(|upto| *upto > matched), if !is_ping => {
                     return Err(LogStreamError::Behind);
                 }
@@ -232,6 +239,8 @@ impl LogStreamState<'_> {
             let frame = frame.map_err(|_elapsed| LogStreamError::Timeout { silence, bytes })?;
             let frame = frame.map_err(|error| LogStreamError::Broken(with_causes(&error)))?;
             match frame.kind {
+                // A ping is answered with a progress frame. During an append, that frame means that
+                // the append is still arriving.
                 PROGRESS if is_ping => return Ok(None),
                 PROGRESS => self.link.record_progress(),
                 APPEND_RESPONSE if !is_ping => {
@@ -264,10 +273,10 @@ impl LogStreamState<'_> {
     }
 }
 
-/// Writes appends and pings to the connection, with at most [`WINDOW_KIB`] unanswered. Each frame
-/// that gets a response is announced to the reader through `sent`. If the follower `takes_notices`,
-/// an append that only advances the commit index is sent as a notice, which gets none. Returns the
-/// writer when `outgoing` ends.
+/// Writes appends and pings to the connection, with at most [`WINDOW_KIB`] KiB unanswered. Each
+/// frame that expects a response is announced to the reader through `sent`. If the follower
+/// `takes_notices`, an append that only advances the commit index is sent as a notice, a frame
+/// without a response. Returns the writer when `outgoing` ends.
 async fn write(
     mut outgoing: impl Stream<Item = Outgoing> + Unpin,
     mut writer: FrameWriter,
@@ -275,11 +284,13 @@ async fn write(
     takes_notices: bool,
 ) -> io::Result<FrameWriter> {
     let window = Arc::new(Semaphore::new(WINDOW_KIB as usize));
-    // The response to the first request tells openraft where the follower's log ends.
+    // The first append is never sent as a notice, because openraft needs its response to learn
+    // where the follower's log ends.
     let mut is_first = true;
     while let Some(next) = outgoing.next().await {
         let previous = match next {
-            // The response that is due tests the connection already.
+            // No ping is needed while a response is outstanding: that response tests the
+            // connection.
             Outgoing::Ping if window.available_permits() < WINDOW_KIB as usize => continue,
             Outgoing::Ping => {
                 writer.push(LOG_PING, |_empty| ()).map_err(io::Error::other)?;
@@ -299,9 +310,11 @@ async fn write(
             }
         };
         let bytes = writer.waiting();
+        // A frame that is larger than the window takes all of it, or it could never be sent.
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(WINDOW_KIB);
         let permit = Arc::clone(&window).acquire_many_owned(kib).await.map_err(io::Error::other)?;
-        // Recorded before the write, so that a connection is also given up while it takes no bytes.
+        // The frame is announced before it is flushed, so that the reader's timeout also runs while
+        // the flush is blocked.
         if sent.send(Awaited { previous, bytes, _window: permit }).await.is_err() {
             break;
         }

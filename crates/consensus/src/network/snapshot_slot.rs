@@ -33,14 +33,16 @@ impl SnapshotSlot {
 }
 
 impl SnapshotPermit<'_> {
-    /// Runs `receiving` until it ends, or the leader of a later term wants the slot.
+    /// Runs `receiving`, the receipt of a snapshot, and aborts it with an error if the leader of a
+    /// later term starts to send one. A node receives only one snapshot at a time, so a deposed
+    /// leader would otherwise keep its successor waiting.
     pub(crate) async fn unless_superseded<T>(
         &mut self,
         receiving: impl Future<Output = io::Result<T>>,
     ) -> io::Result<T> {
         tokio::select! {
             biased;
-            // The slot, which has the sender, outlives its permits.
+            // The wait cannot fail: the channel's sender is in the slot that this permit borrows.
             _later = self.newest_term.wait_for(|newest| *newest > self.term) => {
                 Err(io::Error::other("a later leader sends a snapshot"))
             }

@@ -22,6 +22,7 @@ impl NodeState {
             return Some(ReadOnlyReason::StorageFailed);
         }
         let running = running?;
+        // The voters' stores differ, and no majority has the same one.
         if self.is_disputed() {
             return Some(ReadOnlyReason::Disputed);
         }
@@ -40,8 +41,9 @@ impl NodeState {
         agreement.is_disputed() || leader.is_some_and(|leader| agreement.is_disputed_at(leader))
     }
 
-    /// Why the log does not advance on this node. A failed storage and a damaged or disputed store
-    /// are reported by themselves, and not here.
+    /// Why the log does not advance on this node; `None` if no problem is known. It is also `None`
+    /// if the storage has failed, the store is damaged, or the voters' stores differ without a
+    /// majority ("disputed"), because those conditions have reports of their own.
     pub(super) fn log_fault(&self) -> Option<LogFault> {
         if self.is_storage_failed()
             || self.store.damage().of_store().is_some()
@@ -67,19 +69,24 @@ impl NodeState {
     }
 }
 
-/// Whether this node knows of a leader that a quorum has acknowledged within its lease.
+/// Whether this node knows of a leader that a quorum has acknowledged within the leader lease, the
+/// time for which voters refuse to replace a leader that they have heard from. A follower judges by
+/// the leader's last heartbeat response (`pong`), whose `quorum_age_ms` is the age of that
+/// acknowledgement.
 pub(super) fn has_quorum(leadership: KnownLeader, running: &RaftNode) -> bool {
     let timeouts = running.peers.timeouts();
     let is_within = |age_ms, lease| Duration::from_millis(age_ms) <= lease;
     if leadership.leads {
-        // Until its first append is acknowledged, the votes of its election count.
+        // A new leader has no acknowledgement yet. For one lease, winning the election counts as
+        // one.
         let is_new = leadership.changed_within(timeouts.lease());
         return running.pong().quorum_age_ms.map_or(is_new, |age| is_within(age, timeouts.lease()));
     }
     let Some(leader) = responsive_leader(leadership, Some(running)) else { return false };
     let pong = running.peers.links.find(leader).and_then(|link| link.last_heartbeat().pong);
-    // The leader's links to its quorum may be slower than this node's links. So a leader that
-    // hears a majority of the voters gets the longest lease.
+    // The lease grows with the measured round-trip times, and the leader's links may be slower than
+    // this node's. So the longest possible lease is assumed if the leader reports that fewer than
+    // half of the voters are unresponsive (`unheard`).
     let voters = running.peers.membership.borrow().voter_ids().count() as u64;
     let health = running.detector.peer_health(leader);
     let hears_quorum = health.is_some_and(|health| 2 * health.faults.unheard < voters);
@@ -101,9 +108,11 @@ pub(super) fn responsive_leader(
     })
 }
 
-/// Whether an election is probably under way, which does not make the node read-only. A node waits
-/// one lease for it. Slow links or disks need longer, so it waits for a whole election timeout if it
-/// hears enough voters for a quorum.
+/// Whether an election is probably under way, in which case a missing leader does not make the node
+/// read-only yet. A node that does not lead assumes so for one leader lease after a leadership
+/// change. If the voters that respond to this node are a quorum, it assumes so for a whole election
+/// timeout after that change or its last contact with the leader, because an election takes longer
+/// with slow links or disks.
 fn is_electing(leadership: KnownLeader, running: &RaftNode) -> bool {
     let peers = &running.peers;
     let timeouts = peers.timeouts();
@@ -121,6 +130,7 @@ fn is_electing(leadership: KnownLeader, running: &RaftNode) -> bool {
 /// Whether the leader, which may be this node, refuses requests that need disk space.
 fn rejects_for_disk_space(leadership: KnownLeader, running: &RaftNode) -> bool {
     if leadership.leads {
+        // `All` is the only policy that accepts every write.
         return *running.disk_space.write_policy().borrow() != LowDiskWritePolicy::All;
     }
     let peer_health = leadership.leader.and_then(|leader| running.detector.peer_health(leader));

@@ -36,10 +36,11 @@ const CHECKS_BEFORE_REPORT: u32 = 20;
 /// Founders that start within this time of each other are not reported as missing.
 const WAIT_BEFORE_REPORT: Duration = Duration::from_secs(1);
 
-/// Checks that this node's data directory belongs to the cluster that the listed founders are in.
+/// Checks that this node's data directory belongs to the same cluster as the nodes in `list`, the
+/// configured founders of the cluster.
 ///
-/// The membership changes while the list stays the same, so the list is wrong only if one of its
-/// nodes is in another cluster and none is in this one. Nodes that do not respond prove nothing.
+/// Members come and go while the list stays the same. So the check fails only if a listed node is
+/// in another cluster and none is in this one. Nodes that do not respond prove nothing.
 pub(crate) async fn check_cluster(
     core: &Arc<NodeState>,
     list: &[BootstrapPeer],
@@ -49,6 +50,7 @@ pub(crate) async fn check_cluster(
     if responses.iter().any(|state| state.cluster_id == directory) {
         return Ok(());
     }
+    // The cluster id 0 means that a node is in no cluster yet.
     match responses.into_iter().find(|state| state.cluster_id != 0) {
         Some(other) => Err(StartError::OtherCluster {
             directory,
@@ -59,8 +61,10 @@ pub(crate) async fn check_cluster(
     }
 }
 
-/// Polls the other founders in `list` until the cluster is initialised on this node. The first
-/// founder creates the cluster when all are ready. Meanwhile each reports what it waits for.
+/// Polls the other founders until the cluster is initialised on this node. The founders are the
+/// nodes in `list`, which are configured to form a new cluster together. The first of them creates
+/// it once all others respond and agree on the list and the data format. Meanwhile each founder
+/// reports in its status what it is waiting for.
 pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     let is_first_founder = list.first().is_some_and(|first| first.name == core.options().name);
     let others = channels(&core, &list);
@@ -68,12 +72,16 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     let mut checks = 0;
     while !core.is_initialised().await {
         let responses = query_all(&others).await;
+        // Another founder is in a cluster that this node is not in. Either the cluster is just
+        // being created, or it exists without this node, whose directory may have been lost.
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
             checks += 1;
             planted!(core.world().buggify, ReuseWipedId, drop(enter(&core, member).await));
             if matches!(core.options().bootstrap, BootstrapMode::BootstrapOrJoin(..)) {
                 request_join(&core, &responses);
             } else if is_first_founder || (checks >= CHECKS_BEFORE_REPORT && member.initialised) {
+                // The first founder stores the cluster id before anybody else, so it can report
+                // this immediately. The others first rule out that the id is still on its way.
                 report_new_directory(&core, member);
             }
         } else if responses.iter().any(|state| state.initialised) {
@@ -103,10 +111,12 @@ fn belongs_elsewhere(core: &NodeState, peer: &BootstrapState) -> bool {
     peer.cluster_id != 0 && peer.cluster_id != core.local_identity().cluster_id
 }
 
-/// Tells the node's life cycle to join through the founders whose cluster runs without this node.
+/// Signals that this node must join an existing cluster instead of founding one, if any of the
+/// other founders is in an initialised cluster without it. The signal carries the client URLs of
+/// those founders, through which the node can join.
 ///
-/// A cluster is initialised only after all founders have stored its id. So this node's directory was
-/// lost, or the list is that of another cluster.
+/// Waiting would not help: a cluster is initialised only after all its founders have stored its id.
+/// So this node's directory was lost, or the bootstrap list is that of another cluster.
 fn request_join(core: &NodeState, responses: &[BootstrapState]) {
     let runs = |state: &&BootstrapState| belongs_elsewhere(core, state) && state.initialised;
     let members: Vec<_> = responses.iter().filter(runs).collect();
@@ -131,7 +141,8 @@ fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[Bootstr
         *name == core.options().name || responses.iter().any(|state| state.record.name == *name)
     };
     let missing: Vec<_> = list.iter().filter(|peer| !responds(&peer.name)).cloned().collect();
-    // Entering the cluster has cleared the reason, and nothing would clear it again.
+    // This node has entered the cluster, which cleared the report. One that was set now would never
+    // be cleared.
     if core.running().is_some() {
         return;
     }
@@ -194,6 +205,8 @@ async fn create_cluster(
         );
         return;
     }
+    // 0 means that no id is stored yet. A retry keeps the stored id, which other founders may have
+    // too.
     let cluster_id = match core.local_identity().cluster_id {
         0 => world::random_u64().max(1),
         stored => stored,

@@ -37,8 +37,10 @@ pub enum ClaimError {
 }
 
 impl LocalNode {
-    /// Claims the id that is reserved for this node's peer address, through the member at the peer
-    /// address `through`, and enters its cluster. Does nothing if the node is in a cluster.
+    /// Makes this node the member that an operator has added in advance through etcd's API. That
+    /// reserved a member id for this node's peer address. The node asks the existing member at the
+    /// peer address `through` for that id, adopts it, and enters the cluster. Does nothing if the
+    /// node is already in a cluster.
     ///
     /// # Errors
     /// [`ClaimError`]. The claim may be repeated with the same data directory.
@@ -60,7 +62,9 @@ impl LocalNode {
     }
 }
 
-/// Asks the member at the peer address `through` for the id that is reserved for this node.
+/// Asks the member at the peer address `through` for the member id that was reserved for this
+/// node's peer address. The error is `Refused` if the cluster rejects this node, and `Temporary` if
+/// a retry may succeed.
 async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimError> {
     let temporary = |why: &str| ClaimError::Temporary(format!("{through}: {why}"));
     let failed = |failure: RpcFailure| temporary(&failure.to_string());
@@ -68,6 +72,8 @@ async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimE
     let dialer = Dialer::for_bootstrap(&core.world().net, through, &own);
     let versions = dialer.peer_versions.clone();
     let channel = RpcChannel::for_first_contact(dialer);
+    // The first call only finds out whether that node is in a cluster, and is new enough to
+    // understand the request for the id.
     let query = channel.call(&PeerRequest::BootstrapQuery).await;
     let PeerResponse::Bootstrap(member) = query.map_err(failed)? else {
         return Err(temporary("it gave a response of another kind"));
@@ -79,6 +85,7 @@ async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimE
         return Err(temporary("that node is in no cluster"));
     }
     let peer_address = core.options().peer_address.clone();
+    // Until it adopts the reserved id, this node is known by the random id of its data directory.
     let claim = PeerRequest::Claim { peer_address, directory: own.node_id };
     let response = channel.call(&claim).await;
     let PeerResponse::MembersChanged(outcome) = response.map_err(failed)? else {
@@ -93,7 +100,9 @@ async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimE
     })
 }
 
-/// Passes the claim of a node without a cluster on to the leader.
+/// Serves a new node's request for the member id that was reserved for its `peer_address`, by
+/// running it as a membership change on the leader. `directory` is the random id of that node's
+/// data directory, by which a retry is recognised.
 pub(super) async fn serve(
     core: &Arc<NodeState>,
     peer_address: String,

@@ -90,18 +90,18 @@ impl Log {
     }
 
     /// The maximum time by which this node's store may be behind the cluster; `None` if there is no
-    /// bound.
+    /// bound. It needs no synchronised clocks.
     ///
-    /// On a follower, it is the age of the newest request to the leader whose returned commit index
-    /// is applied here, plus the time since a quorum had confirmed that leader when it responded.
-    /// It needs no synchronised clocks.
+    /// A follower uses the leader's response to its last heartbeat (`pong`). If the commit index in
+    /// that response is applied here, the bound is the sum of two times: how long ago the heartbeat
+    /// was sent, and how long before the response a quorum had last confirmed that leader.
     #[must_use]
     pub fn staleness(&self) -> Option<Duration> {
         let running = self.core.running()?;
         let leadership = *self.core.signals.leadership.borrow();
         if leadership.leads {
-            // Entries that earlier leaders committed are applied here once an entry of this term
-            // is.
+            // Until a new leader has applied an entry of its own term, its store may lack entries
+            // that earlier leaders committed.
             if self.core.store.applied_term() != leadership.term {
                 return None;
             }
@@ -134,7 +134,8 @@ impl Log {
             purged: None,
         };
         if let Some(running) = self.core.running() {
-            // openraft's last written state, which may be older than what a peer has reported.
+            // Prefer the term that openraft has last written: the one in `leadership` may be newer,
+            // and known only from a peer.
             position.term = running.raft.server_metrics().borrow_watched().vote.leader_id.term;
             let metrics = running.raft.data_metrics();
             let metrics = metrics.borrow_watched();
@@ -143,13 +144,17 @@ impl Log {
             position.snapshot =
                 running.storage.snapshot().and_then(|info| info.last).map(|last| last.index);
             position.purged = running.storage.purged().map(|purged| purged.index);
-            // openraft counts a new leader's entries as committed as soon as it has accepted them.
-            // While a vote is being synced, storage may lack them or hold older entries in their
-            // place. It is told of the commit only after they have been written.
+            // The reported commit index must not be ahead of storage. openraft counts a new
+            // leader's entries as committed as soon as it has accepted them, but while a vote is
+            // being synced, storage may still lack them or hold older entries in their place.
+            // Storage learns the commit index only after the entries are written, so the lower of
+            // the two is used.
             let accepted_commit = index(&metrics.local_committed);
             let stored_commit = running.storage.committed().map(|last| last.index);
             let stored_commit = stored_commit.max(position.applied).max(position.snapshot);
             position.committed = accepted_commit.min(stored_commit);
+            // Entries that openraft has accepted but not yet stored count only if they are
+            // committed.
             let accepted_last = index(&metrics.last_log).min(accepted_commit);
             position.last = running.storage.last().map(|last| last.index).max(accepted_last);
         }
@@ -170,10 +175,12 @@ impl Log {
     }
 }
 
-/// The staleness of a leader's store, from the leader's own state and the index that it has applied.
+/// The maximum time by which a leader's store may be behind the cluster; `None` if there is no
+/// bound. `own` is the leader's state, and `applied` the last index that it has applied.
 ///
-/// Another leader may have been elected since a quorum last acknowledged this one. And a leader with
-/// a slow disk commits through its followers, so its own store may lack committed entries.
+/// The bound is the longer of two times. One is the time since a quorum last acknowledged this
+/// leader, because another may have been elected since. The other is the time since its store last
+/// had every committed entry, because a leader with a slow disk commits through its followers.
 fn leader_staleness(
     own: &HeartbeatResponse,
     applied: u64,

@@ -38,7 +38,8 @@ pub struct ClusterMember {
 }
 
 impl LocalNode {
-    /// Waits until Raft runs on this node, and returns the parts that its repair works on.
+    /// Waits until Raft runs on this node, and returns handles to its storage, store and peers for
+    /// the task that detects and repairs damaged data.
     pub fn member(&self) -> BoxFuture<'_, ClusterMember> {
         Box::pin(async move {
             let core = &self.cluster.core;
@@ -83,8 +84,10 @@ impl ClusterMember {
         Box::pin(self.running.reads.catch_up(None))
     }
 
-    /// Reports damage. A damaged store gives no outcomes, so a leader first stops proposing and
-    /// finishes its batches: otherwise clients of sound nodes would be left with unknown outcomes.
+    /// Records that data of this node is damaged. A store that is marked as damaged returns no
+    /// outcomes for the entries in flight. So a leader first pauses new proposals and waits a
+    /// limited time for those in flight; otherwise clients of healthy nodes would not learn whether
+    /// their writes took effect.
     pub fn report_damage(&self, damage: Damage) -> BoxFuture<'static, ()> {
         let running = Arc::clone(&self.running);
         Box::pin(async move {

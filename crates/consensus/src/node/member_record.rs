@@ -30,8 +30,11 @@ pub(crate) async fn keep_current(cluster: Cluster) {
     let mut was_overridden = false;
     loop {
         let members = Arc::clone(&membership.borrow_and_update());
-        // Read anew, since the id changes when the node claims a reservation.
+        // Read in every round, because the node's id changes when it adopts a member id that was
+        // reserved for it.
         let mut record = cluster.own_record();
+        // Older members cannot read peer URLs in a record, so they are included only once the
+        // cluster has raised its data format. Until then (`awaits_format`), the loop polls.
         if cluster.core.store.format().now() >= RESERVATIONS_FORMAT {
             record.peer_urls.clone_from(peer_urls);
         }
@@ -48,6 +51,7 @@ pub(crate) async fn keep_current(cluster: Cluster) {
             );
         }
         was_overridden = overriding.is_some();
+        // A node that is not in the membership has no record to update.
         let is_current = recorded.is_none_or(|recorded| *recorded == recorded.updated_by(&record));
         if is_current {
             pause = PAUSE;

@@ -36,7 +36,10 @@ pub struct OpenedNode {
 }
 
 impl OpenedNode {
-    /// Reads the data directory, or creates its record. Call inside the node's [`world::Scope`].
+    /// Reads the data directory, or creates the record of the node's identity in a new one. If the
+    /// node is in a cluster, this also checks that the configured peers are not in another one,
+    /// loads the peer addresses that an operator has changed, and opens the storage. Call inside
+    /// the node's [`world::Scope`].
     ///
     /// # Errors
     /// [`StartError`]: the directory is another node's or damaged, or its disk fails.
@@ -45,6 +48,8 @@ impl OpenedNode {
             let (repair, repair_inputs) = RepairQueue::new();
             let core = NodeState::open(options, world, repair).await?;
             if !core.is_in_cluster() {
+                // The storage is opened when the node enters a cluster. Until then there is no log
+                // that could end in a partly written entry (a torn tail).
                 return Ok(Self { core, repair_inputs, storage: None, had_torn_tail: false });
             }
             bootstrap::check_cluster(&core, core.options().bootstrap.founders()).await?;
@@ -61,9 +66,11 @@ impl OpenedNode {
         self.core.store.damage()
     }
 
-    /// Replays what is known to be committed, and starts all tasks. Returns the node, and what its
-    /// peers bring for its repair. A `store` that [`Founding::write`](crate::Founding::write) has
-    /// just written saves reading the snapshot.
+    /// Replays the entries that are known to be committed, and starts all tasks. Returns the node
+    /// and the input queue of its repair task, which receives the peers' requests about damaged
+    /// data. If the caller has just written the snapshot with
+    /// [`Founding::write`](crate::Founding::write), it can pass that state as `store`, so that the
+    /// snapshot need not be read back.
     ///
     /// The bootstrap of a new cluster goes on in the background: see
     /// [`Status::cluster_id`](crate::Status::cluster_id) and
@@ -87,6 +94,7 @@ impl OpenedNode {
             if let Some(storage) = storage
                 && let Err(error) = core.start_raft_on(storage.clone()).await
             {
+                // If closing the storage hangs, that disk failure is reported instead of `error`.
                 let closed = world::timeout(CLOSE_DEADLINE, storage.close()).await;
                 let hangs =
                     |_elapsed| StartError::DirectoryWrite(std::io::ErrorKind::TimedOut.into());
@@ -97,6 +105,7 @@ impl OpenedNode {
                 match peer_server::accept(&served, peer_listener.as_mut()).await {}
             });
             let Options { bootstrap: mode, name, .. } = core.options();
+            // A founder is one of the nodes that are configured to create the cluster together.
             if mode.is_founder(name) && !core.is_initialised().await {
                 let founding = bootstrap::run(Arc::clone(&core), mode.founders().to_vec());
                 world::spawn_critical_job("bootstrap", founding);

@@ -52,7 +52,9 @@ pub struct Options {
 }
 
 impl Options {
-    /// How the node of `directory` introduces itself to peers.
+    /// The identity that this node presents to peers in handshakes. Its ids come from `directory`,
+    /// the record in its data directory. The cluster secret and the list of moved members start
+    /// empty.
     pub fn local_identity(
         &self,
         directory: &NodeRecord,

@@ -51,6 +51,7 @@ impl PeerHandler for NodeState {
         handle(self, peer, request)
     }
 
+    /// Serves a connection that carries a stream of appends or one snapshot, rather than calls.
     async fn serve_stream(
         self: &Arc<Self>,
         caller: &Hello,
@@ -59,12 +60,14 @@ impl PeerHandler for NodeState {
         match caller.kind {
             ConnectionKind::Log => serve_log(self, caller, reader, writer).await,
             ConnectionKind::Snapshot => serve_snapshot(self, reader, writer).await,
+            // A member that is starting asks for this node's snapshot. The repair task sends it.
             ConnectionKind::SnapshotFetch => {
                 if let Some(running) = self.running() {
                     running.repair.push(RepairInput::SnapshotFetch((reader, writer)));
                 }
                 Ok(())
             }
+            // These carry calls, which the peer server handles without this method.
             ConnectionKind::Control | ConnectionKind::Forward => Err(FrameError::malformed()),
         }
     }
@@ -88,7 +91,9 @@ impl PeerHandler for NodeState {
     }
 }
 
-/// Processes one call of `peer`, which is `None` for a node without a cluster.
+/// Responds to one call from the node `peer`, which is `None` if the caller is in no cluster yet.
+/// Calls that create or join a cluster are served here. All others are passed to the running Raft
+/// node, unless the state of this node or of the caller rules them out.
 async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> PeerResponse {
     if core.is_storage_failed() {
         return PeerResponse::Refused("this node's storage failed".to_owned());
@@ -96,16 +101,21 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
     match call {
         PeerRequest::BootstrapQuery => return PeerResponse::Bootstrap(core.bootstrap_state()),
         PeerRequest::ClusterAssignment(notice) => return core.accept_assignment(notice).await,
+        // A new node asks for the member id that is reserved for its address. `directory` is the
+        // random id of its data directory.
         PeerRequest::Claim { peer_address, directory } => {
             return claim::serve(core, peer_address, directory).await;
         }
-        // A leader pings before it hands over; a node that is stopping must not be chosen.
+        // A leader pings a node before it transfers leadership to it. A node that is stopping or
+        // damaged rejects the ping, so that it is not chosen.
         PeerRequest::Ping if *core.signals.leaving.borrow() => {
             return PeerResponse::Refused("this node is shutting down".to_owned());
         }
         PeerRequest::Ping if core.store.damage().of_store().is_some() => {
             return PeerResponse::Refused("this node's store is damaged".to_owned());
         }
+        // A forked log has committed entries that the leader lacks. Such a node takes no part in
+        // elections, nor in the repair of other members.
         PeerRequest::Vote(_)
         | PeerRequest::PreVote(_)
         | PeerRequest::TransferLeader(..)
@@ -115,6 +125,7 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
         {
             return PeerResponse::Refused(LOG_IS_FORKED.to_owned());
         }
+        // A fault injection point: tests can pause the node before it takes over.
         PeerRequest::TransferLeader(..) => {
             core.world().buggify.pause(CrashPoint::BeforeTakeover).await
         }
@@ -142,7 +153,9 @@ async fn serve_log(
 ) -> Result<(), FrameError> {
     let Some(running) = core.running() else { return Ok(()) };
     let peer = caller.node_id;
+    // Only leaders with a recent protocol version understand `PROGRESS` frames.
     let takes_progress = caller.speaks(PROGRESS_SINCE, core.options().versions);
+    // The channel's capacity bounds the memory of appends that wait for openraft.
     let appends_max = core.store.memory_limit().received_entry_bytes() / REPLICATION_BYTES_MAX;
     let (requests, appends) = mpsc::channel::<AppendEntriesRequest<TypeConfig>>(appends_max);
     let input = stream::unfold(appends, |mut appends| async move {
@@ -181,8 +194,12 @@ async fn serve_log(
                 if !matches!(frame.kind, APPEND | COMMIT_NOTICE) || refused {
                     return Err(FrameError::malformed());
                 }
+                // A commit notice is an append without entries, to which the leader expects no
+                // response.
                 is_awaited.push_back(frame.kind == APPEND);
                 let request = take_append(frame.body).map_err(FrameError::from)?;
+                // An append is rejected if the disk has no room for its entries, or if the leader's
+                // log contradicts what this node has committed.
                 if !running.admits(&request).await {
                     return Ok(());
                 }
@@ -209,12 +226,16 @@ async fn serve_snapshot(
         Err(error) => return Ok(snapshot_stream::reply(&mut writer, &not_received(&error)).await?),
     };
     let SnapshotBegin { vote: leader, header } = begin;
+    // Only one snapshot is received at a time. A leader of a later term aborts the running
+    // transfer, so that its own retry succeeds.
     let Some(mut permit) = running.snapshot_slot.try_acquire(leader.term) else {
         let busy = SnapshotReply::Failed("another snapshot is being received".to_owned());
         return Ok(snapshot_stream::reply(&mut writer, &busy).await?);
     };
     let received = async {
         let last = header.last_position().into_iter();
+        // A snapshot that contradicts this node's committed log must not replace it: the node may
+        // have the only copy of acknowledged writes.
         if !running.append_guard.admits_positions(leader.term, leader.node_id, last) {
             return Err(std::io::Error::other(LOG_IS_FORKED));
         }
@@ -224,6 +245,7 @@ async fn serve_snapshot(
     };
     let response = match received.await {
         Ok(store) => {
+            // The snapshot may have a replicated format that this binary cannot apply.
             if let Err(unknown) = core.options().versions.check_store(&store) {
                 warn!(error = %unknown, "a snapshot was refused");
                 let refusal = SnapshotReply::Failed(unknown.to_string());

@@ -108,7 +108,8 @@ struct TaskSpawner<'a> {
 }
 
 impl RaftNode {
-    /// Starts openraft on `storage`, and all tasks.
+    /// Starts openraft on `storage`, and the background tasks of a member. The returned node holds
+    /// the queues and status handles of those tasks.
     pub(crate) async fn start(
         options: &Options,
         world: &World,
@@ -172,7 +173,8 @@ impl RaftNode {
 }
 
 impl<'a> TaskSpawner<'a> {
-    /// Replays the committed log, then starts openraft and the task that observes its metrics.
+    /// Replays the committed log into `store`, then starts openraft and the task that publishes its
+    /// leader and membership in `signals`. Returns the spawner that starts the remaining tasks.
     async fn begin(
         options: &'a Options,
         world: &'a World,
@@ -185,6 +187,8 @@ impl<'a> TaskSpawner<'a> {
         let net = Arc::clone(&world.net);
         let own = Arc::clone(&local_identity);
         let links = Arc::new(PeerLinks::new(net, own));
+        // What the target of a leadership transfer is told. These values are placeholders, which
+        // are overwritten before each transfer.
         let transfer_notice = Arc::new(Mutex::new(TransferNotice {
             cause: ElectionCause::Operator,
             has_caught_up: true,
@@ -208,12 +212,14 @@ impl<'a> TaskSpawner<'a> {
             signals.storage_failure.clone(),
         );
         Box::pin(machine.replay()).await?;
+        // The tasks of the value cache start only once openraft runs, which takes over `machine`.
         let start_value_tasks = machine.value_tasks();
         let config = Arc::new(raft_config(&options.settings)?);
         let log =
             LogStore::new(storage.clone(), world.buggify.clone(), Arc::clone(&signals.recorder))
                 .reporting_to(store.damage().clone());
         let starting = Raft::new(node_id, config, network, log, machine);
+        // `with_timeouts` scales openraft's fixed timeouts to the measured ones.
         let raft: RaftHandle = with_timeouts(&links.quorum_timeouts, starting)
             .await
             .map_err(|error| StartError::Consensus(Box::new(error)))?;
@@ -232,6 +238,7 @@ impl<'a> TaskSpawner<'a> {
         let stopping = signals.stopping.subscribe();
         world::spawn_critical_job("raft-observer", async move {
             following.await;
+            // openraft has ended. Outside a shutdown, its error is reported as this node's failure.
             if !*stopping.borrow() {
                 raft_observer::note_end(&ended, &failure);
             }
@@ -392,7 +399,8 @@ impl<'a> TaskSpawner<'a> {
         );
     }
 
-    /// Starts the task that raises the replicated format, and returns its status.
+    /// Starts the task that raises the replicated format, the version of the log entries and the
+    /// store that all members use. Returns the status that shows what blocks an upgrade.
     fn start_format_upgrade(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {
         let record = FormatUpgradeStatus::default();
         let options = self.known_options.clone();
@@ -426,14 +434,16 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
         heartbeat_min_interval: Some(settings.heartbeat_ms / 5),
         election_timeout_min: settings.election_timeout_ms_min,
         election_timeout_max: settings.election_timeout_ms_max,
-        // openraft's own policy counts entries; `retention` uses their size.
+        // The `retention` task decides when to take a snapshot and purge the log, by size in bytes.
+        // These three settings switch off openraft's own policy, which counts entries.
         snapshot_policy: SnapshotPolicy::Never,
         replication_lag_threshold: u64::MAX,
         max_in_snapshot_log_to_keep: u64::MAX,
         max_payload_entries: 1024,
         enable_pre_vote: Some(true),
+        // A leader that restarts has to win a new election.
         enable_leader_restore: Some(false),
-        // A follower whose disk was put back is sent its entries again.
+        // A follower whose disk was restored to an earlier state is sent the lost entries again.
         allow_log_reversion: Some(true),
         backoff: Some("25ms 50ms 100ms ...500ms".to_owned()),
         ..Config::default()

@@ -176,12 +176,19 @@ impl Replica {
         self.gate().is_open(&self.site(), self.store.format().now())
     }
 
-    /// Whether this node knows of another site that can take over, or has done so.
+    /// Whether this node knows of a second site, that is, of another cluster that can take over
+    /// from this one as the primary, or has done so.
     #[must_use]
     pub fn is_site_paired(&self) -> bool {
         let site = self.site();
         let rules = self.gate().rules();
         let facts = self.gate().facts(site.chain.epoch);
+        // Each of these shows a second site:
+        // - The configuration names a witness or more than one site.
+        // - This cluster was started to become a standby.
+        // - A log entry has made this site the primary, as in a takeover.
+        // - This site's archive has an end marker, so another cluster continues from there.
+        // - This cluster is fenced: another one holds its site name, or may hold it.
         rules.is_paired
             || rules.begins_as_standby
             || site.opened_at.is_some()

@@ -58,7 +58,8 @@ pub(crate) async fn step_down(core: &NodeState) {
     }
 }
 
-/// Waits until no peer depends on this node any more.
+/// Before a shutdown, waits until the peers know the next leader and so forward nothing more to
+/// this node, and then until their running calls are answered. Both waits have a time limit.
 pub(crate) async fn drain_peers(core: &NodeState, running: &RaftNode) {
     let leadership = *core.signals.leadership.borrow();
     let timeouts = running.peers.timeouts();
@@ -78,7 +79,9 @@ pub(crate) async fn drain_peers(core: &NodeState, running: &RaftNode) {
     }
 }
 
-/// Whether every peer that responds is in this node's term, in which another one leads.
+/// Whether this node does not lead, and every healthy peer has reported at least the term of
+/// `leadership` in its last heartbeat response. No such peer takes this node for the leader of an
+/// earlier term any more.
 fn all_know_next_leader(running: &RaftNode, leadership: KnownLeader) -> bool {
     !leadership.leads
         && running.peers.links.all().iter().filter(|link| link.is_healthy()).all(|link| {

@@ -70,7 +70,9 @@ pub(super) struct RequestCounters {
 }
 
 impl NodeState {
-    /// Reads the identity in the data directory, or creates one.
+    /// Creates the state of a node on which Raft does not run yet. The node's identity is read from
+    /// the record in its data directory; an empty directory gets a new one. Fails if the directory
+    /// belongs to a node of another name, or to one that was removed from its cluster.
     pub(crate) async fn open(
         options: Options,
         world: World,
@@ -85,6 +87,7 @@ impl NodeState {
             }
             Some(directory) if directory.removed => return Err(StartError::Removed),
             Some(directory) => directory,
+            // The options name no cluster to create or join, and the directory has none to resume.
             None if options.bootstrap == BootstrapMode::Resume => {
                 return Err(StartError::NoCluster);
             }
@@ -120,15 +123,17 @@ impl NodeState {
         self.running.get().cloned()
     }
 
-    /// Like [`Self::running`], but a founder waits until `deadline` for its cluster to be created. It
-    /// stops waiting when it finds a reason why that cannot happen.
+    /// Returns the Raft node, or `None` if Raft does not run yet. A founder, one of the nodes that
+    /// create a new cluster, first waits until `deadline` for Raft to start. It stops waiting when
+    /// an obstacle is reported in `trouble`, such as a missing founder.
     pub(crate) async fn running_by(&self, deadline: Instant) -> Option<Arc<RaftNode>> {
         if let Some(running) = self.running() {
             return Some(running);
         }
         let mut trouble = self.signals.trouble.subscribe();
-        // Also notified when consensus has started.
+        // The start of Raft also notifies this channel, by setting it to `None`.
         let is_settled = |trouble: &Option<_>| trouble.is_some() || self.running.get().is_some();
+        // If the other founders already run a cluster without this node, waiting is pointless.
         let is_excluded = self.signals.excluded_from_bootstrap.borrow().is_some();
         if self.options.bootstrap.is_founder(&self.options.name) && !is_excluded {
             let settled = Box::pin(async { trouble.wait_for(is_settled).await.is_ok() });
@@ -180,7 +185,8 @@ impl NodeState {
         let new = Some(Trouble { text: text.into(), missing_founders });
         let changed = (self.signals.trouble)
             .send_if_modified(|trouble| std::mem::replace(trouble, new.clone()) != new);
-        // Two causes can alternate, so each is logged only once a minute.
+        // Two causes can alternate, so each is logged only once a minute. The node id 0 means that
+        // the message concerns no particular peer.
         if changed && self.log_throttle.should_log(0, text.to_owned()) {
             warn!("{text}");
         }
@@ -211,7 +217,9 @@ impl NodeState {
         self.signals.removal.send_replace(true);
     }
 
-    /// Enters the cluster of a founder, if this node is one of the founding members.
+    /// Handles the `notice` by which another node says that this one is a founding member of a
+    /// cluster, or was added to it. If `notice.founders` lists this node, it joins that cluster and
+    /// starts Raft.
     pub(crate) async fn accept_assignment(
         self: &Arc<Self>,
         notice: ClusterAssignment,
@@ -235,8 +243,12 @@ impl NodeState {
         self.enter_as(None, notice).await
     }
 
-    /// Like [`Self::enter`]. If the directory is in no cluster yet, the `claimed` member id replaces
-    /// its own.
+    /// Makes this node a member of the cluster in `notice`: records the cluster in the data
+    /// directory and starts Raft, skipping what is done already. Fails if the directory belongs to
+    /// another cluster.
+    ///
+    /// `claimed` is a member id that the cluster had reserved for this node. It replaces the
+    /// directory's own random id, unless the directory is in the cluster already.
     pub(crate) async fn enter_as(
         self: &Arc<Self>,
         claimed: Option<u64>,
@@ -244,6 +256,7 @@ impl NodeState {
     ) -> Result<(), EnterError> {
         let _guard = self.entering.lock().await;
         let directory = self.directory.lock().clone();
+        // The cluster id is 0 while the directory is in no cluster.
         if directory.cluster_id != 0 && directory.cluster_id != notice.cluster_id {
             return Err(EnterError::OtherCluster(directory.cluster_id));
         }
@@ -262,6 +275,7 @@ impl NodeState {
             return Ok(());
         }
         let opened = self.open_storage().await;
+        // The directory now records the cluster, so no further join will come here to retry.
         if is_new && opened.is_err() {
             world::spawn_critical_job("storage-retry", Arc::clone(self).retry_first_start());
         }
@@ -293,7 +307,9 @@ impl NodeState {
         let identity = local_identity.owner();
         let world = &self.world;
         let secret = &local_identity.secret;
+        // Loads the secret by which the members authenticate each other.
         secret.open(&world.log_disk, identity).await.map_err(StartError::DirectoryWrite)?;
+        // A member without its vote file does not know what it has promised, and must not start.
         NodeRecord::require_vote(&world.log_disk).await?;
         let (storage, recovered) = Storage::open(
             Arc::clone(&world.log_disk),
@@ -322,7 +338,9 @@ impl NodeState {
             );
             world.buggify.note(|| NodeEvent::TornTail);
         }
-        // openraft panics on a vote that is older than the log, as in a copy of a running node's files.
+        // A copy of a running node's files can have a vote from an earlier term than its last
+        // entry. openraft would panic on that, so the node votes for itself in the term of that
+        // entry.
         let term = recovered.last.map_or(0, |last| last.term);
         if let Some(own) = Vote::needed_for(term, identity.node_id, recovered.vote) {
             warn!(
@@ -335,7 +353,8 @@ impl NodeState {
         Ok(OpenedStorage { storage, had_torn_tail: recovered.torn_tail.is_some() })
     }
 
-    /// Starts openraft and all tasks.
+    /// Starts Raft on `storage`, and the tasks that watch for a storage failure, for this node's
+    /// removal and for changed member addresses. Then publishes the running node.
     pub(super) async fn start_raft_on(
         self: &Arc<Self>,
         storage: Storage,
@@ -352,6 +371,8 @@ impl NodeState {
         )
         .await
         .map_err(|error| match self.signals.storage_failure.borrow().clone() {
+            // The state machine has reported what it cannot apply, which is the more useful error.
+            // A damaged snapshot keeps its own error, by which the caller knows what to repair.
             Some(why) if !matches!(error, StartError::Snapshot { .. }) => {
                 StartError::Unusable { why }
             }
@@ -361,6 +382,7 @@ impl NodeState {
         self.watch_removal(&running);
         self.watch_new_addresses(&running);
         assert!(self.running.set(running).is_ok(), "Raft is started once in a run");
+        // Clears the reason for being unavailable, and wakes those who wait for Raft to start.
         self.signals.trouble.send_replace(None);
         Ok(())
     }

@@ -92,6 +92,7 @@ impl Founding {
         build: impl FnOnce(ValueMover) -> BoxFuture<'a, io::Result<Store>> + Send + 'a,
     ) -> BoxFuture<'a, Result<Store, NewClusterError>> {
         Box::pin(async move {
+            // An earlier attempt may have left files, but no node record, which is written last.
             let removed = remove_unrecorded_files(disk).await;
             removed.map_err(|source| NewClusterError::Write { what: "directory", source })?;
             let state = InitialState {
@@ -104,7 +105,8 @@ impl Founding {
             };
             let options = StorageOptions {
                 snapshot_sync_bytes: SNAPSHOT_SYNC_BYTES,
-                // Clients wait meanwhile, and compressing takes longer than writing.
+                // Values are not compressed: that takes longer than writing them, and clients are
+                // waiting for the cluster.
                 values: ValueOptions { compress_len_min: None, ..Default::default() },
                 ..Default::default()
             };

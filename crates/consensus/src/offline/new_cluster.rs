@@ -71,12 +71,15 @@ impl NewCluster {
     ) -> BoxFuture<'a, Result<Self, NewClusterError>> {
         Box::pin(async move {
             let ClusterSeed { mut store, last, term, reached, epoch, member } = seed;
+            // Revisions jump above all that the old cluster can have issued, so that none is used
+            // twice. `planted!` lets the simulator skip this, to prove that it detects the bug.
             'jump: {
                 planted!(buggify, RestoreWithoutJump, break 'jump);
                 store.begin_epoch(reached);
                 store.restart_wall_clock(world::wall_clock_ms());
             }
             let identity = Identity {
+                // The ids are never 0, which stands for none.
                 cluster_id: world::random_u64().max(1),
                 node_id: world::random_u64().max(1),
                 epoch: epoch + 1,
@@ -100,6 +103,7 @@ impl NewCluster {
                 removed: BTreeSet::new(),
             };
             state.write(disk, &mut store, options, buggify, on_written).await?;
+            // The node record is written last, so that no node starts on an incomplete directory.
             let directory = NodeRecord {
                 node_id: identity.node_id,
                 cluster_id: identity.cluster_id,

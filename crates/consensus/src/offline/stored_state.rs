@@ -203,13 +203,15 @@ impl OfflineState {
         Ok(())
     }
 
-    /// Returns the next few megabytes of the values that the store keeps in value files; `None`
-    /// after the last. `batch` remembers the position between calls.
+    /// Returns references to the next few megabytes of cold values, which are those that the store
+    /// keeps in value files. The caller loads them. `batch` remembers the position between calls;
+    /// after the last value, the result is `None`.
     pub fn next_cold_values(&self, batch: &mut ValueBatch) -> Option<MissingValues> {
         if batch.is_at_end() {
             return None;
         }
         batch.clear();
+        // Each call scans a bounded part of the store, and returns whether to call again.
         while self.store.collect_cold(batch, VERIFIED_BYTES, |_value| true) {}
         Some(batch.values().filter_map(StoredValue::as_cold).collect())
     }
@@ -236,9 +238,12 @@ impl OfflineState {
         let payload = Payload::from_stored(stored.payload);
         match payload.map_err(|source| OfflineStateError::Membership { index, source })? {
             Payload::Blank => {}
+            // An envelope is a proposed command with the leader's timestamp.
             Payload::Envelope(encoded) => {
                 let envelope = Envelope::from_bytes(&encoded)
                     .map_err(|source| OfflineStateError::Entry { index, source })?;
+                // A command may switch to a replicated format that this binary does not support.
+                // Settings do so only as the first command of an empty store.
                 let is_empty = || self.store.sequence() == 0;
                 Versions::default()
                     .check_command(&envelope.proposal.command, is_empty)

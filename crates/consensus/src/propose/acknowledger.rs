@@ -54,8 +54,9 @@ impl PendingBatchAcks {
         Self { gate, term, damage, buggify, held: Vec::new() }
     }
 
-    /// Sends the outcome of a proposal to its caller. If the write gate does not allow that yet,
-    /// the outcome is held until [`Self::finish`] sends it.
+    /// Sends the outcome of a proposal to its caller. A write that has to reach the archive before
+    /// it is acknowledged is held instead, until [`Self::finish`] sends it. Through `queue_share`,
+    /// it still counts against the size of the proposal queue meanwhile.
     pub(crate) fn offer(
         &mut self,
         reply: OutcomeSender,
@@ -75,17 +76,21 @@ impl PendingBatchAcks {
         }
     }
 
-    /// Asks for the held entries to be archived immediately, and sends each outcome once the write
-    /// gate allows it. Those that are still held after [`HOLD_MAX`], or when the site's epoch ends,
-    /// fail as unarchived.
+    /// Sends the outcomes that were held back because their entries were not in the archive yet. It
+    /// asks the archiver to upload them immediately, and sends each outcome as soon as it may be
+    /// acknowledged. The rest fail as unarchived after [`HOLD_MAX`], or when this site's epoch, its
+    /// time as the primary, has ended.
     pub(crate) async fn finish(mut self) {
         let Some(newest) = self.held.iter().map(|held| held.applied.sequence).max() else { return };
         let OpenGate { gate, epoch } = self.gate.clone().expect("only an open gate holds outcomes");
+        // The write gate shares the archive's progress with the archiver. Raising `awaited` tells
+        // the archiver that clients wait for the entries up to `newest`.
         gate.note(epoch, |facts| facts.awaited = facts.awaited.max(newest));
         let mut gate_changes = gate.changes();
         let deadline = Instant::now() + HOLD_MAX;
         loop {
             let has_epoch_ended = gate.facts(epoch).has_ended;
+            // `offer` sends an outcome, or puts it back into `self.held`.
             for held in std::mem::take(&mut self.held) {
                 self.offer(held.reply, Ok(held.applied), held.queue_share);
             }
@@ -102,9 +107,12 @@ impl PendingBatchAcks {
         }
     }
 
-    /// Whether the write gate allows the caller to be told of `applied` now. The gate may demand
-    /// that the entry is archived first. A batch that passed a closed gate waits for nothing.
+    /// Whether the caller may be told of `applied` now. The write gate decides that: it holds the
+    /// rules that protect acknowledged writes in a failover to a standby site, and the facts about
+    /// how far the archive has got. The rules may demand that the entry is archived first.
     fn may_acknowledge(&self, applied: &Applied) -> bool {
+        // The site accepted no writes when this batch was proposed. So the batch has only internal
+        // commands, which need not wait for the archive.
         let Some(OpenGate { gate, epoch }) = &self.gate else {
             let is_write = matches!(
                 applied.result,
@@ -113,10 +121,13 @@ impl PendingBatchAcks {
             assert!(!is_write, "no write of a client passes a closed gate");
             return true;
         };
+        // A barrier is an empty entry that is acknowledged only once it would survive an automatic
+        // failover.
         let is_barrier = matches!(applied.result, Ok(Outcome::Barrier));
         let mut entry = PendingWriteAck { term: self.term, sequence: applied.sequence, is_barrier };
         let mut rules = gate.rules();
         let mut facts = gate.facts(*epoch);
+        // Deliberate bugs, which the simulator can switch on to prove that it detects them.
         planted!(self.buggify, AckBeforeArchive, rules.ack = mainstay_kv::ArchiveAck::Before);
         planted!(
             self.buggify,

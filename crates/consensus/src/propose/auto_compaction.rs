@@ -46,14 +46,16 @@ impl AutoCompaction {
                 let is_importing = store.import_source().is_some();
                 (store.settings().clone(), store.revision(), store.compact_revision(), is_importing)
             });
+            // The limit on the number of revisions is enforced only once per `revision_interval`.
+            // In between, 0 switches it off in this copy of the settings.
             if !pace.is_due(self.revision_interval) {
-                // Switches the limit by number off for this check.
                 settings.compaction_revisions = 0;
             }
             let age_max = Duration::from_millis(settings.compaction_age_ms);
             let now = Instant::now();
+            // Followers record the ages of revisions too, because they may become the leader.
             ages.note(now, revision, age_max);
-            // A cluster that an operator made read-only keeps its history as well.
+            // The store rejects compactions while the cluster is read-only or imports data.
             if !self.node.leadership.borrow().leads || settings.read_only || is_importing {
                 continue;
             }

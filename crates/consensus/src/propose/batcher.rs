@@ -150,8 +150,10 @@ impl ProposalQueue {
             LowDiskWritePolicy::FreeingOnly | LowDiskWritePolicy::Nothing => {
                 return Err(ProposalFailure::DiskReserve);
             }
+            // A voter with free space is about to become the leader, and will accept the retry.
             LowDiskWritePolicy::AwaitTransfer => return Err(ProposalFailure::NotLeader),
         }
+        // The lane's semaphore has one permit for each KiB that may be queued or in flight.
         let kib = u32::try_from(body.len() / 1024 + 1).unwrap_or(u32::MAX);
         let queue_share = Arc::clone(self.bytes.of(&handling))
             .try_acquire_many_owned(kib)
@@ -282,9 +284,12 @@ impl Batcher {
                     if was_applied {
                         self.tick_if_due().await;
                     } else {
+                        // The failed proposal may have been the initial settings of a new cluster,
+                        // which then have to be proposed again.
                         self.settings_sent_in_term = None;
                     }
                 }
+                // A follower runs no timer, so it has to wake up when it becomes the leader.
                 Ok(()) = leadership.changed(), if !leads => {}
                 () = world::sleep_until(next_check), if leads => {
                     next_check = world::aligned(Instant::now() + CLOCK_INTERVAL, world::ALIGNMENT);
@@ -295,11 +300,15 @@ impl Batcher {
     }
 
     /// Waits until another batch may be in flight, then proposes `first` together with the
-    /// proposals that are waiting. Settings changes that must be merged with the current settings
-    /// are taken out of the batch, and proposed one by one after it.
+    /// proposals that are waiting.
+    ///
+    /// In older replicated formats, an entry can only replace all settings. Changes of single
+    /// settings are then taken out of the batch, merged with the current settings, and proposed one
+    /// by one after it.
     async fn propose_batch(&mut self, first: PendingProposal) {
         let permit = self.window.admit_after_earlier(GATHERING_MAX, self.previous_bytes).await;
         let may_wait = |proposal: &PendingProposal| proposal.handling.may_linger(&proposal.body);
+        // Under load, waits briefly for more proposals, so that the batch is larger.
         let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
         self.task.node.buggify.pause(CrashPoint::BeforeBatch).await;
         let mut batch = self.fill_batch(batch);
@@ -309,7 +318,7 @@ impl Batcher {
             .collect();
         self.propose(batch, permit).await;
         for change in settings_changes {
-            // With nothing in flight, the store has the settings that the change will meet.
+            // Waits until no batch is in flight, so that the merge undoes no other change.
             let whole_window = self.window.hold().await;
             if let Some(change) = self.merge_settings(change).await {
                 self.propose(vec![change], whole_window).await;
@@ -346,11 +355,14 @@ impl Batcher {
                 .for_each(|proposal| proposal.reject(ProposalFailure::NotLeader));
         }
         let open_epoch = self.open_epoch();
+        // A site that accepts no writes, such as a standby, still takes the internal commands by
+        // which it is set up, follows the primary, or takes over.
         if open_epoch.is_none() {
             for write in batch.extract_if(.., |proposal| !passes_closed_gate(&proposal.body)) {
                 write.reject(ProposalFailure::SiteClosed);
             }
         }
+        // `claim` fails if the caller has given up. After it, the caller cannot withdraw.
         batch.retain(|proposal| proposal.cancel_token.claim());
         if batch.is_empty() {
             return;
@@ -409,8 +421,11 @@ impl Batcher {
         Some(Command::Configure(self.task.first_settings.clone()))
     }
 
-    /// Stamps each proposal with the replicated clock, and spawns the task that appends the batch
-    /// and responds to its callers. `open_epoch` is the site's epoch if it accepts writes.
+    /// Stamps each proposal with the replicated clock, by which leases expire, and with the wall
+    /// time. Then spawns the task that appends the batch and responds to its callers. The batch
+    /// counts as in flight while `permit` lives. `open_epoch` is the result of
+    /// [`Self::open_epoch`]; with it, that task checks whether an outcome has to wait for the
+    /// archive.
     fn stamp_and_send(
         &self,
         batch: Vec<PendingProposal>,
@@ -420,7 +435,8 @@ impl Batcher {
         let BatchingTask { node, epoch, gate, counters, .. } = &self.task;
         let clock = self.clock.as_ref().expect("a leader that is ready to stamp has a clock");
         let stamp = ClockStamp { term: clock.term(), time_ms: clock.time_ms() };
-        // Not made monotone: one wrong time would then replace all later ones.
+        // The wall time may go backwards. If it were kept monotonic, one reading far in the future
+        // would replace all later ones.
         let wall_ms = world::wall_clock_ms();
         let (envelopes, callers): (Vec<_>, Vec<_>) = batch
             .into_iter()
@@ -438,9 +454,10 @@ impl Batcher {
         world::spawn_critical_job("proposals", writing);
     }
 
-    /// Advances the leader's clock. Proposes a tick if something in the store has expired, or if
-    /// leases exist and the store's clock is [`CLOCK_LAG_MAX`] behind. In a new cluster it proposes
-    /// the initial settings instead.
+    /// Advances the leader's clock, and proposes a tick if one is due. A tick is an entry that only
+    /// moves the store's clock forward. It is due if something in the store has expired, or if
+    /// leases exist and the store's clock is [`CLOCK_LAG_MAX`] behind. In a new cluster, the
+    /// initial settings are proposed instead.
     async fn tick_if_due(&mut self) {
         if !self.advance_clock() || self.tick_in_flight.is_some() {
             return;
@@ -484,24 +501,29 @@ impl Batcher {
         }
     }
 
-    /// Advances this leader's reading of the replicated clock to now. In a new term the reading
-    /// starts from the store's clock. Returns `false` if this node may not stamp entries: it does
-    /// not lead, cannot trust its store, or has not applied an entry of its term yet.
+    /// Advances this leader's reading of the replicated clock, which is stamped on each entry and
+    /// by which leases expire. In a new term the reading starts from the clock in the store.
+    ///
+    /// Returns `false` if this node may not stamp entries: it does not lead, its store is damaged
+    /// or disputed by other members, or it has not applied an entry of its term yet.
     fn advance_clock(&mut self) -> bool {
         let NodeHandle { store, raft, peers, leadership, buggify, .. } = &self.task.node;
         let leadership = *leadership.borrow();
-        // Like an outage, the time in which nothing is proposed lets no lease expire.
+        // The reading is dropped, and later restarts from the store's clock. So no lease expires
+        // because of the time in between, in which clients cannot renew it through this node.
         if !leadership.leads || !store.is_trusted() {
             self.clock = None;
             return false;
         }
+        // Entries of earlier leaders that are not applied yet may still move the store's clock.
         if store.applied_term() != leadership.term {
             return false;
         }
         let now = Instant::now();
         let is_site_open = self.open_epoch().is_some();
+        // On a standby site, the primary's entries move the store's clock, so the reading restarts
+        // from there each time.
         if !store.site().is_primary() {
-            // On a standby site, the primary's entries move the store's clock.
             self.clock = None;
         }
         let clock = match &mut self.clock {
@@ -513,6 +535,7 @@ impl Batcher {
                 outdated.insert(ReplicatedClock::take_over(leadership.term, base_ms, now))
             }
         };
+        // Only time in which a quorum followed this leader counts. The only voter is a quorum.
         let quorum_acked = raft.data_metrics().borrow_watched().last_quorum_acked;
         let quorum_acked = if leadership.alone { Some(now) } else { quorum_acked.map(|at| at.0) };
         // The clock stands still while keep-alives are refused, so that no lease expires meanwhile.

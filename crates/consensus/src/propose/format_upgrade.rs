@@ -72,8 +72,8 @@ struct FormatUpgradeState {
 }
 
 impl FormatUpgradeStatus {
-    /// What keeps the newest format from coming into force, and for how long it has. `None` if
-    /// nothing does, or this node does not lead.
+    /// What blocks the upgrade to the newest replicated format, and for how long it has been
+    /// blocked. `None` if nothing blocks it, or if this node does not lead.
     pub(crate) fn held_up(&self) -> Option<BlockedFormatUpgrade> {
         let state = self.0.lock();
         Some(BlockedFormatUpgrade {
@@ -91,7 +91,8 @@ impl FormatUpgradeStatus {
     fn set(&self, blocked: Option<BlockedFormatUpgrade>) {
         let mut state = self.0.lock();
         let since = state.blocked_since.unwrap_or_else(Instant::now);
-        // The other site is looked up only while no member blocks the upgrade.
+        // The formats of the standby site are looked up only while the upgrade waits for nothing
+        // else. `by` lists the members that block it. An earlier result would go stale otherwise.
         if blocked.as_ref().is_none_or(|blocked| !blocked.by.is_empty()) {
             state.other_site = OtherSiteFormat::Unchecked;
         }
@@ -128,15 +129,19 @@ pub(crate) struct FormatUpgradeTask {
 }
 
 impl FormatUpgradeTask {
-    /// While this node leads the primary site and supports a newer format than the one in force,
-    /// checks once a second whether the format can be raised, and proposes that. It runs for as
-    /// long as the node does: a standby gets the format of its primary, which may be an older one,
-    /// and has to raise it if it takes over.
+    /// Upgrades the replicated format, the version of the log entries and the store that all
+    /// members use. While this node leads the primary site and supports a newer format than the
+    /// current one, it checks once a second whether all others do too, and proposes the upgrade.
+    ///
+    /// The task never ends. A standby site adopts its primary's format, which may be an older one,
+    /// so it may have to upgrade after it takes over.
     pub(crate) async fn run(self) {
         let mut warned_at = Instant::now();
         let mut changes = ClusterChanges::of(&self.node);
         loop {
             let is_new_cluster = self.present() == 0;
+            // Nothing to do until the leader, the members or the store change. The time until the
+            // first warning counts from then.
             if !self.may_raise() {
                 self.record.set(None);
                 changes.next().await;
@@ -187,9 +192,9 @@ impl FormatUpgradeTask {
         }
     }
 
-    /// Raises the format to the highest one that the members and the standby site allow, and
-    /// records what keeps it below the newest. Warns of members that block it, if `warned_at` is
-    /// [`WARNING_INTERVAL`] ago.
+    /// Raises the replicated format to the highest one that the members and the standby site allow,
+    /// and records what keeps it below the newest. Logs the members that block it at most once per
+    /// [`WARNING_INTERVAL`]; `warned_at` is when that interval began.
     async fn raise_as_far_as_possible(&self, warned_at: &mut Instant) {
         let newest = self.newest();
         let CommonFormat { format: members_limit, blocked_by: by } = self.allowed_by_members();
@@ -197,6 +202,8 @@ impl FormatUpgradeTask {
         let site_limit = match other_site {
             None | Some(OtherSiteFormat::Absent) => newest,
             Some(OtherSiteFormat::Supports(limit)) => limit,
+            // A standby stops following at a format that it does not know, so the format stays
+            // until the standby's limit is known.
             Some(OtherSiteFormat::Unchecked | OtherSiteFormat::Unknown(_)) => self.present(),
         };
         if warned_at.elapsed() >= WARNING_INTERVAL && !by.is_empty() {
@@ -205,7 +212,9 @@ impl FormatUpgradeTask {
         }
         let allowed = members_limit.min(site_limit);
         assert!(allowed <= newest, "a leader proposes no format that it cannot apply");
+        // The standby site is reported as the obstacle only if no member is one.
         let other_site = other_site.filter(|_format| site_limit < newest && by.is_empty());
+        // `since` is a placeholder, which `held_up` fills in when the status is read.
         let blocked =
             BlockedFormatUpgrade { format: newest, since: Duration::ZERO, by, other_site };
         self.record.set((allowed < newest).then_some(blocked));
@@ -244,9 +253,11 @@ impl FormatUpgradeTask {
             Some(options) if options.fixed_memory_bytes_max.is_some_and(|max| needed > max) => {
                 (*id, VoterMemory::TooLittle)
             }
+            // The voter's protocol version reports options, but they have not arrived yet.
             None if self.node.peers.links.peer_versions().speaks(*id, OPTIONS_SINCE) => {
                 (*id, VoterMemory::Unknown)
             }
+            // The store fits, or the voter has no limit, or it is not known to report options.
             _ => (*id, VoterMemory::Enough),
         });
         memory.collect()
@@ -256,11 +267,13 @@ impl FormatUpgradeTask {
     /// supports sites, and the cluster has been archived or a voter may have an archive configured.
     fn may_have_standby(&self) -> bool {
         let voters = (self.voter_options)();
-        // A voter whose options are not known yet may have an archive.
+        // A voter whose options have not arrived yet may have an archive, if its protocol version
+        // reports options at all.
         let has_archive = voters.0.iter().any(|(id, options)| match options {
             Some(options) => options.pair.archive.is_some(),
             None => self.node.peers.links.peer_versions().speaks(*id, OPTIONS_SINCE),
         });
+        // The chain is the cluster's history in the archive. Its id is 0 while there is none.
         self.present() >= SITE_FORMAT && (has_archive || self.node.store.site().chain.id != 0)
     }
 
@@ -291,14 +304,16 @@ enum VoterMemory {
 }
 
 impl VoterMemory {
-    /// The highest format that a voter with this memory allows; `None` for no limit. `present` is
-    /// the format in force.
+    /// The highest replicated format that a voter with this memory allows; `None` for no limit. A
+    /// voter with too little memory blocks [`COLD_FORMAT`], which brings a memory limit for the
+    /// store. `present` is the current format.
     const fn format_limit(self, present: u64) -> Option<u64> {
         match self {
             Self::Enough => None,
             Self::TooLittle => Some(COLD_FORMAT - 1),
-            // A new cluster must not stop at a format in between. Authentication could be enabled
-            // there, and a write that is retried across that change would run twice.
+            // No upgrade until the voter's memory is known, not even to `COLD_FORMAT - 1`. A new
+            // cluster must not pause at such a format: authentication could be enabled there, and a
+            // write that is retried across that change would run twice.
             Self::Unknown => Some(present),
         }
     }

@@ -122,8 +122,10 @@ impl ForwardingTask {
         let mut linger = BatchLinger::default();
         let mut previous_bytes = 0;
         while let Some(first) = lane.recv().await {
+            // Waits until another batch may be in flight. It counts as such while `permit` lives.
             let permit = window.admit(previous_bytes).await;
             let may_wait = |proposal: &PendingForward| proposal.handling.may_linger(&proposal.body);
+            // Under load, waits briefly for more proposals, so that the batch is larger.
             let mut batch = linger.start(first, &mut lane, may_wait).await;
             let mut bytes: usize = batch.iter().map(|proposal| proposal.body.len()).sum();
             while batch.len() < BATCH_PROPOSALS_MAX && bytes < BATCH_BYTES_MAX {
@@ -189,7 +191,8 @@ impl ForwardingTask {
             );
             drop(permit);
         };
-        // A leader that has transferred leadership still reports the outcome.
+        // The call is not abandoned as soon as the leader changes, because a leader that has
+        // transferred leadership still reports the outcome.
         called.response(response, link.times().timeouts().lease(), release_permit).await
     }
 }

@@ -39,17 +39,21 @@ impl ReplicatedClock {
     }
 
     /// Advances the clock by the time up to `now` during which a quorum followed this leader.
-    /// `quorum_acked` is when the newest message that a quorum acknowledged was sent; it vouches
-    /// for one `lease` from then on. Time that no acknowledgement vouches for is skipped.
+    /// `quorum_acked` is when the newest message that a quorum acknowledged was sent. The time from
+    /// then until one leader `lease` later counts. Time outside all such spans is skipped, so that
+    /// an outage expires no client's lease.
     ///
-    /// Must be called several times per lease; acknowledgements between two calls are lost.
+    /// Must be called several times per `lease`, because each call sees only the newest
+    /// acknowledgement.
     pub(crate) fn observe(&mut self, now: Instant, quorum_acked: Instant, lease: Duration) {
         let lease_end = quorum_acked + lease;
-        // First what earlier acknowledgements cover, then what this one adds.
+        // Counts the rest of the span of earlier acknowledgements, which ends at `covered_until`,
+        // and then the span of this one. `seen_until` keeps any time from being counted twice.
         self.count(self.seen_until, self.covered_until.min(now));
         self.count(quorum_acked.max(self.seen_until), lease_end.min(now));
         self.covered_until = self.covered_until.max(lease_end);
-        // Time that is not counted now must not be counted later: entries are stamped meanwhile.
+        // A gap before this acknowledgement is skipped for good. Entries have been stamped without
+        // it, so it must not be counted later.
         self.seen_until = self.seen_until.max(quorum_acked.min(now));
     }
 

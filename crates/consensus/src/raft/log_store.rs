@@ -292,7 +292,8 @@ impl EntryStream {
     }
 }
 
-/// The ids of the voters, learners and reservations in `membership`, for the simulator's checks.
+/// The ids of the voters and learners in `membership`, and of the members that were added through
+/// etcd's API, which reserves an id for a node. The simulator checks these sets.
 fn member_sets(membership: &Membership<u64, MemberRecord>) -> MemberSets {
     let reserved = membership.nodes().filter(|(_id, record)| record.reservation.is_some());
     MemberSets {

@@ -34,8 +34,10 @@ pub(crate) fn with_timeouts<F: Future>(
     TIMEOUTS.scope(timeouts.clone(), call)
 }
 
-/// Scales one of openraft's fixed durations by the factor by which the current leader lease exceeds
-/// its configured minimum. Outside [`with_timeouts`] it is returned unchanged.
+/// Lengthens one of openraft's fixed timeouts to suit a slow network. The leader lease adapts to
+/// measured times, and `duration` grows by the same factor by which that lease exceeds its
+/// configured minimum. Outside [`with_timeouts`] there are no measurements, and `duration` is
+/// returned unchanged.
 fn stretched(duration: Duration) -> Duration {
     match TIMEOUTS.try_with(|timeouts| timeouts.get().lease_per_mille()) {
         Ok(per_mille @ 1_001..) => duration.saturating_mul(per_mille) / 1_000,

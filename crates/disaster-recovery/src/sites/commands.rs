@@ -116,14 +116,17 @@ impl Sites {
         })
     }
 
-    /// Polls until an order has ended, and succeeds if the requested primary takes writes. `before` is
-    /// the site as it was when the order was `stored` as a change of its phase.
+    /// Polls until an operator's switchover or failover has ended, and succeeds if the requested
+    /// primary takes writes. `stored` is the change of phase that began it, and `before` is the
+    /// site before that change. Fails if it was undone, was overtaken by another change, or takes
+    /// too long.
     async fn await_outcome(
         &self,
         before: &SiteView,
         stored: &Change,
     ) -> Result<(), RoleChangeError> {
         let deadline = Instant::now() + COMPLETION_MAX;
+        // After a switchover, the other site should be taking writes by this time.
         let opening_due =
             Instant::now() + self.with_store_calls(before.permit_ttl() + OPENING_LATE_AFTER, 10);
         while Instant::now() < deadline {
@@ -146,11 +149,14 @@ impl Sites {
             let has_failed_over = self.has_failed_over(before, &view, &witness);
             match outcome(stored, &self.facts(&view), has_failed_over, &witness) {
                 Outcome::Pending => {
+                    // No site holds the primary's lease at the witness (the permit), so the other
+                    // site has not started as the primary.
                     if awaits_successor && witness.permit.is_none() && Instant::now() > opening_due
                     {
                         return Err(RoleChangeError::Unfinished(SUCCESSOR_SILENT.to_owned()));
                     }
                 }
+                // The other site is the new primary, and `outcome` has seen that it takes writes.
                 Outcome::Done if view.phase != Phase::Primary => return Ok(()),
                 Outcome::Done => {
                     // An acknowledged empty entry shows that this site takes writes.

@@ -54,9 +54,11 @@ impl ChangeDeadline {
         self.time_left_at(view, segments, sites.with_store_calls(STALL_MAX, 4))
     }
 
-    /// The time until the site's change of role is overdue: when neither the site nor its count of
-    /// `segments` has changed for `stall_max`, or when the order for it expires, whichever comes first.
-    /// `None` if neither applies, or this node does not lead.
+    /// The time until the site's switchover or failover is overdue, by the earlier of two limits.
+    /// It stalls when neither the site's stored state nor `segments`, the count of archive segments
+    /// written or applied, has changed for `stall_max`. An operator's failover, or the switch back
+    /// of a drill, also expires after a fixed time; those two are called an order. Returns `None`
+    /// if neither limit applies, or this node does not lead.
     fn time_left_at(
         &mut self,
         view: &SiteView,
@@ -69,22 +71,24 @@ impl ChangeDeadline {
         }
         let now = Instant::now();
         let site_changes = view.site.changes;
+        // Any progress restarts the stall timer.
         self.progress.take_if(|old| old.site_changes != site_changes || old.segments != segments);
         let progress = self.progress.get_or_insert(Progress { site_changes, segments, since: now });
         let can_stall =
             matches!(view.phase, Phase::TakingOver(_) | Phase::Draining(_) | Phase::HandingOver(_));
         let stalls_at = can_stall.then_some(progress.since + stall_max);
         self.order = self.order_under_way(view, now);
-        // A new leader that still replays its log may find an old order there, which must not count as
-        // one that has just arrived.
+        // An order that appears in a watched term counts as new, and gets its full time. A new
+        // leader that still replays its log may find an old order there, so it is not watching yet.
         self.watched_term = (view.is_caught_up || self.order.is_some()).then_some(view.term);
         let expires_at = self.order.map(|order| order.expires);
         let overdue_at = stalls_at.into_iter().chain(expires_at).min()?;
         Some(overdue_at.since(now))
     }
 
-    /// The order that the site is carrying out, with its expiry: an operator's failover, or the switch
-    /// back of a drill. The expiry is fixed when this leader first sees the order.
+    /// The time-limited operation (order) that the site is carrying out, with its expiry: an
+    /// operator's failover, or the switch back of a drill. The expiry is fixed when this leader
+    /// first sees the operation, from the age of the event that began it in the site's history.
     fn order_under_way(&self, view: &SiteView, now: Instant) -> Option<SeenOrder> {
         let kind = match view.phase.takeover() {
             Some(Takeover::Requested | Takeover::Forced) => SiteEventKind::FailoverOrdered,
@@ -93,6 +97,8 @@ impl ChangeDeadline {
         };
         let event = view.site.history.iter().rfind(|event| event.kind == kind);
         let wall_ms = event.map(|event| event.wall_ms);
+        // This node has checked for an order earlier in this term. It has therefore either seen
+        // this one, which its event's time identifies, or the order has only just arrived.
         let was_watching = self.watched_term == Some(view.term);
         if was_watching && self.order.is_some_and(|seen| seen.wall_ms == wall_ms) {
             return self.order;
@@ -102,9 +108,9 @@ impl ChangeDeadline {
     }
 }
 
-/// How much longer an order is valid that is `age_ms` old by the wall clock. An order of unknown age
-/// counts as new. So does one that `has_just_arrived` at this leader, if a difference between the
-/// clocks of the nodes can explain its age.
+/// How much longer an operator's command may take effect, if it is `age_ms` old by the wall clock.
+/// A command of unknown age gets the full time. So does one that `has_just_arrived` at this leader,
+/// if clock skew between the nodes can explain its age.
 fn validity(age_ms: Option<u64>, has_just_arrived: bool) -> Duration {
     match age_ms {
         None => ORDER_VALID_FOR,

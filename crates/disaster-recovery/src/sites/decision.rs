@@ -42,12 +42,13 @@ pub(super) struct Decision<'a> {
 }
 
 impl Sites {
-    /// The facts about the site that this node knows without calling the witness or the archive.
-    /// `is_overdue` and `end_put` have their defaults, because only the leader's task tracks them.
+    /// Collects the inputs of the state machine for role changes that this node has without calling
+    /// the witness or the archive. The results of such calls are added to `read` later.
     pub(super) fn facts(&self, view: &SiteView) -> SiteFacts {
         let replica = self.replica();
         let site = &view.site;
         let seen = self.observations.borrow();
+        // The count of applied commands when this site last began to take writes.
         let sequence_at_opening = site.reopened_at().or(site.opened_at).map(|at| at.sequence);
         SiteFacts {
             cluster_id: view.identity.cluster_id,
@@ -60,12 +61,16 @@ impl Sites {
             next_segment: site.next_segment,
             is_chain_empty: site.next_segment == 1 && site.base.is_none(),
             doubts_store: seen.doubts_store,
+            // An empty store has revision 1.
             has_own_data: replica.read(Store::revision) > 1,
             has_ended: replica.gate().facts(view.gate_epoch()).has_ended,
             awaits_first_write: sequence_at_opening == Some(replica.read(Store::sequence)),
             owes_switch_back: view.owes_switch_back(),
+            // Only the leader's task tracks deadlines, and it overwrites this.
             is_overdue: false,
             is_witness_lost: seen.is_witness_lost(),
+            // This says that it is unknown whether the END marker, which completes a switchover,
+            // was sent to the archive. The leader's task overwrites it with what it knows.
             end_put: EndPut::Inherited,
             read: Readings::default(),
         }
@@ -99,8 +104,9 @@ impl<'a> Decision<'a> {
         }
     }
 
-    /// Makes the call that the state machine has asked for, and adds its result or its failure to the
-    /// facts of this decision.
+    /// Makes the call to the witness or the archive that the state machine for role changes has
+    /// asked for, and adds its result or its failure to the facts of this decision. See [`Read`]
+    /// for what each call finds out.
     async fn read(&mut self, read: Read) {
         let sites = self.sites;
         let archive = self.archive();
@@ -113,6 +119,8 @@ impl<'a> Decision<'a> {
                 self.facts.read.standby_report = fact(self.await_standby().await)
             }
             Read::Segments => {
+                // Only the leader's task has a replicator and asks for this. The check of an
+                // operator's command does neither.
                 let replicator = self.replicator.as_mut().expect("no order applies segments");
                 found.segments = fact(replicator.follow(sites, view, found.witness.known()).await);
             }
@@ -151,6 +159,7 @@ impl<'a> Decision<'a> {
                 found.newest_chain = fact(newest);
             }
         }
+        // This is a deliberate bug, which only the simulator can enable.
         planted!(sites.options.buggify, TakeoverUnproven, self.pretend_shared_archive());
     }
 
@@ -167,8 +176,10 @@ impl<'a> Decision<'a> {
         }
     }
 
-    /// Remembers the newest segment of the archive chain for the steps of this decision, and summarises
-    /// it for the state machine. `found` is `None` if the segment `number` is missing or damaged.
+    /// Remembers the newest segment of the archive for the later steps of this decision. Returns a
+    /// summary for the state machine: whether the segment is an END marker, which names the next
+    /// primary, and whether it ends with the log entry by which this site stopped taking writes.
+    /// `found` is `None` if the segment `number` is missing or damaged.
     pub(super) fn note_tail(&mut self, number: u64, found: Option<ChainTail>) -> Tail {
         let is_at_closing = match (&found, self.view.site.closing_entry()) {
             (Some(tail), Some(closing)) => tail.to.is_same_entry(&RestorePoint::from(closing)),
@@ -183,11 +194,13 @@ impl<'a> Decision<'a> {
     /// change of role is overdue, or if an operator waits for the check of an order.
     async fn search_tail(&mut self, chain: Chain) -> Result<Tail, SiteStepError> {
         let archive = self.sites.archive(chain.id);
+        // Only the check of an operator's command runs without a replicator.
         let checks_order = self.replicator.is_none();
         let is_urgent = self.facts.is_overdue || checks_order;
         let time_limit = self.sites.with_store_calls(URGENT_TAIL_MAX, 4);
         let search = async {
             let Some(newest) = archive.read_newest().await? else {
+                // Segments are numbered from 1, so 0 stands for an empty chain.
                 return Ok(self.note_tail(0, None));
             };
             let found =
@@ -202,15 +215,18 @@ impl<'a> Decision<'a> {
         })
     }
 
-    /// The newest segment of this site's own chain, as the node's archiver knows it. Unless the chain
-    /// has ended, this fails while the archiver fails, and while the archive still lacks the entry by
-    /// which the site reopened after an abandoned switchover.
+    /// The newest segment that this site has archived, as the node's archiver task knows it.
+    ///
+    /// Unless that segment is an END marker, after which nothing can follow, this fails in two
+    /// cases: while the archiver reports an error, and while the archive lacks the log entry by
+    /// which the site resumed writes after an abandoned switchover.
     async fn archivers_tail(&mut self) -> Result<Tail, SiteStepError> {
         let archiver = self.sites.archiver();
         let reopened_at = self.view.site.reopened_at();
         let known = archiver.shared.state.borrow().tail_of(self.view.chain.id).map(|tail| tail.to);
         if reopened_at.is_some_and(|at| known.is_none_or(|known| known.position.index < at.index)) {
-            // A node that does not lead may not have seen the newest segment.
+            // The archiver of a node that does not lead may not have seen the newest segment, so it
+            // is asked to check the archive again.
             archiver.take_inventory().await;
         }
         let state = archiver.shared.state.borrow().clone();
@@ -247,13 +263,14 @@ impl<'a> Decision<'a> {
         Ok(has_caught_up)
     }
 
-    /// Makes a fenced cluster, which has no stored rules, use those that the pair `home` has recorded
-    /// in the archive, above all its witness. A primary of an earlier release records none; this
-    /// node's options then stay in force.
+    /// Makes a new cluster that may not take writes yet use the witness of the existing pair of
+    /// sites `home`. Such a cluster has no replicated settings (rules) of its own, so it reads
+    /// those that the pair has recorded in the archive. A primary of an earlier release records
+    /// none; this node's own options then stay in force.
     async fn adopt_rules(&mut self, home: u64) -> Result<(), ArchiveError> {
         let recorded = RulesRecord::newest(&self.archive(), home).await?;
         self.sites.observations.send_modify(|seen| seen.note_recorded_rules(recorded));
-        // A new view has the recorded rules.
+        // `view()` merges the recorded settings in, so a fresh view has them.
         if let Some(new_view) = self.sites.view().filter(|view| view.phase != Phase::Primary) {
             self.view.pair = new_view.pair;
             self.view.witness = new_view.witness;
@@ -264,10 +281,12 @@ impl<'a> Decision<'a> {
     }
 }
 
-/// Finds out how this site can get from its `own` archive chain to the chain `id` of a new primary:
-/// through the END marker of its own chain, only by loading a base backup of that primary, or not at all.
+/// Finds out how this site can get from its `own` chain of archive segments to the chain `id` of a
+/// new primary: through the END marker that closes its own chain and names the next, only by
+/// loading a base backup of that primary, or not at all.
 async fn successor_chain(own: &Archive, id: u64) -> Result<SuccessorChain, ArchiveError> {
-    // The bases are listed first. An END marker is written before any of them, so none is missed.
+    // The base backups are listed first. The old chain's marker is written before any of them, so
+    // in this order a takeover that happens meanwhile cannot look like a backup without a marker.
     let has_base = !own.sibling(id).bases().await?.is_empty();
     Ok(match (own.end().await?, has_base) {
         (Some(_end), _) => SuccessorChain::AfterEnd,

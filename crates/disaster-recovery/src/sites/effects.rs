@@ -81,13 +81,15 @@ impl Decision<'_> {
         Ok(event)
     }
 
-    /// Commits the `change` by which a fenced cluster replaces the primary of a pair, with a state of
-    /// its own. It skips every revision that the archive knows, inherits the pair's rules, and uploads
-    /// a base backup of its state, which the other site needs in order to follow it.
+    /// Commits the `change` by which a new cluster, such as a restored one, replaces the primary of
+    /// a pair of sites and takes writes with its own state. It skips every revision that the pair
+    /// can have used, inherits the pair's settings, and uploads a base backup of its state, which
+    /// the other site needs in order to follow it.
     async fn open_as_replacement(&self, mut change: SiteChange) -> Result<(), SiteStepError> {
         let archiver = &self.sites.archiver().shared;
         let Chain { id, epoch, home } = change.chain;
-        // This handle retries failed calls, because the old primary is closed already.
+        // This handle retries failed calls: the old primary is shut out already, so no site takes
+        // writes until this succeeds.
         let archive = archiver.archive(id);
         let archived = inheritance::findings(&archive, home).await?.used.reachable_now();
         change.jump_above = change.jump_above.map(|own| own.max(archived));
@@ -95,6 +97,7 @@ impl Decision<'_> {
             self.sites.put_in_force(record, Heir::Replacement);
         }
         let written_by = Identity { cluster_id: id, epoch, ..self.view.identity };
+        // The snapshot is taken now, before the first write, and is uploaded in the background.
         let upload = archiver.bases.prepare_initial(&self.sites.archive(id), written_by).await;
         self.sites.change(change).await?;
         #[expect(clippy::disallowed_methods, reason = "a task for one upload")]
@@ -102,8 +105,9 @@ impl Decision<'_> {
         Ok(())
     }
 
-    /// The last report that the primary which this site replaces has made to the witness. Once this
-    /// site has claimed the permit, that report is kept inside its claim.
+    /// The old primary's last status report to the witness, as seen by the site that takes over
+    /// from it. A standby that fails over overwrites that report with its own, and keeps the old
+    /// one in the field `replaces`.
     fn replaced_report(&self) -> Option<SiteReport> {
         let report = match self.facts.read.witness.known() {
             Some(witness) => witness.primary.clone()?,
@@ -117,30 +121,35 @@ impl Decision<'_> {
         self.tail.as_ref().map_or(ORIGIN, |tail| tail.to)
     }
 
-    /// An upper bound on the sequence and the revision that the old primary can have reached before a
-    /// failover: the highest that this site, the archive or the witness knows, plus all that it could
-    /// have written since. `None` only with a bug that the simulator plants.
+    /// An upper bound on the revision and the sequence (the count of applied commands) that the old
+    /// primary can have reached before a failover. The new primary continues above it, so that no
+    /// number is used twice. It is the highest that this site, the archive or the witness knows,
+    /// plus all that could have been written since. `None` only with a bug that the simulator
+    /// plants.
     fn numbers_used(&self) -> Option<HighWaterMarks> {
         planted!(self.sites.options.buggify, FailoverWithoutJump, return None);
         let (own, last_write_ms) =
             self.sites.replica().read(|store| (store.high_water_marks(), store.wall_ms()));
         let end = self.end_of_tail();
+        // If the archive does not record the revision at its end, the sequence stands in for it.
         let archived = end.state.map_or(end.sequence, |state| state.revision);
         let reported = self.replaced_report().map_or(0, |report| report.revision);
         let known = HighWaterMarks { sequence: end.sequence, revision: archived.max(reported) };
         Some(reachable_in(own.max(known), elapsed_at_most(last_write_ms, world::wall_clock_ms())))
     }
 
-    /// If `change` opens this site as the primary: when the outage of writes began, in milliseconds
-    /// since 1970, for measuring the RTO. It errs on the early side, and is `None` if it is unknown.
+    /// If `change` makes this site the primary: when the outage of writes began, in milliseconds
+    /// since 1970, for measuring the recovery time (RTO). It errs on the early side, and is `None`
+    /// if it is unknown.
     pub(super) fn outage_began_ms(&self, change: &Change) -> Option<u64> {
         let last_write_ms = self.sites.replica().read(Store::wall_ms);
         match &change.event {
-            // Its own last write says nothing about the primary that it replaces.
+            // A new cluster that replaces the primary by force has never followed it, so this
+            // cluster's last write says nothing about the outage.
             _ if self.view.phase == Phase::Replacing => None,
             Some(Event::Opened(end)) if end.kind == ChainEndKind::Failover => {
-                // A report shows that the old primary still took writes, unless it was letting its
-                // permit expire.
+                // The old primary still took writes when it last reported to the witness, unless it
+                // was deliberately letting its lease there expire (`yields`).
                 let report = self.replaced_report().filter(|report| !report.yields)?;
                 Some(report.wall_ms.max(last_write_ms))
             }
@@ -149,9 +158,10 @@ impl Decision<'_> {
         }
     }
 
-    /// Words an `event` of the state machine as an entry for the site's history; `None` if the
-    /// replicated format in force cannot store it. For a deposed primary, this also writes the list of
-    /// its lost writes to the archive.
+    /// Turns an `event` of the state machine for role changes into an entry for the site's history,
+    /// which operators read. `None` if the replicated format in force is too old to store it. For a
+    /// primary that another site has replaced (`Deposed`), this also writes the list of its lost
+    /// writes to the archive.
     pub(super) async fn describe(&self, event: &Event) -> Result<Option<SiteEvent>, SiteStepError> {
         use SiteEventKind as Kind;
 
@@ -167,6 +177,8 @@ impl Decision<'_> {
             }
             Event::Opened(_) if phase == Phase::Replacing => {
                 let detail = "replaced the primary by force, with a state of its own".to_owned();
+                // The revision says up to where the old primary's writes were kept, and a cluster
+                // that replaces it with its own state guarantees none.
                 SiteEvent { revision: 0, ..sites.event(Kind::Failover, detail) }
             }
             Event::Opened(ChainEnd { kind: ChainEndKind::Failover, .. }) => {
@@ -220,12 +232,15 @@ impl Decision<'_> {
         SiteEvent { rpo_ms, ..self.sites.event(SiteEventKind::Failover, detail) }
     }
 
-    /// At a deposed primary whose archive chain has the END marker `end`: lists the writes after that
-    /// marker, which the new primary lacks, in the archive. Returns the history entry that sums them up.
+    /// At a primary that another site has replaced: writes a list of the writes that the new
+    /// primary lacks to the archive, and returns the history entry that sums them up. They are the
+    /// writes after `end`, the END marker by which the other site has closed this site's archive.
     async fn report_lost_writes(&self, end: &ChainEnd) -> Result<SiteEvent, SiteStepError> {
         let last_kept = self.end_of_tail();
         let lost = lost_writes::report(self.sites, &self.view, &last_kept).await?;
         let by = end.successor;
+        // A standby raises the epoch by one. A larger step means that a new cluster has taken over
+        // with its own state. Archived writes may then be lost too, so the RPO is unknown.
         let was_replaced = end.successor_epoch >= self.view.chain.epoch + REPLACEMENT_EPOCHS;
         let detail = if was_replaced {
             format!(
@@ -242,8 +257,10 @@ impl Decision<'_> {
         })
     }
 
-    /// Claims the next epoch at the witness, by replacing the primary's report there if it is unchanged.
-    /// Returns whether that has given this site the permit, and notes it in the decision's facts.
+    /// Announces at the witness that this site takes over in a later epoch, by replacing the
+    /// primary's status report there, provided that the report still has the version in `claim`.
+    /// The same transaction can take the permit, the primary's lease. Returns whether this site has
+    /// taken the permit, and notes that in the decision's facts.
     pub(super) async fn claim(&mut self, claim: Claim) -> Result<bool, SiteStepError> {
         let Claim { version, report, permit } = claim;
         // The state machine does not know these fields.
@@ -251,13 +268,15 @@ impl Decision<'_> {
         let report = SiteReport { site, endpoint, term, ..report };
         let witness = self.view.witness.as_ref().ok_or(Obstacle::NoWitness)?;
         let is_made = witness.report_primary(self.view.chain.home, version, report, permit).await?;
+        // `Keep` leaves the permit with its holder, to expire.
         self.facts.read.has_permit = is_made && permit != PrimaryLeaseChange::Keep;
         Ok(self.facts.read.has_permit)
     }
 
-    /// Creates the END marker `end` as the segment `number` of the archive chain, unless that number is
-    /// taken. Returns whether that segment is an END marker now, whoever wrote it. `end_put` tracks
-    /// whether a marker may have been sent, even if this call fails or is cancelled.
+    /// Closes the old primary's chain of archive segments: creates the END marker `end`, which
+    /// names the next primary, as the segment `number`, unless that number is taken. Returns
+    /// whether that segment is an END marker now, whoever wrote it. `end_put` tracks whether a
+    /// marker may have been sent, even if this call fails or is cancelled.
     pub(super) async fn end_chain(
         &mut self,
         number: u64,
@@ -267,10 +286,15 @@ impl Decision<'_> {
         let view = &self.view;
         assert!(!view.site.is_primary(), "a site that takes writes ends no chain");
         let archive = self.archive();
+        // `previous` is the segment before the marker, and `at` the log position at which the chain
+        // ends.
         let EndPlace { previous, at } = match (view.phase, view.site.closing_entry()) {
+            // In a switchover, the chain ends with the entry by which this site stopped taking
+            // writes.
             (Phase::HandingOver(_), Some(closing)) => {
                 EndPlace { previous: self.tail.clone(), at: closing.into() }
             }
+            // A new cluster that replaces the primary ends the chain after its newest segment.
             (Phase::Replacing, _) => {
                 // By this record, others find the chain that this cluster is about to begin.
                 let record = self.sites.archiver().shared.site_record(&view.site, view.identity);
@@ -279,6 +303,7 @@ impl Decision<'_> {
             }
             _taking_over => self.end_place_of_standby(number).await?,
         };
+        // Every segment of a chain carries the chain's id and epoch, whichever site writes it.
         let written_by =
             Identity { cluster_id: view.chain.id, epoch: view.chain.epoch, ..view.identity };
         let end = ChainEnd { wall_ms: world::wall_clock_ms(), ..end };
@@ -290,6 +315,7 @@ impl Decision<'_> {
         }
         let (_bytes, digest) = marker.to_bytes();
         let own_tail = ChainTail::of(&marker, digest);
+        // This stays false except with a bug that the simulator plants.
         let mut skips_put = false;
         planted!(
             self.sites.options.buggify,
@@ -304,23 +330,31 @@ impl Decision<'_> {
         Ok(tail.end.is_some())
     }
 
-    /// Sends an END `marker` to the object store with a create-only put; returns false if its segment
-    /// number is taken. `end_put` says "in doubt" from before the put is sent, and is set back only if
-    /// an error proves that no marker exists.
+    /// Sends an END `marker`, the archive segment that lets the next primary take writes, to the
+    /// object store with a create-only put. Returns false if its segment number is taken.
+    ///
+    /// A switchover can be undone safely only if no marker can appear, which `end_put` tracks. It
+    /// is set to `InDoubt` before the put, so that it is right if this future is dropped, and is
+    /// reset only if an error proves that no marker exists.
     async fn put_end(&self, marker: Segment, end_put: &mut EndPut) -> Result<bool, ArchiveError> {
         let archive = self.archive();
         let before = std::mem::replace(end_put, EndPut::InDoubt);
+        // An earlier put may have arrived, so no error from this one can prove that there is no
+        // marker.
         if before != EndPut::NotSent {
             return Ok(archive.create_segment(marker.into(), END_TIMEOUT).await?.is_some());
         }
-        // No marker was sent so far. With a single call, a clear error shows that this still holds.
+        // No marker was sent so far. With a single request, a definite error shows that this still
+        // holds.
         let time_limit = self.sites.with_store_calls(END_TIMEOUT, 4);
         match archive.create_segment_unhedged(&marker, time_limit).await {
             Ok(()) => Ok(true),
             Err(error) if error.kind == ObjectErrorKind::AlreadyExists => Ok(false),
             Err(error) => {
                 *end_put = match error.kind {
+                    // Nothing was written, and a retry would be rejected too.
                     ObjectErrorKind::Refused => EndPut::GivenUp,
+                    // Nothing was written, and a retry may succeed.
                     ObjectErrorKind::Temporary => EndPut::NotSent,
                     _ => EndPut::InDoubt,
                 };
@@ -329,9 +363,10 @@ impl Decision<'_> {
         }
     }
 
-    /// Where a standby that fails over puts its END marker, as the segment `number`: at the state that
-    /// it has applied. Unless the failover is forced, this fails if the segment that the standby applied
-    /// last is gone from the archive, or holds more than was applied.
+    /// Determines what a standby that fails over records in its END marker, the segment `number`
+    /// that closes the old primary's archive: the segment before the marker, and the state that the
+    /// standby has applied. Unless the failover is forced, this fails if the segment that the
+    /// standby applied last is gone from the archive, or holds more than was applied.
     async fn end_place_of_standby(&self, number: u64) -> Result<EndPlace, SiteStepError> {
         let archive = self.archive();
         let site = &self.view.site;
@@ -349,6 +384,7 @@ impl Decision<'_> {
         });
         let matches_archive = match &last_applied {
             Some(segment) => segment.to.sequence <= at.sequence,
+            // Segments are numbered from 1, so 0 means that there is no segment to be found.
             None => last_number == 0,
         };
         if !matches_archive && site.takeover != Some(Takeover::Forced) {
@@ -357,7 +393,8 @@ impl Decision<'_> {
                 "{missing}, or is not the one that was applied"
             )));
         }
-        // A forced failover may skip segments that it cannot apply.
+        // A forced failover may skip segments that it cannot apply. The marker then follows the
+        // newest segment in the archive.
         let previous = if number == site.next_segment { last_applied } else { self.tail.clone() };
         Ok(EndPlace { previous, at })
     }

@@ -50,8 +50,9 @@ impl Sites {
     }
 }
 
-/// Checks whether a cluster of an existing pair holds this new cluster's site name. If so, this fences
-/// the new cluster, and returns the id of that pair. A cluster that is in no pair itself begins to take
+/// Checks whether a cluster of an existing pair of sites has this new cluster's site name, which
+/// would make this one a second primary. If so, this blocks (fences) the new cluster's writes, and
+/// returns the id of that pair. A cluster that is not configured as part of a pair begins to take
 /// writes if the check takes long, and is fenced later if it has to be.
 pub(super) async fn name_holder(
     sites: &Sites,
@@ -63,6 +64,7 @@ pub(super) async fn name_holder(
     // The wait counts from the first attempt of this check.
     let mut since = Instant::now();
     sites.observations.send_modify(|seen| since = *seen.name_checked_since.get_or_insert(since));
+    // This never completes, so the check goes on after writes have been allowed.
     let open_meanwhile = async {
         world::sleep_until(since + UNCHECKED_MAX).await;
         sites.set_fenced(false);
@@ -76,7 +78,8 @@ pub(super) async fn name_holder(
     planted!(sites.options.buggify, SecondPrimary, holder = None);
     if holder.is_some() {
         sites.set_fenced(true);
-        // After a restart, the log may still hold a change of roles, so the cluster only seems new.
+        // A chain id of 0 means that the cluster's role has never changed. After a restart that may
+        // only seem so, because the log can hold a role change that is not applied yet.
         let is_new = sites.catch_up().await && sites.replica().site().chain.id == 0;
         if !is_new {
             return Err(SiteStepError::Blocked("its log is not applied yet".to_owned()));
@@ -86,9 +89,10 @@ pub(super) async fn name_holder(
     Ok(holder)
 }
 
-/// Searches the witness and the archive for a pair in which another cluster holds this new cluster's
-/// site name, and returns the id of that pair. If the name is free, this also puts in force the rules
-/// that a restored cluster inherits, because they must hold from its first write.
+/// Searches the witness and the archive for a pair of sites in which another cluster has this new
+/// cluster's site name, and returns the id of that pair (its `home`). If the name is free, this
+/// also puts in force the settings (rules) that a restored cluster inherits from its source,
+/// because they must hold from its first write.
 async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64>, SiteStepError> {
     let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
     // Rules are stored only after this check has passed.
@@ -100,7 +104,8 @@ async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64
     let survey = ArchiveSurvey::take(&archive).await?;
     let at_witness = name_holders_at_witness(sites, view, own, &survey).await;
     let mut holders = at_witness.clone().unwrap_or_default();
-    // A cluster that has archived here was admitted, or is older than this check.
+    // The archive's records are consulted only if this cluster has archived nothing. Otherwise it
+    // has passed this check before, or was created by a release without it.
     if archive.segments_after(0).await?.is_empty() {
         let in_archive = survey.histories().iter().filter(|history| {
             let has_name = history.sites.iter().any(|record| record.site == own.site);
@@ -108,6 +113,7 @@ async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64
         });
         holders.extend(in_archive.map(|pair| pair.home));
     }
+    // Among several pairs, the one that this cluster was restored from is preferred.
     let restored_from = view.site.chain.home;
     match holders.iter().find(|home| **home == restored_from).or(holders.first()) {
         // The archive alone can show that the name is taken, but not that it is free.
@@ -116,8 +122,9 @@ async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64
                 return Err(error.into());
             }
         }
+        // This cluster is configured as part of a pair, so any holder of the name blocks it.
         Some(&home) if sites.replica().gate().rules().is_paired => return Ok(Some(home)),
-        // A dissolved pair does not hold a name against a cluster that is in no pair itself.
+        // A cluster that stands alone may reuse the name if an operator has dissolved that pair.
         Some(&home) => {
             let recorded = RulesRecord::newest(&archive, home).await?;
             let is_dissolved = recorded.is_some_and(|rules| rules.has_left);
@@ -154,9 +161,13 @@ async fn name_holders_at_witness(
     Ok(holders)
 }
 
-/// Finds the archive chain that the pair `home` writes now, for a fenced cluster that may replace its
-/// primary. The search starts at the chain that the primary has reported to the `witness`, or else at the
-/// newest one in the archive. It follows END markers from there, but stops at one that names this cluster.
+/// Finds the chain of archive segments that the pair of sites `home` writes now, for a new cluster
+/// that may replace its primary. Each primary writes a chain of its own, and an END marker closes
+/// it and names the next primary.
+///
+/// The search starts at the chain that the primary has reported to the `witness`, or else at the
+/// newest one in the archive. It follows END markers from there, but stops at one that names this
+/// cluster.
 pub(super) async fn newest_chain(
     sites: &Sites,
     view: &SiteView,
@@ -171,6 +182,7 @@ pub(super) async fn newest_chain(
         // While a standby is failing over, the report that it replaces names the current chain.
         .map(|report| report.replaces.as_deref().unwrap_or(report));
     let id = match report {
+        // An early release reports no chain. The pair's first chain has the id of the pair.
         Some(report) => report.chain.unwrap_or(home),
         None => newest_chain_in_archive(sites, home).await?,
     };
@@ -179,6 +191,8 @@ pub(super) async fn newest_chain(
         Some(number) => archive.segment(*number).await?,
         None => None,
     };
+    // Every segment records the epoch of its chain. For an empty chain, the report's epoch is used,
+    // or else this cluster's own.
     let epoch = match first_segment {
         Some((segment, _digest)) => segment.written_by.epoch,
         None => report.map_or(view.identity.epoch, |report| report.epoch),
@@ -204,9 +218,10 @@ async fn newest_chain_in_archive(sites: &Sites, home: u64) -> Result<u64, Archiv
     Ok(if let [only] = survey.open_chains().await?[..] { only } else { home })
 }
 
-/// The id of the archive chain that this fenced cluster can follow as the new standby of the pair `home`.
-/// `None` unless the cluster has no data, the pair lacks a standby, and the archive records a site of
-/// that pair with this cluster's name.
+/// For a new cluster that takes no writes because the pair of sites `home` uses its site name: the
+/// id of the primary's chain of archive segments, if this cluster can follow it as the pair's new
+/// standby. `None` unless the cluster has no data, the pair lacks a standby, and the archive
+/// records a site of that pair with this cluster's name.
 pub(super) async fn chain_to_follow(
     sites: &Sites,
     view: &SiteView,
@@ -227,6 +242,8 @@ pub(super) async fn chain_to_follow(
 /// name is the working primary, and no standby has reported lately.
 fn lacks_standby(state: &WitnessState, name: &str, now_ms: u64) -> bool {
     let Some(primary) = &state.primary else { return false };
+    // A site that is still failing over carries the old primary's report in `replaces`. The permit
+    // is the primary's lease at the witness.
     let is_failing_over = primary.replaces.is_some();
     let is_working = state.permit.is_some() && !is_failing_over;
     // The standby's last report stays at the witness after that site has become the primary.

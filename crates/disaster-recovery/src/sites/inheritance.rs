@@ -14,9 +14,10 @@ use crate::{
 };
 
 impl Sites {
-    /// For a cluster that was restored from another one, or has replaced it: reads that cluster's rules
-    /// from the archive, and puts them in force on this node. `None` if there is no such cluster, or
-    /// its rules are missing or damaged.
+    /// For a cluster that was restored from another one, or has replaced it: reads that cluster's
+    /// archive and failover settings (its rules) from the archive, and puts them in force on this
+    /// node. Returns them, and which of the two cases applies. `None` if there is no such cluster,
+    /// or its rules are missing or damaged.
     ///
     /// # Errors
     /// The archive does not respond.
@@ -35,6 +36,8 @@ impl Sites {
             read => read?,
         };
         let Some(record) = record else { return Ok(None) };
+        // The stored chain id is 0 until the cluster's role first changes, as replacing a primary
+        // does.
         let has_changed_role = chain.id != 0;
         let heir = if has_changed_role { Heir::Replacement } else { Heir::Restored };
         self.put_in_force(&record, heir);

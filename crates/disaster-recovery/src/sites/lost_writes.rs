@@ -77,7 +77,9 @@ pub(super) async fn report(
     assert!(!view.site.is_primary(), "a site has closed before its lost writes are counted");
     let archive = sites.archive(view.chain.id);
     let directory = archive.names().lost_writes();
-    // The lost entries lie between these two log indexes; the first ones may have been purged.
+    // The lost entries lie between these two log indexes. They begin no earlier than the entry that
+    // made this site the primary, and end at the one that stopped its writes. The first ones may
+    // have been purged from the log.
     let last_kept = end.position.index.max(view.site.opened_at.map_or(0, |at| at.index));
     let closed_at = view.site.closing_entry().map_or(0, |at| at.index);
     let last_purged = sites.log().raft_position().purged.unwrap_or(0).min(closed_at);

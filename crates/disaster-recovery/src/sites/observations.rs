@@ -70,17 +70,21 @@ impl SiteObservations {
     /// whether the standby has reported anew.
     fn note_witness(&mut self, endpoints: &[String], mut state: WitnessState) {
         let is_same_cluster = state.cluster_id == self.witness.cluster_id;
-        // A report whose version has gone back stays outdated until the primary replaces it.
+        // `version` is that of the primary's status report. If it decreases, the witness was
+        // restored from a backup, and the report stays outdated until the primary writes a new one.
         let has_gone_back =
             state.version < self.witness.version || self.outdated_version == Some(state.version);
         state.is_outdated = is_same_cluster && has_gone_back;
         self.outdated_version = state.is_outdated.then_some(state.version);
-        // A replaced or restored witness may have lost a pause of automatic failover.
+        // A replaced or restored witness may have lost an operator's pause of automatic failover.
+        // Its end time is remembered, so that the leader can write the pause again.
         if state.paused_until_ms.is_some() {
             self.lost_pause_until_ms = None;
         } else if !is_same_cluster || state.is_outdated {
             self.lost_pause_until_ms = self.lost_pause_until_ms.or(self.witness.paused_until_ms);
         }
+        // A report at another witness may be of any age, so only a later change counts as a sign
+        // that the standby is alive.
         if !is_same_cluster {
             self.standby_reported_at = None;
         } else if state.standby != self.witness.standby {
@@ -144,6 +148,8 @@ impl Sites {
         {
             return None;
         }
+        // The primary states the bound from its own report at the witness, if that report is
+        // current, and a standby has lately reported that it keeps up with the same archive.
         if view.site.is_primary() {
             let standby = seen.standby_within(STANDBY_SILENCE_MAX);
             let is_followed = standby.is_some_and(|standby| !standby.lags)
@@ -151,6 +157,7 @@ impl Sites {
                 && seen.witness.current_report(view.pair.witness_version).is_some();
             return report.loss_ms_max.filter(|_| is_followed);
         }
+        // The standby derives the bound from the primary's report, if it keeps up without errors.
         let follows = matches!(view.phase, Phase::Standby | Phase::TakingOver(_))
             && seen.error.is_none()
             && seen.keeps_up;
@@ -166,8 +173,9 @@ impl Sites {
         self.facts(&view).loss_ms_max(&witness) == Err(Obstacle::Unreported)
     }
 
-    /// Reads what the witness that the rules name holds for the pair `home`, and updates this node's
-    /// observations with the result. Fails also if another cluster than the expected one responds.
+    /// Reads the state of the pair of sites `home` from the configured witness, the third cluster
+    /// that arbitrates between them, and updates this node's observations with the result. Also
+    /// fails if a cluster other than the expected one responds.
     pub(super) async fn read_witness(
         &self,
         view: &SiteView,
@@ -180,7 +188,8 @@ impl Sites {
         self.observations.send_modify(|seen| match &mut result {
             Ok(state) => {
                 seen.read_failure = None;
-                // A fenced cluster also reads the state of a pair that is not its own.
+                // A new cluster also reads the state of another pair that uses its site name. That
+                // response is not stored.
                 if home == view.chain.home {
                     seen.note_witness(&named.endpoints, state.clone());
                     state.is_outdated = seen.witness.is_outdated;

@@ -45,13 +45,17 @@ impl Sites {
                 ),
                 None => "automatic failover is no longer paused".to_owned(),
             };
-            // The write fails if the primary's report has changed since the check.
+            // The pause is written to the witness only if the primary's status report there is
+            // unchanged since the checks below. The primary reports regularly, so this may take
+            // several attempts.
             for _attempt in 0..ATTEMPTS {
                 let state = self.read_witness(&view, view.chain.home).await;
                 let state = state.map_err(|error| refused(&with_causes(&error)))?;
                 let Some(primary) = &state.primary else {
                     return Err(refused("the witness knows no primary of this pair"));
                 };
+                // A standby that is failing over carries the old primary's report in `replaces`. It
+                // is then too late to pause.
                 let is_failing_over = primary.replaces.is_some();
                 if duration.is_some() && is_failing_over {
                     return Err(Obstacle::Busy.into());

@@ -39,8 +39,9 @@ pub(super) fn label(name: &str, cluster_id: u64) -> String {
 }
 
 impl Decision<'_> {
-    /// Describes for the operator what `order` will do, which has been checked and is to be stored as
-    /// `change`.
+    /// Describes for the operator what the command `order` will do: its steps, duration and
+    /// possible loss. The command has been checked, and `change` is the change of phase that will
+    /// begin it.
     pub(super) async fn plan(
         &mut self,
         order: Order,
@@ -48,7 +49,7 @@ impl Decision<'_> {
     ) -> Result<RoleChangePlan, RoleChangeError> {
         let mut plan = RoleChangePlan {
             kept_revision: self.sites.replica().read(Store::revision),
-            // A change of roles makes about ten calls, and waits for one poll of the standby.
+            // The estimate allows for one poll by the standby, and about ten object store calls.
             duration: self.sites.with_store_calls(Duration::from_millis(300), 10),
             epoch: change.chain.epoch + 1,
             ..RoleChangePlan::default()
@@ -59,6 +60,7 @@ impl Decision<'_> {
             }
             Phase::Draining(to) | Phase::HandingOver(to) => self.plan_switchover(&mut plan, to),
             Phase::TakingOver(takeover) => self.plan_failover(&mut plan, takeover).await?,
+            // The only other case is a new cluster that replaces the primary by force.
             _replacing => self.plan_replacement(&mut plan, change.chain).await?,
         }
         Ok(plan)
@@ -103,8 +105,9 @@ impl Decision<'_> {
         Ok(())
     }
 
-    /// Fills in the `plan` by which this fenced cluster replaces the primary of `chain` with a state of
-    /// its own. Fails if it would stop encrypting the pair's archive.
+    /// Fills in the `plan`, shown to the operator, by which this new cluster replaces the primary
+    /// that writes the archive `chain`. The cluster keeps its own state, such as a restored backup.
+    /// Fails if it would stop encrypting the archive of that pair of sites.
     async fn plan_replacement(
         &self,
         plan: &mut RoleChangePlan,
@@ -112,6 +115,8 @@ impl Decision<'_> {
     ) -> Result<(), RoleChangeError> {
         self.sites.check_encryption()?;
         let rules = self.facts.rules;
+        // The old primary's lease at the witness (the permit) is left to expire, unless there is no
+        // reachable witness or the pair was dissolved.
         let waits_for_permit = rules.has_witness && !rules.has_left && !self.facts.is_witness_lost;
         let home = chain.home;
         let keys = self.sites.replica().read(Store::key_count);
@@ -132,6 +137,7 @@ impl Decision<'_> {
         plan.steps.extend(self.newer_state_of_pair(home).await);
         plan.overrides = Some("every write of the pair that this cluster lacks is lost".to_owned());
         plan.duration += self.view.permit_ttl();
+        // None of the old primary's writes is guaranteed to be kept.
         plan.kept_revision = 0;
         plan.epoch = chain.epoch + REPLACEMENT_EPOCHS;
         Ok(())
@@ -167,10 +173,13 @@ impl Decision<'_> {
         };
         let has_read_archive = self.facts.read.tail.known().is_some();
         let warning = match self.view.phase {
+            // The site is still archiving its last entries, so the standby cannot have taken over
+            // by this switchover.
             Phase::Draining(_) => None,
             Phase::HandingOver(_) => Some(
                 "its chain may have ended: the standby then opens, and the writes that this site acknowledges until it notices are lost",
             ),
+            // The archive was read, and did not show that this site has shut the old primary out.
             _failover if has_read_archive => None,
             _failover => Some(
                 "whether it has closed the old primary already could not be checked; see mainstay dr status there",
@@ -183,7 +192,8 @@ impl Decision<'_> {
     /// end of the archive and with the primary's last report. Fails if the archive cannot be read.
     async fn writes_given_up(&mut self) -> Result<String, Obstacle> {
         let chain = self.view.chain;
-        // This sets `self.tail`, unless the check of the order has read it already.
+        // `run` performs the reads that this closure asks for. That puts the newest archive segment
+        // in `self.tail`, unless the check of the operator's command has read it already.
         let read_tail = |facts: &SiteFacts| {
             facts.read.tail.require(Read::Tail(chain)).err().unwrap_or(Step::Idle)
         };

@@ -66,8 +66,9 @@ struct UnreachedSegment {
     since: Instant,
 }
 
-/// The task that talks to the witness; it runs on every node, for as long as the node does. It takes a
-/// step, and sleeps until the next one is due or something changes that the step depends on.
+/// The task that talks to the witness, the third cluster at which the primary holds its lease and
+/// both sites report their status. It runs on every node, for as long as the node does. It makes
+/// one round of calls, and sleeps until the next one is due or one of its inputs changes.
 pub(super) async fn run(sites: Sites) {
     let mut task = LeaseRenewalLoop {
         reporter: PrimaryReporter::new(sites.clone()),
@@ -84,6 +85,8 @@ pub(super) async fn run(sites: Sites) {
         let recorded_rules = observations.borrow().recorded_rules.clone();
         let view = sites.view();
         if let Some(view) = &view {
+            // If the pair has moved to another witness, the primary marks its report at the
+            // previous one, so that no standby fails over by it.
             former_witness.withdraw_if_replaced(view);
         }
         let PublishedArchiverState { store_change, has_polled, .. } = *archiver.borrow();
@@ -93,6 +96,9 @@ pub(super) async fn run(sites: Sites) {
             // The node is in no cluster yet.
             None => PERMIT_TTL_DEFAULT / RENEWALS / 2,
         };
+        // The next round begins early if the archive moves to another store or was polled for the
+        // first time, if this new cluster is allowed to take writes, or if settings read from the
+        // archive have changed, since they may name another witness.
         let woken = async {
             tokio::select! {
                 biased;
@@ -124,9 +130,11 @@ impl LeaseRenewalLoop {
         result.unwrap_or(renewal_interval(view) / 2)
     }
 
-    /// Reads the witness, and does what the state machine decides about the permit, the primary's lease
-    /// there: a primary holds it or steps down, and a standby reports or gives it back. Returns the
-    /// pause before the next round.
+    /// Reads the witness, and does what the state machine decides about the permit, the primary's
+    /// lease there. A primary holds the permit, or stops writes if another site takes over. A
+    /// standby reports its status, or gives the permit back after an abandoned failover. The
+    /// results go to the write gate, the check that lets this site accept and acknowledge writes.
+    /// Returns the pause before the next round.
     async fn call_witness(
         &mut self,
         view: &SiteView,
@@ -149,8 +157,12 @@ impl LeaseRenewalLoop {
         self.update_progress(view, &state);
         let interval = renewal_interval(view);
         match lease_step(&self.sites.facts(view), &state) {
+            // Another site is taking over: `Close` if that is final, `Stop` if it may still give
+            // up.
             step @ (LeaseStep::Stop(claimant) | LeaseStep::Close(claimant)) => {
                 self.step_down(view, &state, matches!(step, LeaseStep::Close(_)));
+                // A site that has stopped its writes already, as in a switchover, need not raise an
+                // error.
                 if view.site.is_closed() {
                     return Ok(interval);
                 }
@@ -160,12 +172,15 @@ impl LeaseRenewalLoop {
                     view.chain.home
                 )));
             }
+            // `Yield` lets the permit expire on purpose, but the leader still has to report.
             step @ (LeaseStep::Renew(_) | LeaseStep::Take | LeaseStep::Yield) => {
                 let gate = self.sites.replica().gate().clone();
                 // No other site claims the permit now; a standby may have given it back.
                 gate.note(view.gate_epoch(), |facts| facts.denied_until = None);
                 if self.hold_permit(view, witness, &state, read_began, &step).await? {
-                    // Writes wait for the archive until the witness knows of a change of the rules.
+                    // After a change of the witness or of `archive_ack`, the permit counts only
+                    // once the site has reported that change. Writes wait for the archive until
+                    // then, so the next round comes sooner.
                     let are_rules_reported =
                         gate.facts(view.gate_epoch()).permit_version == view.pair.gate_version;
                     return Ok(if are_rules_reported { interval } else { interval / 5 });
@@ -175,24 +190,30 @@ impl LeaseRenewalLoop {
                 self.give_back(view, witness, state.version, *old_report).await?;
             }
             LeaseStep::Idle if view.site.role == SiteRole::Standby => {
-                // A write to a node of the witness that was lost with the primary waits for its whole
-                // deadline. That must not keep the next read from finding the permit expired.
+                // The report may go to a witness node that was lost together with the primary, and
+                // hang. A short timeout keeps that from delaying the read that finds the permit
+                // expired.
                 let wait_max = STANDBY_REPORT_WAIT + 4 * read_took + self.sites.log().commit_time();
                 let report = world::timeout(wait_max, self.report_as_standby(view, witness));
                 report.await.unwrap_or(Ok(()))?;
             }
             LeaseStep::Idle => {}
         }
+        // A node without the permit polls twice as often, to notice soon when it is taken or
+        // expires.
         Ok(interval / 2)
     }
 
-    /// Tells the write gate that this site no longer holds the permit, because another site claims a
-    /// later epoch at the witness. If that claim is final, this site's epoch has ended for good.
+    /// Reacts to another site that takes over at the witness. It tells the write gate, the check
+    /// that lets this site accept writes, that the site no longer holds the permit, the primary's
+    /// lease. If the takeover `is_final`, this site takes no more writes in its epoch.
     fn step_down(&self, view: &SiteView, state: &WitnessState, mut is_final: bool) {
         planted!(self.sites.options.buggify, ForgetHigherEpoch, is_final = false);
         self.sites.replica().gate().note(view.gate_epoch(), |facts| {
             facts.permit_until = None;
             facts.has_ended |= is_final;
+            // While the other site holds the permit, this one rejects writes altogether. That
+            // lapses unless a later read of the witness confirms it.
             facts.denied_until = state.permit.map(|_held| Instant::now() + PERMIT_TTL_DEFAULT);
         });
         self.sites.wake_reconciler.notify_one();
@@ -229,8 +250,10 @@ impl LeaseRenewalLoop {
         inputs.send_if_modified(|inputs| std::mem::take(&mut inputs.is_other_store));
     }
 
-    /// Tells the archiver that the witness was queried, and what this site has reported there: its
-    /// newest segment, and whether it used another archive URL. `state` is `None` if the query failed.
+    /// Passes the result of a read of the witness to the archiver task, which waits for the first
+    /// attempt before it writes. `state` is `None` if the read failed. Otherwise the archiver
+    /// learns from this site's own status report there which segment it last reported as its
+    /// newest, and whether it then used another archive URL than now.
     fn update_archiver(&self, view: &SiteView, state: Option<&WitnessState>) {
         let archiver = &self.sites.archiver().shared;
         let own_report = state.and_then(|state| view.own_report(state));
@@ -249,9 +272,11 @@ impl LeaseRenewalLoop {
         });
     }
 
-    /// Renews or takes the permit, the primary's lease at the witness, as `step` says, and tells the
-    /// write gate until when it is valid. The leader also updates the site's report. Returns whether the
-    /// site holds the permit. `state` is the result of the read that started at `read_began`.
+    /// Renews or takes the permit, the primary's lease at the witness, as `step` says. It tells the
+    /// write gate, the check that lets this site acknowledge writes, until when the permit is
+    /// valid. The leader also updates the site's status report at the witness. Returns whether this
+    /// call has renewed or taken the permit. `state` is the result of the read that started at
+    /// `read_began`.
     async fn hold_permit(
         &mut self,
         view: &SiteView,
@@ -266,6 +291,8 @@ impl LeaseRenewalLoop {
         if !self.may_hold_permit(view, state).await || self.is_behind_own_report(view, own_report) {
             return Ok(false);
         }
+        // The version of the pair's settings that the witness knows. The gate relies on the permit
+        // only if that is the current one.
         let mut rules_version = own_report.map_or(0, |report| report.rules_version);
         let mut renewed = None;
         let mut ttl = None;
@@ -273,6 +300,8 @@ impl LeaseRenewalLoop {
             LeaseStep::Renew(permit) if witness.renew(permit.lease).await? => {
                 renewed = Some(permit);
                 // The leader announces a shorter time to live before it takes a permit with it.
+                // Using the shorter of the two keeps this node from relying on the old lease for
+                // too long.
                 let announced_ms = own_report.and_then(|report| report.permit_ttl_ms);
                 ttl = Some(Duration::from_millis(
                     permit.ttl_ms.min(announced_ms.unwrap_or(u64::MAX)),
@@ -285,6 +314,8 @@ impl LeaseRenewalLoop {
                     ttl = Some(view.permit_ttl());
                 }
             }
+            // The renewal has failed, a follower waits for the leader to take the permit, or the
+            // site lets it expire on purpose (`Yield`).
             _ => {}
         }
         // The permit counts from before the calls, and 5 % less for the difference of clock rates.
@@ -292,6 +323,7 @@ impl LeaseRenewalLoop {
         planted!(self.sites.options.buggify, PermitFromAnswer, valid_from = Instant::now());
         let valid_until = ttl.map(|ttl| valid_from + ttl - ttl / 20);
         self.note_permit(view, valid_until, rules_version);
+        // Taking the permit has included a report already.
         if view.is_leader && *step != LeaseStep::Take {
             let change = self.reporter.change_of_permit(view, state, renewed);
             let reported = self.reporter.report(view, witness, state, change).await?;
@@ -301,8 +333,10 @@ impl LeaseRenewalLoop {
         Ok(valid_until.is_some())
     }
 
-    /// Tells the write gate that the site holds the permit until `valid_until`, and which version of the
-    /// rules the witness knows. Does nothing if the permit was not obtained.
+    /// Tells the write gate, the check that lets this site acknowledge writes, that the site holds
+    /// the permit (the primary's lease at the witness) until `valid_until`. `rules_version` is the
+    /// version of the pair's settings that the witness knows; the gate relies on the permit only if
+    /// that is current. Does nothing if the permit was not obtained.
     fn note_permit(&self, view: &SiteView, valid_until: Option<Instant>, rules_version: u64) {
         if valid_until.is_some() {
             self.sites.replica().gate().note(view.gate_epoch(), |facts| {
@@ -312,8 +346,10 @@ impl LeaseRenewalLoop {
         }
     }
 
-    /// Whether this node may renew or take the primary's permit: it can follow the pair's rules, its site
-    /// has a quorum, and nothing suggests that the site's archive chain has ended or forked.
+    /// Whether this node may renew or take the permit, the primary's lease at the witness. The node
+    /// must be able to follow the pair's replicated settings (rules), and its site must have a
+    /// quorum. Nothing may suggest that another site has taken over (`has_ended`), or that this
+    /// cluster has lost entries which the archive or the witness knows of (`is_forked`).
     async fn may_hold_permit(&mut self, view: &SiteView, state: &WitnessState) -> bool {
         let can_follow_rules = self.sites.replica().gate().rules().obstacle.is_none();
         if !can_follow_rules || !self.is_confirmed(view).await {
@@ -322,19 +358,23 @@ impl LeaseRenewalLoop {
         let confirmed_for = self.confirmed_since.get_or_insert_with(Instant::now).elapsed();
         let facts = self.sites.replica().gate().facts(view.gate_epoch());
         let archiver = self.sites.archiver().shared.state.borrow();
-        // A witness without a report does not know whether this site was replaced; the chain does.
+        // A witness without a primary's report, such as a rebuilt one, cannot tell whether this
+        // site was replaced. A recent poll of the site's archive can, because a takeover leaves a
+        // marker there.
         let poll_age_max = self.sites.with_store_calls(POLL_FRESH, 2);
         let has_polled_lately = archiver.status.chain == view.chain.id
             && archiver.polled_at.is_some_and(|at| at.elapsed() < poll_age_max);
         let would_know_successor = state.primary.is_some() || has_polled_lately;
-        // After a start, the archiver gets a few seconds to find an end or a fork of the chain.
+        // After a start, the archiver gets a few seconds to detect a takeover or lost entries.
         let has_waited_for_archiver = archiver.has_polled || confirmed_for > FIRST_POLL_TIMEOUT;
         would_know_successor && has_waited_for_archiver && !facts.has_ended && !facts.is_forked
     }
 
-    /// Whether this cluster has reported a higher revision or term to the witness than it has now, after
-    /// a read index. It has then lost committed entries, which is a fork. A new term can be published a
-    /// moment late, so the write gate is closed only when this is seen twice in a row.
+    /// Whether this cluster's last `report` to the witness has a higher revision or term than the
+    /// cluster has now. The caller has just completed a read index, so the cluster must then have
+    /// lost committed entries, which is called a fork. This node can learn of a new term a moment
+    /// late, so it raises the alarm and marks the site as forked only when it sees this twice in a
+    /// row.
     fn is_behind_own_report(&mut self, view: &SiteView, report: Option<&SiteReport>) -> bool {
         let revision = self.sites.replica().read(Store::revision);
         let term = self.sites.log().raft_position().term;
@@ -360,9 +400,10 @@ impl LeaseRenewalLoop {
             && self.sites.replica().gate().pair().version == view.pair.version
     }
 
-    /// On the standby's leader: reports to the witness, with the name of the object that is to prove a
-    /// shared archive. A report says that the standby could take over, so none is made unless the site
-    /// has a quorum and has read the archive lately.
+    /// On the standby's leader: writes the site's status report to the witness. It names a test
+    /// object (the proof) that the standby has put in the archive; by finding it, the primary
+    /// verifies that both sites share that archive. A report says that the standby could take over,
+    /// so none is made unless the site has a quorum and has read the archive lately.
     async fn report_as_standby(
         &self,
         view: &SiteView,
@@ -373,6 +414,7 @@ impl LeaseRenewalLoop {
             self.sites.with_store_calls(POLL_FRESH, 4) + self.sites.log().commit_time();
         let follows =
             seen.error.is_none() && seen.followed_at.is_some_and(|at| at.elapsed() < poll_age_max);
+        // The test object has not been written yet.
         let Some(token) = seen.proof else { return Ok(()) };
         if !view.is_leader || !follows || !self.is_confirmed(view).await {
             return Ok(());
@@ -381,24 +423,29 @@ impl LeaseRenewalLoop {
             cluster_id: view.identity.cluster_id,
             store: self.sites.store_fingerprint(),
             token,
+            // Only the primary sets this, in its own report, once it has found the object.
             is_read: false,
         };
         let report = SiteReport {
             proof: Some(proof),
             lags: !seen.keeps_up,
+            // The failover mode that most voters here are configured with, for a primary whose own
+            // options set none.
             failover: self
                 .sites
                 .cluster()
                 .voter_options()
                 .most_common(|voter| &voter.pair.failover),
+            // Unlike early releases, this one obeys a pause of automatic failover.
             can_pause: true,
             ..self.sites.basic_report(view)
         };
         witness.report_standby(view.chain.home, report).await
     }
 
-    /// Publishes whether this standby keeps up with the primary: whether it applies the newest segment
-    /// in the primary's report within a few seconds. The clock runs for one reported segment at a time.
+    /// Publishes whether this standby keeps up with the primary: whether it applies, within a few
+    /// seconds, the newest archive segment that the primary has reported to the witness. It times
+    /// one segment at a time, in `self.unreached`, so that newer reports do not restart the timer.
     fn update_progress(&mut self, view: &SiteView, state: &WitnessState) {
         if view.site.role != SiteRole::Standby {
             self.unreached = None;
@@ -418,7 +465,8 @@ impl LeaseRenewalLoop {
         let is_applied = |number| number < view.site.next_segment;
         let time_limit = self.sites.with_store_calls(REACH_MAX, 2) + self.sites.log().commit_time();
         let is_late = |segment: UnreachedSegment| segment.since.elapsed() > time_limit;
-        // The wait ends when the segment is applied, or the primary no longer reports that far.
+        // The timer stops when its segment is applied, or the primary no longer reports that far.
+        // `awaited` is the segment whose timer has just stopped.
         let awaited = self
             .unreached
             .take_if(|segment| is_applied(segment.number) || segment.number > reported);

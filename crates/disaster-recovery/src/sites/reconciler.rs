@@ -40,8 +40,12 @@ struct Outage {
     began_ms: u64,
 }
 
-/// The task that changes the site's role; it runs for as long as the node does. In each round, the
-/// leader (or any node of a fenced cluster) makes one decision, and then waits for news or a pause.
+/// The task that moves this site between roles such as primary and standby, and replicates the
+/// archive at a standby. It runs for as long as the node does. In each round, the Raft leader
+/// decides on one step and performs it, and then sleeps until a pause ends or something changes.
+///
+/// Followers take steps only while the cluster is fenced, that is, while it is new and does not
+/// know yet that no other cluster has its site name.
 pub(super) async fn run(sites: Sites) {
     let mut replicator = StandbyReplicator::default();
     let mut memory = Memory::default();
@@ -50,6 +54,8 @@ pub(super) async fn run(sites: Sites) {
         let mut archiver = sites.archiver().shared.state.subscribe();
         let view = sites.view();
         let newest_segment = archiver.borrow().status.newest_segment;
+        // A switchover or failover that is under way has a deadline. A step is cancelled at that
+        // deadline; once it has passed, steps run without a limit and know that it is overdue.
         let time_left = view.as_ref().and_then(|view| deadline.time_left(&sites, view));
         let result = match view.clone().filter(|view| view.is_leader || view.phase == Phase::Fenced)
         {
@@ -68,12 +74,14 @@ pub(super) async fn run(sites: Sites) {
                 }
             }
             None => {
+                // Only the leader measures how long writes were interrupted by a change of roles.
                 memory.outage = None;
                 Ok(IDLE_PAUSE)
             }
         };
         let pause = publish_result(&sites, result);
-        // A closed site waits for its last entries to be archived.
+        // A closed site is a primary that has stopped taking writes. It waits for its last entries
+        // to be archived, so each new segment of the archive wakes it.
         let is_closed = view.as_ref().is_some_and(|view| view.site.is_closed());
         let woken = async {
             tokio::select! {
@@ -89,12 +97,14 @@ pub(super) async fn run(sites: Sites) {
 /// Publishes the error of a failed step for the node's status, or clears it after a success, and logs
 /// when steps begin to fail. Returns the pause before the next step.
 fn publish_result(sites: &Sites, result: Result<Duration, SiteStepError>) -> Duration {
+    // A new cluster is fenced, and takes no writes, if another cluster has its site name.
     let is_name_taken = matches!(result, Err(SiteStepError::Obstacle(Obstacle::Fenced(_))));
     let (pause, error) = match result {
         Ok(pause) => (pause, None),
         // A concurrent change came first, which the next decision takes into account.
         Err(SiteStepError::Refused(Refusal::SiteChanged)) => (CHANGING_PAUSE, None),
-        // A cluster without a witness takes writes meanwhile, and its archiver reports the outage.
+        // The site name could not be checked, but this cluster is allowed to take writes meanwhile.
+        // Its archiver reports the outage, so no error is published here.
         Err(SiteStepError::Obstacle(Obstacle::Unchecked(_))) if !sites.is_fenced() => {
             (IDLE_PAUSE, None)
         }
@@ -112,20 +122,25 @@ fn publish_result(sites: &Sites, result: Result<Duration, SiteStepError>) -> Dur
 }
 
 impl Memory {
-    /// Asks the state machine for the site's next step and performs it; returns the pause before the
-    /// next decision. After taking the permit or ending the chain, it asks again immediately.
+    /// Asks the state machine of site roles, `next_step`, what this site should do next, and does
+    /// it. Returns the pause before the next call. Two steps of a role change yield a fact that the
+    /// state machine needs, so after their success it is asked again immediately.
     async fn step(&mut self, mut decision: Decision<'_>) -> Result<Duration, SiteStepError> {
         let sites = decision.sites;
         let view = decision.view.clone();
         self.add_to_facts(&mut decision);
         loop {
             match decision.run(next_step).await {
+                // Claims the primary's role for this site at the witness cluster, which arbitrates
+                // failover. The permit is the lease there that the primary holds.
                 Step::Claim(claim) => {
                     let has_permit = decision.claim(*claim).await?;
                     if has_permit {
                         continue;
                     }
                 }
+                // Closes the old primary's chain, its series of segments in the archive, by writing
+                // an END marker as the segment `number`.
                 Step::EndChain { number, end } => {
                     let has_ended =
                         decision.end_chain(number, end, &mut self.end_put.state).await?;
@@ -139,10 +154,13 @@ impl Memory {
                 }
                 Step::Note(event) => self.note(&decision, &event).await?,
                 Step::Barrier => return Ok(self.confirm_writes(sites, &view).await),
+                // No other cluster has this new cluster's site name, so it may take writes.
                 Step::Admit => sites.admit(),
+                // A new standby first chooses the chain to follow, and then loads a base backup.
                 Step::Join => seeding::join(sites, &view, sites.options.first_chain).await?,
                 Step::Fill => seeding::fill(sites, &view).await?,
-                // A fenced cluster without data may become the standby of the pair that has its name.
+                // Another cluster holds this site's name in the pair of sites `home`. If this one
+                // is empty and that pair lacks a standby, it can become that standby.
                 Step::Wait(Obstacle::Fenced(home)) if view.is_leader => {
                     let chain =
                         fencing::chain_to_follow(sites, &view, &decision.facts, home).await?;
@@ -150,25 +168,33 @@ impl Memory {
                     seeding::join(sites, &view, Some(chain)).await?;
                 }
                 Step::Wait(obstacle) => return Err(obstacle.into()),
+                // `decision.run` performs all reads itself, and never returns one.
                 Step::Idle | Step::Read(_) => {}
             }
             return match (view.phase, decision.replicator) {
                 (Phase::Standby | Phase::TakingOver(_), Some(replicator)) => {
                     replicator.finish_step(sites, &view).await
                 }
+                // A primary that has stopped taking writes is in the middle of a role change.
                 _ if view.site.is_closed() => Ok(CHANGING_PAUSE),
                 _ => Ok(IDLE_PAUSE),
             };
         }
     }
 
-    /// Forgets what no longer applies to the site, and adds what this leader still remembers to the
-    /// facts of a new decision.
+    /// Adds what this leader remembers from earlier steps to the facts on which the site's next
+    /// step is decided, after discarding what is out of date.
     fn add_to_facts(&mut self, decision: &mut Decision<'_>) {
+        // `end_put` says whether the END marker, which closes this primary's archive in a
+        // switchover, may have been sent. That becomes unknown if another leader has changed the
+        // site since.
         self.end_put.observe(decision.view.site.changes);
+        // `outage` is kept only while a new primary waits for its first acknowledged write.
         if decision.view.phase != Phase::Primary {
             self.outage = None;
         }
+        // The permit, the primary's lease at the witness cluster, is held, so its next expiry is a
+        // new event for the history.
         if decision.sites.observations.borrow().witness.permit.is_some() {
             self.has_noted_expiry = false;
         }
@@ -176,15 +202,18 @@ impl Memory {
         decision.facts.awaits_first_write |= self.outage.is_some();
     }
 
-    /// Commits a change of the site's phase, and updates what this leader remembers: whether an END
-    /// marker may be sent, and, if the site opens as the primary, when the outage of writes began.
+    /// Commits a change of the site's phase, such as from standby to primary, through Raft. It also
+    /// updates two things that this leader remembers. `end_put` tracks whether the END marker,
+    /// which closes the primary's archive in a switchover, may have been sent. `outage` records, if
+    /// the site becomes the primary, since when neither site has acknowledged writes.
     async fn store_change(
         &mut self,
         decision: &Decision<'_>,
         change: &Change,
     ) -> Result<(), SiteStepError> {
         let began_ms = decision.outage_began_ms(change);
-        // This comes first, because the proposal may take effect even if it fails or is cancelled.
+        // After a proposal to take writes again, the END marker must not be sent. That is noted
+        // first, because the proposal may take effect even if this call fails or is cancelled.
         self.end_put.state = self.end_put.state.proposing(change.phase);
         let event = decision.store_change(change).await?;
         self.outage = event.zip(began_ms).map(|(opening, began_ms)| Outage { opening, began_ms });
@@ -192,8 +221,10 @@ impl Memory {
         Ok(())
     }
 
-    /// Logs an event that changes no role, and adds it to the site's history. That the standby would
-    /// fail over is recorded only once for each expiry of the primary's permit.
+    /// Logs an event that changes no role, and adds it to the site's history.
+    ///
+    /// A standby that only observes raises `WouldFailOver` in every step while the primary's permit
+    /// (its lease at the witness cluster) is expired. That is recorded only once for each expiry.
     async fn note(&mut self, decision: &Decision<'_>, event: &Event) -> Result<(), SiteStepError> {
         let is_expiry = *event == Event::WouldFailOver;
         if is_expiry && self.has_noted_expiry {
@@ -217,7 +248,9 @@ impl Memory {
         }
         let Some(outage) = self.outage.take() else { return IDLE_PAUSE };
         let rto_ms = Some(world::wall_clock_ms().saturating_sub(outage.began_ms));
-        // Under an older format, a member of release 0.1.2 would list the event twice.
+        // The event with which the site became the primary is recorded again, now with the RTO.
+        // That is skipped under an older data format, where a member may run release 0.1.2, which
+        // would list both copies.
         if sites.replica().settings().format >= DRAINING_FORMAT {
             sites.record(SiteEvent { rto_ms, ..outage.opening }).await;
         }

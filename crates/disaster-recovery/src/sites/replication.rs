@@ -51,9 +51,10 @@ pub(super) struct StandbyReplicator {
 }
 
 impl StandbyReplicator {
-    /// Reads the next segments of the primary's archive chain and applies their entries to this
-    /// standby. Returns whether there were any, or whether the chain has ended or is broken. `witness`
-    /// is the state that the witness had before this call.
+    /// Reads the next segments of the primary's chain (its log, archived as numbered objects), and
+    /// applies their entries to this standby. The result says whether segments were applied, none
+    /// is new, the primary's chain has been closed by an END marker, or entries are missing or
+    /// damaged. `witness` is the state of the witness cluster as it was read before this call.
     pub(super) async fn follow(
         &mut self,
         sites: &Sites,
@@ -72,14 +73,18 @@ impl StandbyReplicator {
         // Segments are proposed together: with slow disks, a commit for each would fall behind.
         apply(sites, view, &applicable).await?;
         let first_unapplied = reads.split_off(applicable.len()).into_iter().next();
+        // Only the applied segments are left in `reads`. Their digests are kept for a comparison
+        // with the newest segment that the primary reports to the witness.
         for (segment, digest) in reads.into_iter().flatten().flatten() {
             self.applied += 1;
             self.found_at = Some(Instant::now());
             let digest = *digest.as_bytes();
             self.proofs.record_reached(SegmentAtWitness { number: segment.number, digest });
         }
-        // The applied entries may have changed the rules, so anything but the END marker of a
-        // switchover is left to the next decision, which knows the new ones.
+        // The first segment that was not applied may be damaged, follow a gap, or be an END marker.
+        // If entries were applied before it, they may have changed the sites' configuration, so it
+        // is left to the next call, which sees the new one. Only a failure of the object store and
+        // the END marker of a switchover are returned immediately.
         match first_unapplied {
             Some(Err(error @ ArchiveError::Store { .. })) => return Err(error.into()),
             Some(Err(damage)) if self.applied == 0 => {
@@ -98,19 +103,22 @@ impl StandbyReplicator {
         self.check_missing_segment(&archive, view, witness).await
     }
 
-    /// Finds out whether the standby's next segment, which is missing, is not written yet or was
-    /// deleted. That takes a listing, so an idle standby checks only now and then, and not at all while
-    /// a live primary reports its newest segment to the witness.
+    /// Called when the next segment of the primary's archived log does not exist. Finds out whether
+    /// it has not been written yet (`NoneNew`) or has been deleted (`Broken`), by listing the later
+    /// segments in the object store.
     async fn check_missing_segment(
         &mut self,
         archive: &Archive,
         view: &SiteView,
         witness: Option<&WitnessState>,
     ) -> Result<Segments, SiteStepError> {
+        // A primary that holds its permit, its lease at the witness cluster, reports its newest
+        // segment there. That reveals a gap without a listing.
         let primary_reports = witness.is_some_and(|witness| {
             witness.newest_in(view.chain.epoch).is_some() && witness.permit.is_some()
         });
         let has_listed_lately = self.listed_at.is_some_and(|at| at.elapsed() < LISTING_INTERVAL);
+        // Listings are costly, so they are rationed, except during a takeover.
         if view.phase == Phase::Standby && (primary_reports || has_listed_lately) {
             return Ok(Segments::NoneNew);
         }
@@ -122,7 +130,7 @@ impl StandbyReplicator {
         // There are later segments, but the missing one may have been created just before them.
         Ok(match archive.segment(next).await? {
             None => Segments::Broken(format!("segment {next} is gone")),
-            // The next decision applies it.
+            // It exists now. `Applied` stands for progress here; the next step applies it.
             Some(_segment) => Segments::Applied,
         })
     }
@@ -167,8 +175,9 @@ fn is_switchover(segment: &Segment) -> bool {
     segment.end().is_some_and(|end| end.kind != ChainEndKind::Failover)
 }
 
-/// Says why the standby could not apply `segment`, the next one of its archive chain: either it is the
-/// END marker and all entries before it are applied, or entries are missing.
+/// Classifies `segment`, the next object of the primary's archived log, which the standby could not
+/// apply. Returns `Ended` if it is the END marker, which closes that log in a switchover or
+/// failover, and all entries before it are applied. Otherwise entries are missing: `Broken`.
 fn end_or_gap(sites: &Sites, segment: &Segment) -> Result<Segments, SiteStepError> {
     let connects = segment.from.sequence <= sites.replica().read(Store::sequence);
     let Some(end) = segment.end().filter(|_| connects) else {
@@ -185,8 +194,10 @@ fn end_or_gap(sites: &Sites, segment: &Segment) -> Result<Segments, SiteStepErro
     Ok(Segments::Ended(*end))
 }
 
-/// Proposes to the standby's own Raft log those entries of consecutive archive segments that it has not
-/// applied yet. A checkpoint after each segment makes every replica compare its hash with the primary's.
+/// Replicates consecutive `segments` of the primary's archived log to this standby, by proposing
+/// the entries that it has not applied yet to its own Raft log. Entries are identified by their
+/// sequence, the count of commands that the store has applied. A checkpoint command after each
+/// segment makes every replica compare its state hash with the primary's.
 async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<(), SiteStepError> {
     let epoch = view.chain.epoch;
     let mut last_sequence = sites.replica().read(Store::sequence);
@@ -203,6 +214,7 @@ async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<
                     source_term: entry.term,
                     envelope: entry.payload.clone(),
                 };
+                // Fails if the entry raises the data format beyond what this binary supports.
                 sites.cluster().versions().check_command(&command, || false)?;
                 commands.push((segment.number, command));
                 last_sequence = source_sequence;
@@ -221,6 +233,8 @@ async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<
             sites.propose(command.clone()).map_err(move |error| (number, error))
         });
         let Err((number, error)) = try_join_all(proposals).await else { continue };
+        // The failed checkpoint has already made the standby load a base backup again ("fill").
+        // That may not help, so the pause keeps it from reloading in a tight loop.
         if matches!(error, SiteStepError::Refused(Refusal::Diverged)) {
             let detail =
                 format!("the state hash differs from the primary's after segment {number}");

@@ -16,14 +16,17 @@ use crate::{
 /// Bytes of a base in one entry: a few milliseconds of applying.
 const PIECE_BYTES: usize = 512 * 1024;
 
-/// Makes a new, empty cluster the standby of the archive chain `chain_id`, or else of the only chain that
-/// has not ended. It only stores that role; a later step loads the primary's base backup.
+/// Makes a new, empty cluster a standby. It will follow the chain (one primary's log in the
+/// archive) with the id `chain_id`, or by default the only chain that is still being written. This
+/// only commits the new role; a later step loads the primary's base backup. Does nothing if the
+/// cluster is not known to be empty.
 pub(super) async fn join(
     sites: &Sites,
     view: &SiteView,
     chain_id: Option<u64>,
 ) -> Result<(), SiteStepError> {
-    // After a restart, the log may hold keys that are not applied yet. The next decision sees them.
+    // An empty store has revision 1. After a restart, the log may hold keys that are not applied
+    // yet, so this catches up first. If keys appear, the next decision takes them into account.
     let is_empty = sites.catch_up().await && sites.replica().read(Store::revision) <= 1;
     if !is_empty {
         return Ok(());
@@ -38,7 +41,7 @@ pub(super) async fn join(
         let why = format!("there is no base of cluster {id} at {location} yet");
         return Err(SiteStepError::Blocked(why));
     };
-    // The id of the pair, `home`, is taken from the base once that has arrived.
+    // `home`, the id of the pair of sites, stays 0 until it is read from the loaded base backup.
     let chain = Chain { id, epoch: archive.base(&name).await?.written_by.epoch, home: 0 };
     let event = sites.event(SiteEventKind::Fill, format!("became the standby of {location}"));
     let event = Some(SiteEvent { epoch: chain.epoch, ..event });
@@ -88,6 +91,7 @@ pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
         next_segment: archived.next_segment,
         format: format_of(sites, next_chunk.as_deref().unwrap_or_default())?,
     };
+    // Pieces that an earlier attempt has applied from the same base backup are not proposed again.
     let bytes_applied = match progress {
         Some((begun, bytes)) if begun == base => bytes,
         _ => 0,

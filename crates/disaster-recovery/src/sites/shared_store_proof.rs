@@ -50,9 +50,11 @@ struct ProofObject {
 }
 
 impl SharedBucketProofs {
-    /// Keeps up the standby's proof that both sites use one object store: it writes an object with a
-    /// random name, and the primary reports to the witness whether it has found it. A new object is
-    /// written some time after each such report, and objects that have served are deleted.
+    /// Maintains the standby's proof that both sites use the same object store, without which it
+    /// does not take over by itself. The standby writes a test object with a random token in its
+    /// name. The primary learns the token through the witness cluster, looks for the object, and
+    /// reports its verdict there. This replaces the object some time after each verdict, and
+    /// deletes old ones.
     pub(super) async fn renew(
         &mut self,
         sites: &Sites,
@@ -61,6 +63,8 @@ impl SharedBucketProofs {
         let verdict =
             sites.observations.borrow().witness.primary.as_ref().and_then(|report| report.proof);
         let verdict = verdict.filter(|proof| proof.cluster_id == view.identity.cluster_id);
+        // A new object is due if there is none, or if the current one has a verdict and is old
+        // enough. One that the primary has not found is replaced sooner.
         let mut is_due = self.written.is_none();
         if let (Some(object), Some(verdict)) = (self.written, verdict)
             && verdict.token == object.token
@@ -68,6 +72,7 @@ impl SharedBucketProofs {
             let lifetime = if verdict.is_read { RENEW_AFTER } else { RETRY_AFTER };
             is_due = object.written_at.elapsed() > lifetime;
             if verdict.is_read {
+                // This ends any suspicion that the standby reads only a copy of the store.
                 sites.observations.send_modify(|seen| seen.doubts_store = false);
             }
         }
@@ -75,6 +80,8 @@ impl SharedBucketProofs {
         self.announce_format(sites, view, &archive).await?;
         // Without a witness, the primary would never learn the object's name.
         let writes_object = is_due && view.witness.is_some();
+        // The archive keeps a record of each site that uses it. This site's record is restored if
+        // it is missing, in the first call and with each new object.
         if !self.is_recorded || writes_object {
             let record = sites.options.archiver.shared.site_record(&view.site, view.identity);
             if !record.exists(&archive).await? {
@@ -93,6 +100,7 @@ impl SharedBucketProofs {
                 discard_object(sites, view, old.token);
             }
         }
+        // Once the primary has looked for a newer object, the one before it is no longer needed.
         if let Some(verdict) = verdict
             && let Some(old_token) = self.checked.replace(verdict.token)
             && old_token != verdict.token
@@ -128,9 +136,13 @@ impl SharedBucketProofs {
     }
 }
 
-/// Checks whether the standby has applied, or can still reach, the segment that the primary has
-/// `reported` to the witness as its newest. The leader's task passes its `proofs`, and calls this when
-/// it has applied all that it could find; the check of an operator's order passes none.
+/// Checks that this standby sees the same archive as the primary. `reported` is the number and
+/// digest of the newest segment of the archived log, as the primary has reported it to the witness
+/// cluster. The result says whether the standby has applied that segment (or none is reported), can
+/// still read and apply it, or cannot.
+///
+/// The replication task passes `proofs`, which caches the segments that it has applied, and calls
+/// this after applying all that it could find. The check of an operator's command passes `None`.
 pub(super) async fn find_reported(
     sites: &Sites,
     view: &SiteView,
@@ -153,15 +165,17 @@ pub(super) async fn find_reported(
         return Ok(ReportedSegment::Applied);
     }
     let seen = sites.observations();
-    // This site may be reading a lagging copy of the primary's bucket, which would pass the check
-    // later. So the doubt stays until the primary has read a new proof object. A standby that takes
-    // over raises no doubt: it reads the witness after the chain, and so may just be behind.
+    // The standby has applied all that it found, and still lacks the segment. It may be reading a
+    // lagging copy of the primary's bucket, which would pass this check later. So it distrusts its
+    // store until the primary has found a new test object, which clearing `written` makes it write.
+    // During a takeover the witness is read after the archive, so the report may simply be newer.
     if let Some(proofs) = proofs
         && view.phase == Phase::Standby
     {
         proofs.written = None;
         sites.observations.send_modify(|seen| seen.doubts_store = true);
     }
+    // A segment that exists is still out of reach if replication is behind and failing.
     let is_stuck = !seen.keeps_up && seen.error.is_some();
     let can_reach = found.is_some() && !is_stuck;
     Ok(if can_reach { ReportedSegment::Reachable } else { ReportedSegment::Missing })

@@ -53,8 +53,10 @@ impl Sites {
         })
     }
 
-    /// Whether this primary is a rebuilt cluster with the site name of its pair's first primary, as
-    /// recorded in the archive. A failback would then lead away from the original site.
+    /// Whether this primary is a rebuilt cluster at the original site: it is not the cluster that
+    /// was the first primary of this pair of sites, but has the site name that the archive records
+    /// for that one. A failback, which is meant to return to the original site, would then leave
+    /// it.
     pub(super) async fn has_name_of_first_primary(
         &self,
         view: &SiteView,
@@ -78,6 +80,7 @@ impl Sites {
         let is_paired_primary =
             |view: &SiteView| view.phase == Phase::Primary && view.pair.rules.is_paired();
         let Some(view) = self.view().filter(is_paired_primary) else { return Ok(()) };
+        // The limit is extended by the measured latency of four calls to the object store.
         let time_limit = self.with_store_calls(SUCCESSOR_SEARCH_MAX, 4);
         let archive = self.archive(view.chain.id);
         let (_observed, chain_end) = join(
@@ -85,8 +88,11 @@ impl Sites {
             world::timeout(time_limit, archive.end()),
         )
         .await;
-        // If that read has failed, an earlier response that names a successor is still true.
+        // The read above stores its result in the observations. If it has failed, they hold an
+        // earlier response, and a successor that is named there is still valid.
         let witness = self.observations().witness;
+        // The successor is named by its report at the witness cluster, or by the END marker with
+        // which this site's log in the archive was closed.
         let successor = if let Some(report) = witness.successor_of(view.chain.epoch) {
             label(&report.site, report.cluster_id)
         } else if let Ok(Ok(Some((end, _at)))) = chain_end {

@@ -93,6 +93,7 @@ impl WitnessClient {
             client: Client::new(net, options).with_credentials(credentials),
             replica,
             cluster,
+            // Both are set by the first read, when it is known which cluster responds.
             cluster_id: AtomicU64::new(0),
             compaction_due: AtomicU64::new(0),
         }
@@ -162,17 +163,22 @@ impl WitnessClient {
         is_same.then_some(()).ok_or_else(|| WitnessError("another cluster responded".to_owned()))
     }
 
-    /// Accepts the cluster that now responds at this client's URLs as the witness, unless it would be
-    /// lost together with this site, or is the cluster of the pair's first primary.
+    /// Accepts the cluster that now responds at this client's URLs as the witness, the third
+    /// cluster that arbitrates failover between two sites. Fails if it is not independent: if it is
+    /// this site's own cluster or that of the pair's first primary, or has at least half of its
+    /// voters in this site.
     async fn accept_responder(&self) -> Result<(), WitnessError> {
         let own = PairSite {
             cluster_id: self.cluster.status().cluster_id,
             name: self.cluster.own_record().site,
         };
+        // `home`, the id of the pair of sites, is the cluster id of its first primary. With an
+        // empty name, only that id is compared.
         let first_primary =
             PairSite { cluster_id: self.replica.site().chain.home, name: String::new() };
         let cluster_id = self.check_independent_of(&[own, first_primary]).await?;
         self.cluster_id.store(cluster_id, Relaxed);
+        // The first compaction is due when the witness has twice as many revisions as are kept.
         self.compaction_due.store(2 * REVISIONS_KEPT, Relaxed);
         Ok(())
     }
@@ -224,8 +230,10 @@ impl WitnessClient {
             self.client.page(&page).await.map(|page| page.value.count)
         };
         let compaction = async {
-            // This fails as "compacted" if somebody else has compacted since this client last did.
+            // A probe at an old revision that this client has not compacted away. If it fails as
+            // "compacted", somebody else compacts the witness, and that is not an error.
             count_keys(PREFIX, Some(revision + 2 - 2 * REVISIONS_KEPT)).await?;
+            // Equal counts mean that all keys are under `PREFIX`, and so belong to the sites.
             if count_keys("", None).await? == count_keys(PREFIX, None).await? {
                 self.client.compact(revision - REVISIONS_KEPT).await?;
             }
@@ -268,9 +276,13 @@ impl WitnessClient {
         Ok(homes.filter_map(|home| Some((home, state_of(home, &entries).ok()?))).collect())
     }
 
-    /// Replaces the primary's report of the pair `home` and changes its permit, in one transaction at the
-    /// witness. Returns false, and changes nothing, if the report there no longer has `version`, or if a
-    /// pause of automatic failover forbids taking the permit.
+    /// Writes the primary's status `report` to the witness cluster, and in the same transaction
+    /// keeps, takes or releases the permit, the leased key that the primary holds there. `home` is
+    /// the id of the pair of sites, and `version` the mod revision at which the caller has read the
+    /// report.
+    ///
+    /// Returns false, and changes no key, if the report has been modified since, or if `permit` is
+    /// `TakeUnlessPaused` and an operator has paused automatic failover.
     pub(super) async fn report_primary(
         &self,
         home: u64,
@@ -288,6 +300,7 @@ impl WitnessClient {
                 let held = PrimaryLease { cluster_id, epoch, lease, ttl_ms: whole_ms(ttl) };
                 success.push(put(home, "permit", &held, lease));
                 if matches!(permit, PrimaryLeaseChange::TakeUnlessPaused(_)) {
+                    // Version 0 requires that the key does not exist.
                     compares.push(has_version(home, "pause", 0));
                 }
             }
@@ -324,7 +337,8 @@ impl WitnessClient {
         self.txn(vec![has_version(home, "primary", version)], vec![change]).await
     }
 
-    /// Renews the lease of a permit; returns whether it still existed.
+    /// Sends a keep-alive for the `lease` of the permit, the key that the primary holds at the
+    /// witness cluster. Returns false if the lease no longer exists.
     pub(super) async fn renew(&self, lease: u64) -> Result<bool, WitnessError> {
         match self.client.lease_keep_alive(lease).await {
             Ok(renewed) => self.check_responder(renewed.header.cluster_id).map(|()| true),

@@ -140,10 +140,10 @@ impl ComparisonTask {
         }
     }
 
-    /// Runs rounds of comparison until the node stops. A round is due when entries were applied,
-    /// the damage or the membership has changed, or the last round asked for a retry. A snapshot or
-    /// the archive that waits for a confirmation can *hurry* a round, which shortens the delay
-    /// before it.
+    /// Compares the hash of this node's store with those of the voters, in rounds, until the node
+    /// stops. A round is due when entries were applied, the known damage or the membership has
+    /// changed, or the last round asked for a retry. Code that needs the state confirmed, such as a
+    /// snapshot or the archive, signals `hurry`, which shortens the delay before a round.
     pub(crate) async fn run(mut self) {
         let store = self.store.clone();
         let mut applied = store.applied_index();
@@ -154,6 +154,8 @@ impl ComparisonTask {
         loop {
             applied.mark_unchanged();
             damage.mark_unchanged();
+            // The log indexes to ask about are chosen before the delay, so that the other voters
+            // have time to apply them.
             let question = self.question(is_hurried);
             tokio::select! {
                 biased;
@@ -175,6 +177,7 @@ impl ComparisonTask {
                 biased;
                 changed = membership.changed() => {
                     if changed.is_err() { return }
+                    // The new set of voters has not agreed on anything yet.
                     self.agreed = None;
                 }
                 () = hurry.notified() => is_hurried = true,
@@ -185,9 +188,10 @@ impl ComparisonTask {
         }
     }
 
-    /// Chooses the checkpoints to ask about: this node's newest ones, and those that each lagging
-    /// voter has already reached. There are none if the voters have agreed on the newest state and
-    /// nobody waits for a confirmation.
+    /// Chooses the *checkpoints* (log indexes, each with the store's hash there) at which the next
+    /// round compares hashes: this node's newest ones, and those that each lagging voter has
+    /// already reached. There are none if the voters have agreed on the newest state, unless
+    /// `is_hurried` says that a caller waits for a confirmation.
     fn question(&self, is_hurried: bool) -> Question {
         let history = self.store.hashes();
         let mut checkpoints = Vec::new();
@@ -201,9 +205,10 @@ impl ComparisonTask {
         Question { checkpoints, generation: history.generation() }
     }
 
-    /// Asks the other members `question`, acts on their hashes, and publishes whether any voter can
-    /// confirm this node's state. Returns the pause after which another round is due even if
-    /// nothing changes; `None` if none is.
+    /// Runs one round of comparison: asks the voters for their store hashes at the log indexes in
+    /// `question`, and acts on the responses. Then publishes whether any voter is able to confirm
+    /// this node's state, so that snapshots and the archive do not wait for that in vain. Returns
+    /// the pause after which another round is due even if nothing changes; `None` if none is.
     async fn round(&mut self, mut question: Question) -> Option<Duration> {
         let store = self.store.clone();
         let membership = Arc::clone(&self.peers.membership.borrow());
@@ -215,13 +220,16 @@ impl ComparisonTask {
         let others: BTreeSet<u64> =
             members.filter(|id| *id != self.peers.node_id && can_compare(*id)).collect();
         self.told.retain(|id, _integrity| others.contains(id));
-        // Too many voters of an older version could never settle a dispute.
+        // Hashes are compared only if this node's store is not known to be damaged, and a quorum
+        // runs a version that can compare. Without such a quorum, a dispute (differing hashes,
+        // which stop writes) could never be settled. The round then only exchanges damage reports.
         let may_judge = has_quorum(voters, can_compare) && store.damage().of_store().is_none();
         if !may_judge {
             question.checkpoints.clear();
             self.end_dispute();
         }
-        // A voter may have to catch up, and may just have missed a round. This wakes no subscriber.
+        // Updates how long callers wait for a confirmation: a voter may have to catch up, and may
+        // just have missed a round. Returning `false` avoids waking the subscribers.
         store.agreement().state.send_if_modified(|state| {
             state.confirmation_time = 2 * self.peers.timeouts().catch_up() + UNCONFIRMED_PAUSE;
             false
@@ -230,10 +238,12 @@ impl ComparisonTask {
         let mut responses = self.ask(&others, voters, &question.checkpoints).await;
         responses
             .retain(|id, response| is_voter(voters, *id) && !response.integrity.is_store_damaged);
+        // If the store was replaced meanwhile, the hashes in `question` no longer describe it.
         let is_same_store = store.hashes().generation() == question.generation;
         if is_same_store {
             self.conclude(&question.checkpoints, &responses, voters).await;
         }
+        // An empty question means here that the voters have already agreed on the newest state.
         let is_settled = may_judge && question.checkpoints.is_empty();
         let lacks_confirmer = !self.has_confirmer(&responses) && !is_settled;
         let has_other_voters = others.iter().any(|id| is_voter(voters, *id));
@@ -242,6 +252,7 @@ impl ComparisonTask {
             state.awaits_confirmation = lacks_confirmer && may_judge && has_other_voters;
             state.members.retain(|id, _integrity| others.contains(id));
         });
+        // No majority has confirmed the newest state yet, so the voters are asked again soon.
         if may_judge && store.hashes().newest() != self.agreed {
             return Some(UNCONFIRMED_PAUSE);
         }
@@ -260,8 +271,10 @@ impl ComparisonTask {
         })
     }
 
-    /// How long to wait before the `others` are told of this node's current damage and disputes:
-    /// not at all if a reachable member has outdated news, and `None` if all are up to date.
+    /// The pause before a round is needed to send the `others` this node's *integrity* report: its
+    /// worst damage, and whether it sees the voters' hashes in dispute. Zero if a reachable member
+    /// has an outdated report, [`UNTOLD_PAUSE`] if some member has not received the current one for
+    /// another reason, and `None` if all have it.
     fn pause_before_telling(&self, others: &BTreeSet<u64>) -> Option<Duration> {
         let own = self.store.agreement().own_integrity(self.store.damage());
         if self.told.iter().any(|(id, told)| *told != own && self.peers.links.is_healthy(*id)) {
@@ -270,9 +283,10 @@ impl ComparisonTask {
         others.iter().any(|id| self.told.get(id) != Some(&own)).then_some(UNTOLD_PAUSE)
     }
 
-    /// Asks the voters for their hashes at `checkpoints`, and returns the responses by member. The
-    /// request also carries this node's damage and disputes, so it goes to every other member that
-    /// does not know those yet, too.
+    /// Asks the voters for their store hashes at the log indexes of `checkpoints`, and returns the
+    /// responses by member. The request also carries this node's *integrity* report: its worst
+    /// damage, and whether it sees the voters' hashes in dispute. It therefore also goes to each of
+    /// the `others` that lacks the current report; `told` tracks which one each has received.
     async fn ask(
         &mut self,
         others: &BTreeSet<u64>,
@@ -301,16 +315,18 @@ impl ComparisonTask {
                 self.told.insert(id, integrity.clone());
                 responses.insert(id, response);
             } else {
+                // It is unknown whether the report has arrived, so a later round sends it again.
                 self.told.remove(&id);
             }
         }
         responses
     }
 
-    /// Acts on the hashes that the intact voters gave for `checkpoints`, and publishes the result.
-    /// If a majority has another hash, this node reports its store as damaged. If a majority has
-    /// the same, that ends any contest. If voters differ without a majority, a contest begins or
-    /// continues.
+    /// Acts on the store hashes that the intact voters gave at the log indexes of `checkpoints`
+    /// (newest first), and publishes the result. If a majority has another hash, this node reports
+    /// its own store as damaged. If voters differ and no hash has a majority, a *contest* begins or
+    /// continues. A contest that lasts becomes a *dispute*, which stops writes. A majority for any
+    /// hash ends both.
     async fn conclude(
         &mut self,
         checkpoints: &[HashCheckpoint],
@@ -339,15 +355,16 @@ impl ComparisonTask {
             {
                 self.agreed = Some(checkpoint);
                 self.end_dispute();
-                // A sole voter agrees with itself, which confirms nothing.
+                // `matching_index` is the newest index at which another voter has the same hash. A
+                // sole voter is a majority by itself, which confirms nothing.
                 if matching_index >= Some(checkpoint.index) {
                     confirmed_sequence = Some(checkpoint.sequence);
                 }
             }
-            // Once writes have stopped, only a majority ends the dispute.
+            // This round has decided nothing. A dispute continues until a majority ends it.
             _ if agreement.is_disputed() => {}
-            // Until then, a contest also ends when each dissenter is removed or known to be
-            // damaged.
+            // A contest that is not a dispute yet also ends once every voter that gave another
+            // hash has stopped being a voter, or has reported its own store as damaged.
             _ => {
                 let may_be_right =
                     |id: &u64| is_voter(voters, *id) && !agreement.is_damaged_at(*id);
@@ -363,8 +380,10 @@ impl ComparisonTask {
         });
     }
 
-    /// Judges this node's hash at each of `checkpoints` against the hashes in the `responses`,
-    /// which are in the same order.
+    /// Compares this node's store hash at each of `checkpoints` with the voters' hashes, which each
+    /// response lists in the same order. Returns a verdict for each checkpoint, the voters that
+    /// gave another hash anywhere, and the newest log index at which another voter confirms this
+    /// node's hash.
     fn tally(
         &self,
         checkpoints: &[HashCheckpoint],
@@ -385,6 +404,8 @@ impl ComparisonTask {
                 }
             }
             let verdict = judge(own.hash, &hashes, voters);
+            // One matching voter suffices if a majority agrees, or if too few have responded for a
+            // majority but none of them differs (`Open`).
             if is_matched && matches!(verdict, Verdict::Agreed | Verdict::Open) {
                 tally.matching_index = tally.matching_index.max(Some(own.index));
             }

@@ -39,7 +39,9 @@ impl RunningNode {
                 if covered() < Some(index) {
                     self.member.take_snapshot().await.map_err(CopyRefusal::Disk)?;
                 }
-                // A state that may have diverged must not spread.
+                // A wrong state must not spread. This waits for another voter to confirm the
+                // state's hash, if one can, and fails if the store is damaged or the voters' hashes
+                // differ.
                 self.store.confirm(covered().unwrap_or(0)).await?;
                 Ok(CopyResponse::SnapshotPrepared)
             }
@@ -70,9 +72,10 @@ impl RunningNode {
         }
     }
 
-    /// Tells a peer whose vote is in `term` whether this node leads. A leader is *current* if that
-    /// peer cannot have followed a later one: its own term is at least `term`, or a quorum still
-    /// follows it.
+    /// Describes this node to a peer whose own Raft term is `term`: whether it leads, and how far
+    /// it has applied the log. A leader also says whether it is *current*, meaning that the peer
+    /// cannot have followed a newer leader. That holds if it leads in `term` or a later one, or if
+    /// a quorum confirms that it still leads.
     async fn phase_for(&self, term: u64) -> NodePhase {
         let leading_term = self.member.leading_term();
         let applied = *self.store.applied_index().borrow();

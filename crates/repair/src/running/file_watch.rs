@@ -47,11 +47,14 @@ pub(crate) async fn follow_removals(node: &RunningNode) {
         let synced = node.storage.progress().synced;
         let is_idle = synced == synced_before;
         synced_before = synced;
+        // A node that writes nothing checks less often, since each check wakes a disk thread.
         if is_idle && intervals_unchecked < IDLE_INTERVALS {
             continue;
         }
         intervals_unchecked = 0;
         let mut missing = missing_files(node).await.unwrap_or_default();
+        // The list does not cover the file of the cluster's secret, which may have been removed
+        // along with the others.
         if !missing.is_empty() {
             missing.extend(damaged_secret(node).await);
         }

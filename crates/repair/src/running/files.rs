@@ -62,9 +62,10 @@ impl FileRepair<'_> {
         }
     }
 
-    /// Whether the log segment `file` is still needed, so that it cannot simply be purged. Waits a
-    /// while for all its entries to be applied and archived, and returns true if they are not. With
-    /// `may_seal`, the segment is first closed to further entries.
+    /// Whether the damaged log segment `file` is still needed, so that it cannot simply be purged.
+    /// Waits a while for all its entries to be applied and, if there is an archive, copied to it.
+    /// Returns true if they are not. With `may_seal`, the segment is first closed to further
+    /// entries; if that fails, it counts as needed.
     pub(crate) async fn is_segment_needed(&self, file: &str, may_seal: bool) -> bool {
         if may_seal && self.node.storage.seal_segment(file).await.is_err() {
             return true;
@@ -73,6 +74,7 @@ impl FileRepair<'_> {
         let is_archived =
             || self.node.member.archive_floor.archived().is_none_or(|archived| archived >= end);
         let is_applied = || *self.node.store.applied_index().borrow() >= end;
+        // Asks for these entries to be archived without the usual delay.
         self.node.member.archive_floor.hurry(end);
         !(holds_within(APPLY_WAIT_MAX, is_applied).await
             && holds_within(ARCHIVE_WAIT_MAX, is_archived).await)
@@ -97,11 +99,13 @@ impl FileRepair<'_> {
         let damaged_id = value_file_id(file);
         for value_file in files.all() {
             if Some(value_file.id()) == damaged_id {
+                // No further values are written to the damaged file.
                 value_file.retire();
             }
         }
         let mut mover = ValueMover::new(files.clone(), self.node.storage.value_options());
         let mut store = self.node.store.clone();
+        // The 0 means that there is no pause between batches.
         mover.rewrite(&mut store, |value_file| Some(value_file.id()) == damaged_id, 0).await?;
         let index = self.node.member.take_snapshot().await?;
         self.verify(ScrubbedFiles::Snapshot, None).await?;
@@ -114,7 +118,9 @@ impl FileRepair<'_> {
         // The pin keeps the new snapshot from deleting the damaged one.
         let damaged = self.node.storage.pin_snapshot().filter(|pin| pin.file_name() == file);
         let index = self.snapshot_of_verified_memory().await?;
-        // Raft stops if it cannot open the newest snapshot, so that one must stay in place.
+        // The damaged snapshot is still the newest if it covers more entries than the store has
+        // applied. It must then stay in place, since Raft stops if it cannot open its newest
+        // snapshot.
         if self.node.storage.snapshot().is_some_and(|newest| newest.file_name == file) {
             return Err(io::Error::other(format!("{file} is ahead of the store")));
         }

@@ -67,8 +67,10 @@ impl RunningNode {
 }
 
 impl RepairGrants<'_> {
-    /// Responds to `peer` about a repair grant. Every node responds to a poll with its report, but
-    /// only the leader decides on a request for a grant.
+    /// Responds to `peer` about a repair *grant*: the permission that a member needs before a
+    /// repair takes it out of the cluster. Only the leader decides on a request for one. The
+    /// deciding node first polls the voters, and withdraws the poll after a denial; every node
+    /// responds to those two calls with a report of its own condition.
     pub(crate) async fn respond(&self, peer: u64, request: RepairRequest) -> PeerResponse {
         let leads = self.node.member.leading_term().is_some();
         match request {
@@ -143,9 +145,12 @@ impl RepairGrants<'_> {
         }
     }
 
-    /// Decides whether `member` may leave the cluster for a repair of this `kind`, by polling the
-    /// voters. If it may, returns the peer addresses of the other members. If not, the voters are
-    /// told to forget its application.
+    /// Decides whether `member` gets a *grant*: the permission to leave the cluster for a repair of
+    /// this `kind`. If it does, returns the peer addresses of the other members.
+    ///
+    /// The voters are polled for their condition. Each also remembers the poll as an *application*,
+    /// so that later decisions know that `member` may be away. After a denial they are told to
+    /// forget it.
     async fn poll_and_decide(
         &self,
         member: u64,
@@ -160,6 +165,8 @@ impl RepairGrants<'_> {
         let is_voter = membership.is_voter(member);
         let stays_learner =
             !is_voter && record.reservation.is_some_and(|reservation| reservation.is_learner);
+        // A rebuilt node joins again as a new member and would be promoted to voter, which must not
+        // happen to a permanent learner.
         if kind == RepairGrantKind::Rebuild && stays_learner {
             return Err(GrantDenial::StaysLearner);
         }
@@ -168,8 +175,8 @@ impl RepairGrants<'_> {
         let application = Application { member, number: world::random_u64() };
         let mut reports = self.poll_all(&polled, RepairRequest::Poll(application)).await;
         for (&id, report) in &mut reports {
-            // A member with an older protocol cannot send its state, so it does not count as a
-            // source.
+            // `ReplaceState` fetches the state from a peer. A member with an older protocol cannot
+            // send it, so that member does not count as having an intact store.
             if kind == RepairGrantKind::ReplaceState && id != peers.node_id {
                 report.is_sound &= peers.links.peer_versions().speaks(id, REPAIRS_SINCE);
             }
@@ -178,6 +185,7 @@ impl RepairGrants<'_> {
         let name_of = |id| membership.record(id).map_or("", |record| record.name.as_str());
         let have_members_changed = peers.membership.borrow().entry != membership.entry;
         let denial = match decide(member, kind, membership.voter_sets(), &reports) {
+            // The quorum was counted among voters that may no longer be the current ones.
             Ok(()) if have_members_changed => GrantDenial::MembersChanging,
             Ok(()) => return Ok(membership.other_addresses(member).cloned().collect()),
             Err(Denial::Busy(id)) => GrantDenial::Busy(name_of(id).to_owned()),
@@ -221,8 +229,11 @@ impl RepairGrants<'_> {
         }
     }
 
-    /// Records or forgets the application for a grant in `request`, and reports whether this node
-    /// is intact or under repair. `None` if the node is shutting down, so that it counts as silent.
+    /// This node's response to a poll about a repair *grant*, the permission for a member to leave
+    /// the cluster for a repair. It says whether this node has or wants a grant itself, whether its
+    /// store is intact, and which members have recently applied for one. The application in
+    /// `request` is first recorded or withdrawn. `None` if the node is shutting down, so that it
+    /// does not count towards the quorum that remains.
     fn report(&self, request: &RepairRequest) -> Option<VoterReport> {
         match request {
             RepairRequest::Poll(application) => self.node.state.note(*application),

@@ -27,9 +27,11 @@ pub(super) enum Denial {
     StillRuns,
 }
 
-/// Decides whether `member` may leave the cluster for a repair: no other member may be away for
-/// one, and the rest must be a quorum. `voters` has one set, or two in a joint configuration.
-/// `reports` has the members that have responded to the poll.
+/// Decides whether `member` gets a *grant*: the permission to leave the cluster for a repair. No
+/// other member may be away for one, and the rest must be a quorum. For a repair that discards data
+/// (every `kind` but `Restart`), that quorum must also have intact (*sound*) stores. `voters` has
+/// one set, or two in a joint configuration. `reports` has the members that have responded to a
+/// poll.
 pub(super) fn decide(
     member: u64,
     kind: RepairGrantKind,
@@ -43,14 +45,14 @@ pub(super) fn decide(
     if let Some((id, _report)) = busy {
         return Err(Denial::Busy(*id));
     }
-    // A node that gives up its directory serves no polls, so a response comes from a second
-    // process.
+    // A node that asks to rebuild its data directory serves no polls. A response under its id
+    // therefore comes from a second process, which still runs as that member.
     if kind == RepairGrantKind::Rebuild && reports.contains_key(&member) {
         return Err(Denial::StillRuns);
     }
     if kind == RepairGrantKind::Restart {
-        // The member may count itself if waiting cannot help: one or two voters can never spare
-        // one, and without any intact store nobody is served anyway.
+        // The member counts towards the quorum itself if waiting cannot help: one or two voters
+        // never have a quorum without it, and if no store is intact, no client is served anyway.
         let has_no_other_way = voters.iter().any(|set| set.len() <= 2)
             || reports.values().all(|report| !report.is_sound);
         if !is_quorum(&|id, _report| id != member || has_no_other_way) {
@@ -59,7 +61,9 @@ pub(super) fn decide(
     } else if !is_quorum(&|id, report| id != member && report.is_sound) {
         return Err(Denial::NoSoundQuorum);
     }
-    // A silent voter may be away with a grant, unless a quorum knows that it has asked for none.
+    // A voter that does not respond may be away with a grant. A quorum would remember its
+    // application, and any two quorums overlap. So a grant is ruled out if a quorum remembers none.
+    // `applicants` is `None` on a node that has started too recently to know.
     for &id in voters.iter().flatten() {
         let is_silent = id != member && !reports.contains_key(&id);
         let rules_out_grant = |_voter, report: &VoterReport| {

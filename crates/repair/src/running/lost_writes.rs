@@ -63,13 +63,17 @@ enum Comparison {
 }
 
 impl LeaderLog<'_> {
-    /// Checks whether the leader has all entries that this node knows to be committed. If it does
-    /// not, the logs have forked: this reports that as damage, and finds out what is lost.
+    /// Checks whether the leader has all entries that this node knows to be committed. It can lack
+    /// some if a member has lost data that it had acknowledged. The two logs have then *forked*.
+    /// This reports the fork as damage, and finds out whether clients' writes are among the lost
+    /// entries.
     pub(crate) async fn examine(&self) {
         let damage = self.node.store.damage();
         if !damage.is_forked() && self.lacks_committed().await == Some(true) {
+            // Reports the fork, after which this node accepts no more entries or snapshots.
             self.node.member.append_guard.report(self.leader);
         }
+        // A fork or a loss is always the first item in the list of damage.
         let is_extent_unknown = match damage.all().first() {
             Some(Damage::Forked(fork)) => *fork == Fork::Unexamined,
             Some(Damage::LostWrites(lost)) => lost.shared_index.is_none(),
@@ -90,7 +94,8 @@ impl LeaderLog<'_> {
         let Some(shared) = self.last_shared_index().await else {
             let versions = self.node.peers.links.peer_versions().all().remove(&self.leader);
             let is_too_old_to_tell = versions.is_some_and(|known| known.protocol < COPIES_SINCE);
-            // What can never be found out counts as a loss.
+            // A leader of an older version cannot describe its log, so retrying would not help. The
+            // worst is assumed: clients' writes are lost, in a range that stays unknown.
             if is_too_old_to_tell && damage.loss().is_none() {
                 damage.report_loss(loss);
             }
@@ -99,6 +104,8 @@ impl LeaderLog<'_> {
         if damage.loss().is_none() && self.has_no_client_write_after(shared).await {
             return damage.report_fork(Fork::WithoutClientWrites);
         }
+        // Revisions are remembered only for some log indexes. The nearest one at or before the fork
+        // gives a lower bound for the lost revisions.
         let shared_revision =
             self.node.store.hashes().upto(shared).map(|checkpoint| checkpoint.revision).max();
         loss.shared_index = Some(shared);
@@ -110,6 +117,8 @@ impl LeaderLog<'_> {
     /// client's write. Entries that are not known to be committed count too, since they may have
     /// been acknowledged.
     async fn has_no_client_write_after(&self, shared: u64) -> bool {
+        // An *envelope* is an entry with a command for the store, unlike Raft's blank and
+        // membership entries. Some commands are the cluster's own, such as clock ticks.
         let is_internal = |entry: &LogEntry| {
             !is_envelope(entry)
                 || Envelope::from_bytes(&entry.payload)
@@ -139,12 +148,15 @@ impl LeaderLog<'_> {
         matches!(response, Some(PeerResponse::Forwarded(outcomes)) if matches!(outcomes[..], [Ok(_)]))
     }
 
-    /// Whether the leader lacks the last entry that this node knows to be committed. `None` if that
-    /// cannot be found out now, also if the leader may be an outdated one.
+    /// Whether the leader lacks the last entry that this node knows to be committed, or has a
+    /// different one at its index. `None` if that cannot be found out now, or if the leader may
+    /// have been deposed, since an earlier leader can rightly lack the entry.
     async fn lacks_committed(&self) -> Option<bool> {
         let guard = &self.node.member.append_guard;
         let committed = guard.committed()?;
+        // Every leader of this term or a later one must have the entry.
         let term = guard.term_since(committed);
+        // The outline gives the terms of the leader's entries, and the end of its log.
         let outline = self.node.outline_of(self.leader, term).await?;
         if !matches!(outline.phase, NodePhase::Leading { is_current: true, .. }) {
             return None;
@@ -152,8 +164,11 @@ impl LeaderLog<'_> {
         if outline.last.is_none_or(|last| last.index < committed.index) {
             return Some(true);
         }
+        // Equal terms are not enough: after a loss of data, two leaders may have written different
+        // entries in the same term.
         let differs = self.compare_terms(&outline, committed.index) == Comparison::Differs
             || self.compare_payloads(&outline, committed.index).await? == Comparison::Differs;
+        // Keeps this term's leader from being suspected again merely for a low commit index.
         guard.note_verified(term);
         Some(differs)
     }
@@ -161,6 +176,7 @@ impl LeaderLog<'_> {
     /// Finds by bisection the last index up to which this node's log provably equals the leader's;
     /// 0 if nothing provably does. `None` if the leader does not respond.
     async fn last_shared_index(&self) -> Option<u64> {
+        // With the term 0, the leader describes its log without first confirming its leadership.
         let outline = self.node.outline_of(self.leader, 0).await?;
         let mut shared = self.oldest_comparable(&outline);
         let mut unshared = self.node.storage.last()?.index + 1;
@@ -212,9 +228,10 @@ impl LeaderLog<'_> {
         Some(self.compare_terms(outline, oldest.min(index)))
     }
 
-    /// Compares this node's entry at `index` with the leader's by their terms. In Raft, equal index
-    /// and term mean equal entries. But a loss of data can give one term two leaders, and in such a
-    /// term equality proves nothing.
+    /// Compares this node's entry at `index` with the leader's by their terms, which the leader's
+    /// `outline` lists. In Raft, equal index and term mean equal entries. But if a member has lost
+    /// its stored vote, two leaders can be elected in one term. If this node has seen that in its
+    /// current term, the result for that term's entries is `Unknown` instead of `Equal`.
     fn compare_terms(&self, outline: &LogOutline, index: u64) -> Comparison {
         let storage = &self.node.storage;
         let own_term = storage.position_at(index).map(|position| position.term);

@@ -7,9 +7,10 @@ use mainstay_replica::versions::COPIES_SINCE;
 use crate::running::node::RunningNode;
 
 impl RunningNode {
-    /// Asks the member `id` for the outline of its log: the terms of its entries, and its end. If
-    /// it leads, it also says whether a node whose vote is in `term` can have followed a later
-    /// leader.
+    /// Asks the member `id` for the *outline* of its log: the terms of its entries, and its end. If
+    /// that member leads, the outline also says whether it is current: it leads in `term` or a
+    /// later one, or else a quorum has just confirmed it. Pass 0 if that does not matter. `None` if
+    /// the member gives no outline.
     pub(super) async fn outline_of(&self, id: u64, term: u64) -> Option<Box<LogOutline>> {
         match self.ask_for_copy(id, CopyRequest::Outline { term }).await? {
             CopyResponse::Outline(outline) => Some(outline),

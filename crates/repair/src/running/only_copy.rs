@@ -24,6 +24,7 @@ pub(super) async fn run(node: RunningNode) {
         return;
     }
     loop {
+        // A store that is damaged itself is not a copy worth protecting.
         let is_only_copy = node.store.damage().of_store().is_none()
             && may_have_lost_files(&node).await
             && !another_voter_has_the_state(&node).await;

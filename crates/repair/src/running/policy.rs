@@ -38,26 +38,36 @@ pub(crate) enum Step {
     GiveUp(String),
 }
 
-/// Chooses what a running node does next about `damage`. Files are rewritten from memory where
-/// possible; a wrong store, or a node that has failed, needs a restart. An action that has been
-/// tried too often is given up, and one that takes a working node out of its cluster needs a grant.
+/// Chooses what a running node does next about `damage`. Damaged files are rewritten from the store
+/// in memory where possible. A restart is needed if that store is wrong, or if the node has
+/// *failed*, meaning that its storage or Raft has stopped. An action that has been tried too often
+/// is given up. One that takes a working node out of its cluster first needs a *grant*, a
+/// permission that only one member gets at a time.
 pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
     let action = match damage {
+        // This node has acknowledged writes that the cluster has lost. A repair would destroy them.
         Damage::LostWrites(_) => {
             return Step::GiveUp("its files are kept for `mainstay lost-writes`".to_owned());
         }
+        // This node has committed entries that the leader lacks. Its log may be replaced only once
+        // it is known that none of them is a client's write.
         Damage::Forked(Fork::Unexamined) => return Step::Wait,
         Damage::Forked(Fork::WithoutClientWrites) => Action::ReplaceLog,
-        // The others are past the entry that needs the value, so only their state helps.
+        // The next entry cannot be applied without a damaged value, which a peer has already
+        // compacted away. A peer's whole state gets this node past that entry. But replacing the
+        // state needs a quorum without this node, which takes at least two other voters.
         Damage::NeededValue(_) if facts.is_value_compacted && !facts.has_failed => {
             if facts.other_voters < 2 { Action::Restart } else { Action::ReplaceState }
         }
         Damage::Value(_) | Damage::NeededValue(_) if !facts.has_failed => Action::FetchValues,
         _ if damage.affects_store() => action_for_store(damage, facts),
+        // From here on, only files are damaged. A failed node must not restart while its memory may
+        // be the only copy of the store.
         _ if facts.may_be_only_copy => return Step::Wait,
         _ if facts.has_failed => Action::Restart,
         Damage::Snapshot(_) => Action::RewriteSnapshot,
-        // Without peers, memory is the only sound copy, and a restart would lose it.
+        // Entries that are not applied or archived yet are fetched from peers during a restart.
+        // Without other voters, memory is the only intact copy, and a restart would lose it.
         Damage::Log(_) if facts.is_segment_needed && facts.other_voters > 0 => Action::Restart,
         Damage::Log(_) => Action::PurgeLog,
         _ => Action::RewriteSmallFile,
@@ -67,7 +77,8 @@ pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
     }
     let grant = match action {
         Action::ReplaceState => Some(RepairGrantKind::ReplaceState),
-        // The node casts no vote any more, so nobody loses one.
+        // A node whose log contradicts the leader's takes no part in Raft any more, so its absence
+        // costs the cluster no vote.
         Action::ReplaceLog => None,
         _ if action.stops_the_node() && !facts.has_failed => Some(RepairGrantKind::Restart),
         _ => None,
@@ -83,7 +94,9 @@ fn action_for_store(damage: &Damage, facts: Facts<'_>) -> Action {
         recent(facts.attempts, facts.now_ms).any(|attempt| attempt.action == Action::Reload);
     let is_snapshot_suspect =
         matches!(damage, Damage::Diverged { .. }) && !facts.is_snapshot_confirmed;
-    // A single other voter is no quorum, and a node that has failed cannot ask for a grant.
+    // Replacing the state needs a permission (a *grant*), which requires a quorum without this
+    // node. A single other voter is no quorum, and a node whose storage or Raft has stopped cannot
+    // ask.
     let can_replace = facts.other_voters >= 2 && !facts.has_failed;
     if can_replace && (was_reloaded || is_snapshot_suspect) {
         Action::ReplaceState

@@ -60,9 +60,10 @@ impl Cursor {
         }
     }
 
-    /// Verifies the next slice of the part, and returns its size in bytes; `None` at the end.
-    /// Damage to files is added to `found` and the pass continues, whereas damage to memory ends
-    /// it.
+    /// Verifies the next slice of the data that this cursor walks: values on disk, the store in
+    /// memory, or files. Returns the slice's size in bytes; `None` at the end. Damage on disk is
+    /// added to `found`, and the walk can continue. Damage to memory is returned as an error, which
+    /// ends the walk.
     async fn step(&mut self, found: &mut Vec<Damage>) -> Result<Option<u64>, ScrubFailure> {
         match self {
             Self::Values(store, batch) => verify_next_values(store, batch, found).await,
@@ -90,6 +91,8 @@ async fn verify_next_values(
         return Ok(None);
     }
     batch.clear();
+    // *Cold* values are those in value files. Each call scans only a bounded part of the store, and
+    // returns whether it must be called again to fill the batch.
     while store.read(|store| store.collect_cold(batch, VALUE_SLICE_BYTES, |_| true)) {
         tokio::task::yield_now().await;
     }
@@ -100,8 +103,9 @@ async fn verify_next_values(
     Ok(Some(batch.bytes() as u64))
 }
 
-/// Runs the background passes of the scrub and those that are requested, and watches the files
-/// between passes, until the node stops.
+/// Runs the *scrub*, which reads the node's data to find damage, until the node stops. Each part of
+/// the data is verified repeatedly in the background, unless the configured rate is 0, and all
+/// parts are verified on request. Also reports removed files, and damage that ordinary reads meet.
 pub(crate) async fn run(node: &RunningNode, requests: ScrubRequests) {
     let scrubber = Scrubber { node };
     let options = node.scrub_options;
@@ -164,9 +168,10 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Verifies all of `part` once, at `bytes_per_second` or else at full speed. It reports all
-    /// damage that it finds, and returns the first. A complete pass also withdraws earlier reports
-    /// about files in which it found no damage.
+    /// Reads and verifies one `part` of the node's data, such as its log or its memory, at
+    /// `bytes_per_second` or else at full speed. It reports all damage that it finds, and returns
+    /// the first as the error. A pass that reaches the end also withdraws earlier reports about
+    /// files of this part in which it found no damage.
     async fn pass(
         &self,
         part: ScrubPart,
@@ -194,6 +199,8 @@ impl Scrubber<'_> {
                 Ok(Some(slice_bytes)) => slice_bytes,
                 Ok(None) => break,
                 Err(failure) => {
+                    // This is damage to memory. Reporting it through `member` lets a leader finish
+                    // its writes in flight before the store stops serving.
                     if let ScrubFailure::Damaged(damage) = &failure {
                         self.node.member.report_damage(damage.clone()).await;
                     }
@@ -202,7 +209,8 @@ impl Scrubber<'_> {
             };
             bytes += slice_bytes;
             if let Some(rate) = bytes_per_second {
-                // The work counts towards the pause, but lost time is not made up for.
+                // The time spent verifying counts towards the slice's time. A pass that has fallen
+                // behind does not exceed the rate to catch up.
                 let slice_time = Duration::from_micros(slice_bytes * 1_000_000 / rate);
                 next_slice_at = Instant::now().max(next_slice_at + slice_time);
                 world::sleep_until(next_slice_at).await;

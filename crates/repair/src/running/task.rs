@@ -179,10 +179,13 @@ impl<'a> RepairLoop<'a> {
         Self { node, files, record, items: Vec::new(), is_value_compacted: false }
     }
 
-    /// Finishes the repair that was in progress before a restart. Then takes each step against the
-    /// reported damage when it is due, and sleeps in between. With `repair = "off"` it only idles.
+    /// Finishes the repair that was in progress before a restart. Then keeps one *item* for each
+    /// report of damage, takes the next repair step for an item when that is due, and sleeps in
+    /// between. With `repair = "off"` it takes no steps.
     async fn run(mut self) {
         self.finish_after_restart().await;
+        // A node that has restarted for a repair still holds its grant, the permission to be away
+        // that only one member has at a time.
         self.node.grants().release();
         let mut reports = self.node.store.damage().subscribe();
         let mut failure = self.node.member.failure.clone();
@@ -196,6 +199,8 @@ impl<'a> RepairLoop<'a> {
             {
                 let damage = self.items[index].damage.clone();
                 self.items[index].progress = self.step(&damage, has_failed).await;
+                // If the storage or Raft has stopped during the step, all items become due, since
+                // other actions apply to a failed node.
                 self.reconsider_after_failure(has_failed);
                 tokio::task::yield_now().await;
                 continue;
@@ -308,6 +313,8 @@ impl<'a> RepairLoop<'a> {
             node.store.damage().resolve(damage);
             return Progress::due_in(Duration::ZERO);
         }
+        // Checking a log segment closes (*seals*) it to further entries. That changes the node's
+        // files, which only `repair = "on"` allows.
         let may_seal = node.mode == RepairMode::On;
         let is_segment_needed = match damage {
             Damage::Log(FileDamage { file, .. }) if !has_failed => tokio::select! {
@@ -320,7 +327,9 @@ impl<'a> RepairLoop<'a> {
         if matches!(damage, Damage::Diverged { .. })
             && let Some(leader) = node.member.leader()
         {
-            // The majority may be the side that has lost writes; this node's state must then stay.
+            // This store differs from the majority's, but the majority may be the side that has
+            // lost committed writes. If the logs show such a fork, this node's state must not be
+            // replaced as diverged; the fork is handled as damage of its own.
             Box::pin(LeaderLog { node, leader }.examine()).await;
             if node.store.damage().is_forked() {
                 return Progress::due_in(WAIT_PAUSE);
@@ -346,6 +355,7 @@ impl<'a> RepairLoop<'a> {
             has_failed: false,
             may_be_only_copy: false,
             other_voters,
+            // Another voter had this node's hash at the snapshot's index or a later one.
             is_snapshot_confirmed: snapshot_index <= matching_index,
             is_segment_needed: false,
             is_value_compacted: self.is_value_compacted,
@@ -359,6 +369,8 @@ impl<'a> RepairLoop<'a> {
         let state = &self.node.state;
         match step {
             Step::Wait => {
+                // The policy waits either because a restart could destroy the only copy of the
+                // store, or because a forked log has yet to be compared with the leader's.
                 let awaited =
                     if may_be_only_copy { "another voter with its state" } else { "the leader" };
                 let text = format!("{damage}; this node waits for {awaited}");
@@ -390,9 +402,9 @@ impl<'a> RepairLoop<'a> {
         }
     }
 
-    /// Prepares `action` against `damage`, and then carries it out. It needs room on the disk, the
-    /// repair `grant` if one is named, and for a value file a copy of it and its damaged values
-    /// from peers. Returns the pause before the next step.
+    /// Prepares `action` against `damage`, and then carries it out. If a `grant` is named, the node
+    /// must first get that permission to leave its cluster for the repair; a denial only postpones
+    /// the action. Returns the pause before the next step.
     async fn attempt(
         &mut self,
         damage: &Damage,
@@ -401,8 +413,9 @@ impl<'a> RepairLoop<'a> {
     ) -> io::Result<Duration> {
         let node = self.node;
         if action == Action::ReplaceState {
-            // The old value files stay until the new state is complete, and are not kept
-            // afterwards.
+            // `ensure_room` demands twice its argument. The values on disk need room only once,
+            // hence the half: the old value files stay until the new state is complete, but are not
+            // kept afterwards.
             let cold_bytes = node.storage.value_files().live_bytes();
             let snapshot_bytes = node.storage.snapshot().map_or(0, |info| info.content_bytes);
             ensure_room(&node.disk, snapshot_bytes + cold_bytes / 2).await?;
@@ -413,12 +426,16 @@ impl<'a> RepairLoop<'a> {
             let what = action.description();
             let text = format!("{damage}; this node waits for a grant to {what}: {why}");
             node.state.enter(RepairPhase::Waiting, RepairStep::Waiting, &text);
+            // The pause is random, so that two members that have blocked each other do not do so
+            // again.
             let jitter_ms = world::random_u64() % (GRANT_PAUSE_MS_MAX - GRANT_PAUSE_MS_MIN);
             return Ok(Duration::from_millis(GRANT_PAUSE_MS_MIN + jitter_ms));
         }
         if let Damage::Value(place) | Damage::NeededValue(place) = damage {
+            // A copy of the damaged file is kept as evidence.
             self.files.keep_value_file(&place.file).await?;
-            // Fetching changes nothing unless it succeeds, so it does not count as an attempt.
+            // Fetching values from peers changes nothing unless it succeeds, so it comes before
+            // `record_attempt` and does not count towards the limit of attempts.
             if action == Action::FetchValues {
                 if matches!(damage, Damage::NeededValue(_)) {
                     return Ok(self.fetch_needed_value(damage, &place.file).await);
@@ -459,6 +476,8 @@ impl<'a> RepairLoop<'a> {
         record.add(action, &damage.to_string());
         record.pending = match action {
             Action::ReplaceState => Some(Pending::SetSnapshotAside),
+            // If this node has seen two leaders in its current term, it cannot follow the second
+            // one, and must move on to the next term when it starts.
             Action::ReplaceLog => Some(Pending::SetLogAside {
                 leaves_term: self.node.member.append_guard.has_second_leader(),
             }),
@@ -489,8 +508,8 @@ impl<'a> RepairLoop<'a> {
             () = memory_unusable(node) => return Ok(()),
             done = Box::pin(self.files.repair(damage)) => done?,
         };
-        // Only failed repairs of files count towards the limit. If the record cannot be saved, this
-        // one counts after a restart, too.
+        // Only failed repairs of files count towards the limit of attempts, so this one is removed
+        // from the record. If saving fails, it merely counts again after a restart.
         self.record.attempts.pop();
         drop(self.record.save(&node.disk).await);
         self.files.trim_kept_files().await;

@@ -25,7 +25,9 @@ pub(super) struct NotFetched {
 }
 
 /// Asks the other members in turn for the value that was written at `revision` and `sub_revision`,
-/// and returns the first copy that has the digest in `reference`.
+/// and returns the first copy that has the digest in `reference`. The error says whether some
+/// member has compacted the value away, and whether a voter that gave no final answer may still
+/// have it.
 pub(super) async fn fetch(
     peers: &Peers,
     (revision, sub_revision): (u64, u32),
@@ -53,6 +55,7 @@ pub(super) async fn fetch(
                 }
             }
             Ok(PeerResponse::Copies(CopyResponse::Value(None))) => is_compacted = true,
+            // A lasting refusal is a final answer: this member cannot supply the value.
             Err(RpcFailure::Refused(why)) if !temporary_refusals.contains(&why) => {}
             // No final answer, so this member may still have a copy.
             Ok(_) | Err(_) => continue,

@@ -42,6 +42,8 @@ pub(crate) async fn fetch_damaged(node: &RunningNode, file: &str) -> Result<(), 
     let mut first_failure = None;
     while !batch.is_at_end() {
         batch.clear();
+        // *Cold* values are those in value files. Each call scans only a bounded part of the store,
+        // and returns whether it must be called again to fill the batch.
         while store.read(|store| store.collect_cold(&mut batch, SLICE_BYTES, is_in_file)) {
             tokio::task::yield_now().await;
         }
@@ -49,6 +51,7 @@ pub(crate) async fn fetch_damaged(node: &RunningNode, file: &str) -> Result<(), 
         if load_values(&whole_batch).await.is_ok() {
             continue;
         }
+        // Some value of the batch cannot be read, so each is read by itself to find out which.
         let mut values: Vec<StoredValue> = batch.values().cloned().collect();
         for (index, value) in values.iter_mut().enumerate() {
             let fetched = fetch_if_damaged(node, &batch, index, value).await;
@@ -68,6 +71,7 @@ async fn fetch_if_damaged(
     value: &mut StoredValue,
 ) -> Result<(), NoCopy> {
     let position = node.store.read(|store| store.position_in(batch, index));
+    // A value that is in memory, or that the store has freed meanwhile, needs no repair.
     let Some((cold, position)) = value.as_cold().zip(position) else { return Ok(()) };
     if load_values(&MissingValues::from_iter([cold])).await.is_ok() {
         return Ok(());
@@ -76,7 +80,8 @@ async fn fetch_if_damaged(
         Ok(bytes) => *value = StoredValue::InMemory(bytes),
         Err(NotFetched { is_compacted, is_uncertain }) => {
             let key = node.store.read(|store| store.key_in(batch, index)).unwrap_or_default();
-            // Clients are told to give the key up only if no voter has a copy.
+            // Once the value is noted as lost, clients that read it are told to give up its key.
+            // That must not happen while a voter may still have a copy.
             if !is_uncertain {
                 file_of(cold).note_lost(cold.reference().offset.into(), key.clone());
             }

@@ -153,8 +153,11 @@ impl Contacts {
         self.slowest_outline
     }
 
-    /// Asks the node at `address` who it is, and then for the outline of its log, provided that it
-    /// is in this cluster and new enough to understand the request.
+    /// Asks the node at `address` who it is, and then for the outline of its log: the terms of its
+    /// entries and its end, without payloads. `term` is the term of this node's vote.
+    ///
+    /// Returns `Unable` if that node is not in this cluster or is too old for the request, so that
+    /// waiting for it is pointless. A response of the wrong kind counts as none: `Silent`.
     async fn outline(&self, address: &str, term: u64) -> Result<Reply, RpcFailure> {
         let Contact { dialer, channel } = &self.by_address[address];
         let query = channel.call(&PeerRequest::BootstrapQuery).await?;
@@ -177,6 +180,8 @@ impl Contacts {
     pub(super) async fn entries(&self, address: &str, wanted: TermSpan) -> Option<Vec<LogEntry>> {
         let response = self.call(address, CopyRequest::Entries(wanted), RESPONSE_MAX).await;
         let CopyResponse::Entries { first, payloads } = response.ok()? else { return None };
+        // The peer's entries begin before the requested range, so they may be of another term. The
+        // response carries no terms, so none of them is used.
         if first < wanted.first {
             return Some(Vec::new());
         }

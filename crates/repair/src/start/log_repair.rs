@@ -49,10 +49,12 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 const LINGER_MIN: Duration = Duration::from_secs(3);
 
 impl StartRepair {
-    /// Repairs the log and snapshot that have caused `error` with copies from peers or the archive,
-    /// however long that takes. Meanwhile it serves its intact entries to other starting nodes.
-    /// Impossible if the node has lost its vote. `unusable_snapshot` names a snapshot to treat as
-    /// damaged.
+    /// Repairs the damaged log or snapshot that has caused `error` with copies from peers or the
+    /// archive, however long that takes. Meanwhile this node serves its intact entries to other
+    /// starting nodes. `unusable_snapshot` names a snapshot to treat as damaged.
+    ///
+    /// Returns [`Outcome::Impossible`] if the node has lost its Raft vote, which no peer can
+    /// supply.
     ///
     /// # Errors
     /// [`StartError`]: an entry has no sound copy, this node was removed, or the disk fails.
@@ -64,15 +66,19 @@ impl StartRepair {
         self.keep_value_file(error).await?;
         let own = self.member_identity().await?;
         let directory = match Box::pin(self.survey(&own, unusable_snapshot)).await {
+            // This read finds no damage, so the start can simply be tried again.
             Ok(directory) if directory.is_sound() => return Ok(Outcome::Applied),
             Ok(directory) => Arc::new(directory),
             Err(lost_vote) if lost_vote.is_damage() => return Ok(Outcome::Impossible),
             Err(failure) => return Err(failure.into()),
         };
+        // The repair cuts off an incomplete last write. The node may have acknowledged it, so it
+        // remembers to ask its peers for those entries afterwards.
         self.has_cut_torn_tail |= directory.has_torn_tail();
         let repair = LogRepair::new(self, &directory, self.contacts(&own));
         let log = StartingLog::Damaged(Arc::clone(&directory));
         let repaired = self.while_answering_peers(&own, log, Box::pin(repair.run())).await;
+        // Clears the status message that says what the start is waiting for.
         self.options.waiting.send_replace(None);
         if matches!(repaired, Err(StartError::Removed)) {
             self.record_removal().await?;
@@ -99,6 +105,8 @@ impl StartRepair {
             };
             DamagedDirectory::survey(Arc::clone(&self.world.snapshot_disk), options)
         };
+        // Only a lost vote makes the survey fail with damage. A node that remembers no peer may be
+        // the sole member, so it surveys again without the vote to find out.
         let knows_no_peer = known_peers::load(self.world.history.as_ref()).is_empty();
         let lost_vote = match survey(false).await {
             Err(error) if error.is_damage() && knows_no_peer => error,
@@ -259,11 +267,14 @@ impl<'a> LogRepair<'a> {
         }
     }
 
-    /// Fails if nobody can supply the entries of `gap`, and otherwise reports whom the node waits
-    /// for. The failure is delayed a little, so that other starting members can still ask this
-    /// node.
+    /// Decides whether to keep waiting for the missing entries in `gap`. While a member or the
+    /// archive may still supply them, this reports whom the node waits for. Once nobody can, the
+    /// gap is hopeless, and this fails after a delay in which other starting members can still copy
+    /// entries from this node. `damage` describes the damage, for messages.
     fn check_worth_waiting(&mut self, damage: &str, gap: &Gap) -> Result<(), StartError> {
         let awaited = self.awaited_sources(gap);
+        // A gap that begins elsewhere is a new one, so the earlier verdict and its timer are
+        // dropped.
         self.hopeless.take_if(|earlier| earlier.first != gap.first);
         if awaited.is_empty() {
             self.hopeless.get_or_insert(HopelessGap { first: gap.first, since: Instant::now() });
@@ -272,6 +283,7 @@ impl<'a> LogRepair<'a> {
             self.report_waiting(damage, gap, &awaited);
             return Ok(());
         };
+        // The delay grows with the peers' response time, so that slow members get their turn too.
         let linger = LINGER_MIN.max(2 * self.contacts.slowest_outline());
         if self.other_members().is_empty() || hopeless.since.elapsed() >= linger {
             return Err(self.give_up(damage, gap));
@@ -279,13 +291,14 @@ impl<'a> LogRepair<'a> {
         Ok(())
     }
 
-    /// Runs one round: asks all peers for the outlines of their logs, and learns from those the
-    /// terms of entries, the newest membership, and perhaps a lower bound at which the repaired log
-    /// may end.
+    /// Runs one round: asks all peers for the outlines of their logs (terms and ends, without
+    /// payloads). From those it learns the terms of entries and the newest membership. It also
+    /// lowers `least_end`, the position that the repaired log must reach, if the outlines prove
+    /// that a shorter log has every entry that this node may have helped to commit.
     async fn ask_for_outlines(&mut self) {
         let earlier: Vec<_> = self.outlines().cloned().collect();
         let replies = self.contacts.outlines(self.own.term, None).await;
-        // `is_silent` still refers to the earlier round here.
+        // Notes who did not respond in the previous round, before its replies are overwritten.
         let silent = replies.keys().filter(|address| self.is_silent(address));
         self.silent_before = silent.cloned().collect();
         self.replies = replies;
@@ -333,8 +346,9 @@ impl<'a> LogRepair<'a> {
     }
 
     /// The positions at which the repaired log may end, best first: the end of this node's own log,
-    /// then those of the peers' logs and of its snapshot in ascending order. Ends below the proven
-    /// bound `least_end` are left out, since they could drop a committed entry.
+    /// then the ends of the peers' logs and of this node's snapshot in ascending order. `None`
+    /// stands for an empty log. Ends below `least_end` are left out, since a log that stops there
+    /// could lack a committed entry.
     fn allowed_ends(&self) -> Vec<Option<LogPosition>> {
         let mut ends: Vec<_> = self.outlines().map(|outline| outline.last).collect();
         ends.push(self.directory.covered());
@@ -343,13 +357,15 @@ impl<'a> LogRepair<'a> {
         ends.insert(0, self.own.last);
         ends.dedup();
         ends.retain(|end| log_order_key(*end) >= self.least_end);
-        // The bound itself comes last, if it is a position in one of these logs.
+        // As a last resort, one of these logs may be cut off exactly at `least_end`, provided that
+        // it has an entry at that position.
         let (term, index) = self.least_end;
         let bound = Some(LogPosition { term, index });
         let includes_bound = |end: &LogPosition| self.terms.term_at(*end, index) == Some(term);
         if !ends.contains(&bound) && ends.iter().flatten().any(includes_bound) {
             ends.push(bound);
         }
+        // A deliberate bug for the simulator to catch: it prefers to cut the log off at the damage.
         planted!(self.world.buggify, VoteAfterTruncation, {
             let before_damage = self.directory.damage().into_iter().find_map(|range| range.after);
             ends.splice(..0, before_damage.map(Some));
@@ -377,18 +393,22 @@ impl<'a> LogRepair<'a> {
         }
     }
 
-    /// Finds the gap to report when the terms of the entries before `known_from` are unknown. This
-    /// node's own log may be intact for a stretch from `after_snapshot` on. That stretch is
-    /// completed first, so that the earliest gap is the one reported.
+    /// Returns the earliest run of missing entries, for a log whose terms are known only from the
+    /// index `known_from` on. An entry cannot be requested without its term, so there is a gap
+    /// somewhere between `after_snapshot`, the first index after the snapshot, and `known_from`.
     async fn first_gap_before(&mut self, known_from: u64, after_snapshot: u64) -> Gap {
+        // This node's own log may supply the beginning of that range. Of the last intact entries
+        // before each damaged range, this picks the one whose terms are known furthest back.
         let before_damage = self.directory.damage().into_iter().filter_map(|range| range.after);
         let last_intact = before_damage
             .filter(|position| (after_snapshot..known_from).contains(&position.index))
             .min_by_key(|position| self.terms.trace(*position)[0].first.max(after_snapshot));
         let stretch = last_intact.map(|position| self.terms.trace(position)).unwrap_or_default();
+        // If an entry up to that one is missing and cannot be fetched, that gap is the earliest.
         if let Err(earlier_gap) = self.fetch_entries(&stretch, after_snapshot).await {
             return earlier_gap;
         }
+        // Otherwise the gap lies between that entry and `known_from`, and has at least one index.
         let last = after_snapshot.max(known_from - 1);
         let first = last_intact.map_or(after_snapshot, |position| position.index + 1).min(last);
         Gap { first, last: Some(last) }
@@ -447,6 +467,8 @@ impl<'a> LogRepair<'a> {
                     first = first.max(rest.last + 1);
                     break;
                 };
+                // The entries before `intact` are lost. A log has no holes, so it begins after
+                // them.
                 if intact.first > rest.first {
                     first = first.max(intact.first);
                 }
@@ -471,6 +493,7 @@ impl<'a> LogRepair<'a> {
         let may_help = |address: &&String| {
             let outline = self.replies.get(*address).and_then(Reply::outline);
             let snapshot_reach = outline.and_then(|outline| match outline.phase {
+                // A starting peer sends no snapshot yet, but can send one once it runs.
                 NodePhase::Starting { covered } => covered,
                 running => running.applied(),
             });

@@ -26,9 +26,13 @@ use mainstay_storage::KnownTerms;
 /// Term and index, which order logs by how up to date they are.
 pub(super) type LogOrder = (u64, u64);
 
-/// The lowest position at which this node's repaired log may end without dropping an entry that it
-/// has helped to commit. That is the lowest of three bounds, which the module comment explains: the
-/// end of its `own` log, that of a current leader, and what a quorum of `voters` may share.
+/// The lowest position at which this node's repaired log may end without dropping an entry that the
+/// node has helped to commit. Each of three positions is high enough for that, so the lowest of
+/// them is returned:
+///
+/// - the end of this node's `own` log, since it has acknowledged nothing beyond that;
+/// - the end of a current leader's log, since that log has every committed entry;
+/// - the highest position that a quorum of `voters` may have acknowledged.
 ///
 /// `round` has the peers' latest outlines, and `earlier` those of the round before.
 pub(super) fn least_end(
@@ -38,6 +42,7 @@ pub(super) fn least_end(
     earlier: &[LogOutline],
     round: &[LogOutline],
 ) -> LogOrder {
+    // A leader is current if this node cannot have followed a later one.
     let is_current_leader =
         |peer: &&LogOutline| matches!(peer.phase, NodePhase::Leading { is_current: true, .. });
     let leaders_ends = round.iter().filter(is_current_leader).map(end_at_most);
@@ -72,9 +77,13 @@ fn shared_at_most(terms: &KnownTerms, one: &LogOutline, other: &LogOutline) -> L
     lower_end
 }
 
-/// An upper bound on the positions that a quorum of `voters` may have acknowledged, now or by
-/// acknowledgements that a leader still remembers. `None` unless every voter has sent an outline
-/// both in the `earlier` round and in this `round`.
+/// An upper bound on the log positions that a quorum of `voters` may have acknowledged, and that
+/// may therefore be committed. `own` describes this node's log. `earlier` and `round` describe the
+/// peers' logs, as reported in two successive rounds of requests.
+///
+/// Returns `None` unless every other voter has responded in both rounds. One round is not enough,
+/// because a leader remembers acknowledgements, and could complete a quorum after the other voters
+/// have responded.
 fn end_of_quorum(
     terms: &KnownTerms,
     own: &LogOutline,
@@ -90,9 +99,11 @@ fn end_of_quorum(
         round.iter().find(|peer| responded_earlier && peer.node_id == *id)
     };
     let mut highest = None;
-    // During a membership change, either set may decide alone before or after it.
+    // During a membership change there are two sets of voters. The old set commits alone before the
+    // change and the new set after it, so the higher of their bounds counts.
     for set in voters {
         let logs = set.iter().map(log_of).collect::<Option<Vec<_>>>()?;
+        // For each log, finds the highest position up to which a quorum of the logs may match it.
         for one in &logs {
             let mut shared: Vec<_> =
                 logs.iter().map(|other| shared_at_most(terms, one, other)).collect();

@@ -66,9 +66,12 @@ enum RejoinError {
 }
 
 impl StartRepair {
-    /// Asks the leader, for at most `patience`, for a grant to give up the directory that has
-    /// caused `error`, and to rejoin as a new member. With the grant, the next attempt to start
-    /// sets the files aside. Peers' connections are closed meanwhile.
+    /// Prepares to give up the data directory that has caused `error`, and to rejoin the cluster as
+    /// a new member. That needs a grant: the leader's permission, which ensures that only one
+    /// member is away at a time and that a quorum remains. Waits at most `patience` for it.
+    ///
+    /// On success, the next attempt to start sets the files aside. Without a grant, the result is
+    /// [`Outcome::Impossible`]. Incoming peer connections are closed while this runs.
     pub async fn rebuild(&self, error: &StartError, patience: Duration) -> Outcome {
         let damage = summary(error);
         self.event(RepairStep::Found, &damage);
@@ -86,8 +89,9 @@ impl StartRepair {
         Outcome::Impossible
     }
 
-    /// Checks that this node can give up its directory, gets the leader's grant for that, and
-    /// records the decision on disk. It does not touch the damaged files yet.
+    /// Checks that this node can give up its data directory, waits at most `patience` for the
+    /// leader's permission (the grant), and records the decision on disk for the next attempt to
+    /// start. It does not touch the damaged files yet. `damage` describes them, for the record.
     async fn begin_rebuild(&self, damage: &str, patience: Duration) -> Result<(), RebuildError> {
         let disk = &self.world.log_disk;
         let mut peers = known_peers::load(self.world.history.as_ref());
@@ -97,9 +101,12 @@ impl StartRepair {
         if peers.is_empty() {
             return Err(RebuildError::NoPeers);
         }
+        // A node that holds committed writes which its cluster has lost must keep its files, so
+        // `remedy` never chooses a rebuild for it.
         assert!(self.record.loss().is_none(), "files with lost writes are never given up");
         let mut record = self.record.clone();
         let now_ms = world::wall_clock_ms();
+        // Repairs that take the node out of its cluster are limited to a few per hour.
         if let Some(tried) = exhausted(Action::Rebuild, damage, &record.attempts, now_ms) {
             return Err(RebuildError::Exhausted { tried });
         }
@@ -115,8 +122,9 @@ impl StartRepair {
         Ok(())
     }
 
-    /// Asks the peers in turn, in the name of the `former` member, until the leader grants the
-    /// rebuild or `patience` runs out. Returns the peer addresses of the other members, as the
+    /// Asks the peers in turn for the leader's permission (the grant) to give up this directory and
+    /// rejoin, until it is given or `patience` runs out. The node identifies itself as `former`,
+    /// the member that owns the directory. Returns the peer addresses of the other members, as the
     /// leader knows them.
     async fn acquire_grant(
         &self,
@@ -124,6 +132,7 @@ impl StartRepair {
         patience: Duration,
     ) -> Result<Vec<String>, RebuildError> {
         let name = self.node.name.clone();
+        // The zeros are placeholders: `FormerCaller::open` replaces them with the ids of `former`.
         let nobody =
             NodeRecord { node_id: 0, cluster_id: 0, epoch: 0, name: name.clone(), removed: false };
         let own = self.node.local_identity(&nobody, ActiveFormatVersion::default());
@@ -151,7 +160,8 @@ impl StartRepair {
                 self.event(RepairStep::Waiting, &text);
                 reported.push(why);
             }
-            // The pause is random, so that two members that have blocked each other do not again.
+            // Two members that ask at the same time can both be denied. A random pause separates
+            // them.
             let factor = 1 + (world::random_u64() % 4) as u32;
             world::sleep(PAUSE * factor).await;
         }

@@ -42,10 +42,13 @@ impl StartRepair {
         self.record.loss()
     }
 
-    /// Sets aside the files that the pending step of the repair record names. Then stores the step
-    /// that follows, and returns the updated record.
+    /// Performs the step that this node recorded before it restarted for a repair: it sets aside
+    /// its snapshot, its log and snapshot, or all its files, by renaming them. Then it stores the
+    /// step that follows, which is to catch up or to rejoin, and returns the updated record.
     async fn take_pending_step(&self) -> Result<RepairRecord, StartError> {
         let world = &self.world;
+        // If repairs have been switched off since the step was recorded, log and snapshot stay.
+        // Giving up the whole directory is completed in any mode.
         let may_repair = self.options.mode == RepairMode::On;
         let mut record = self.load_record().await?;
         record.pending = match record.pending.take() {
@@ -74,6 +77,7 @@ impl StartRepair {
                     Some(Pending::Rejoin(former))
                 }
             }
+            // No other step involves setting files aside, so the record stays as it is.
             pending => return Ok(RepairRecord { pending, ..record }),
         };
         record.save(&world.log_disk).await.map_err(StartError::DirectoryWrite)?;
@@ -105,8 +109,11 @@ impl StartRepair {
         (record.cluster_id != 0).then_some(record.node_id)
     }
 
-    /// Sets log and snapshot aside and keeps the vote, so that the start fetches them as after their loss.
-    /// With `leaves_term`, the vote moves on to the next term.
+    /// Renames the log and snapshot files, so that the start treats them as lost and fetches them
+    /// from the other members. The Raft vote is kept.
+    ///
+    /// `leaves_term` is true if a second node has claimed to lead the term of that vote. This node
+    /// cannot follow a second leader in one term, so its vote then moves on to the next term.
     async fn set_log_aside(&self, leaves_term: bool) -> Result<(), StartError> {
         let is_log_or_snapshot = |name: &str| is_segment_file(name) || is_snapshot_file(name);
         set_files_aside(&self.world, is_log_or_snapshot)

@@ -23,12 +23,15 @@ impl StartRepair {
                 error,
                 StartError::Unrepaired { .. } | StartError::Storage(OpenError::Foreign { .. })
             );
-        // The record may be the one file that is another node's.
+        // `OtherNode` means that the node record names another node. Either the operator chose the
+        // wrong directory, or that one file is misplaced and so differs from the other files.
         let may_be_of_files = is_of_files || matches!(error, StartError::OtherNode { .. });
         if !may_be_of_files {
             return error;
         }
         let way_out = match Salvage::of(Arc::clone(&self.world.snapshot_disk)).await {
+            // The directory is intact and simply belongs to another node, so nothing needs
+            // recovery.
             Ok(salvage) if salvage.damage.is_empty() && !is_of_files => return error,
             Ok(salvage) => way_out(&salvage, data_dir, self.options.mode),
             Err(nothing @ SalvageError::NothingIntact { .. }) => {

@@ -80,10 +80,12 @@ impl Queue {
         Ok(queue)
     }
 
-    /// Applies a put or a deletion of a key below the lock's name. If the key leaves the queue by
-    /// that, returns the token that it had.
+    /// Updates the queue for a put or a deletion of a key in the lock's range. A key's token is the
+    /// revision that created it, and determines its position. If the event removes the key from the
+    /// queue, this returns the token that it had.
     pub(crate) fn apply(&mut self, kind: EventKind, pair: &KeyValue) -> Option<u64> {
         let KeyValue { key, create_revision: token, mod_revision, lease, .. } = pair.clone();
+        // Any old entry is removed first. A put inserts it again below, with its new attributes.
         let old_token = self.tokens.remove(&key);
         if let Some(token) = old_token {
             let position = Position { token, key: key.clone() };
@@ -91,6 +93,9 @@ impl Queue {
             self.plain.remove(&position);
             self.bytes -= ENTRY_BYTES + key.len();
         }
+        // A plain key is one without a lease: it never holds, and blocks the keys behind it. The
+        // range of a lock `a/` can also include the keys of `a`, but a plain key blocks only if it
+        // is below the full name. Other plain keys are ordinary data, and stay out of the queue.
         let is_plain = lease == 0;
         let is_unrelated = is_plain && !self.name.is_blocked_by(&key);
         if kind == EventKind::Delete || is_unrelated {

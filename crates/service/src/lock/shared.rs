@@ -229,6 +229,8 @@ impl QueueState {
     /// otherwise reads the whole queue again.
     fn update(&mut self, store: &Store, range: &KeyRange) -> Result<(), LockError> {
         let current = StoreVersion { epoch: store.site().chain.epoch, revision: store.revision() };
+        // Replaying changes pays off only while it is cheaper than reading every key again. It also
+        // needs the same epoch, since revisions of different epochs cannot be compared.
         let gap_max = REVISIONS_PER_KEY * (self.queue.len() as u64 + 1);
         let recent = self.version.take().filter(|last| {
             last.epoch == current.epoch
@@ -237,6 +239,7 @@ impl QueueState {
         let has_changed = match recent.and_then(|last| changes_after(store, range, last.revision)) {
             Some(changes) => {
                 for (kind, pair) in changes.iter().flat_map(StoredRevision::keys) {
+                    // Removing a waiter drops its sender, which wakes the calls that wait on it.
                     if let Some(removed_token) = self.queue.apply(kind, &pair) {
                         self.waiters.remove(&removed_token);
                     }

@@ -30,6 +30,8 @@ impl WaitDurations {
     /// if the caller disconnected first.
     pub(crate) fn record(&self, result: Option<&Result<LockGrant, LockError>>, took: Duration) {
         let [granted, refused, abandoned, failed] = &self.0;
+        // The histogram `abandoned` counts callers that disconnected. `LockError::Abandoned` means
+        // that this node could not continue, so it counts as a failure.
         let durations = match result {
             Some(Ok(_grant)) => granted,
             Some(Err(

@@ -104,8 +104,9 @@ impl Service {
         self.replica().read(|store| self.0.lock_waits.stats(store))
     }
 
-    /// Releases the lock that `guard` holds, or takes `guard` out of the queue if it still waits. A
-    /// retry with the same idempotency key gets the result of the first release.
+    /// Releases the lock that `guard` holds, or takes `guard` out of the queue if it still waits.
+    /// The guard's token is the revision that created its key, and this deletes that key. A retry
+    /// with the same idempotency key gets the result of the first release.
     ///
     /// # Errors
     /// As [`Service::put`]; [`LockError::NotHeld`] if it has ended.
@@ -126,6 +127,7 @@ impl Service {
             Ok((key, earlier_release.map(|write| write.revision)))
         });
         let (key, released_at) = found.await?.value;
+        // The key is gone. That is a success only if an earlier try of this request deleted it.
         let Some(key) = key else {
             let revision = released_at.ok_or(LockError::NotHeld { token })?;
             return Ok(LockRelease { revision, is_repeated: true });
@@ -151,20 +153,26 @@ impl Service {
         let shared = self.queue(&guard.name)?;
         let token = guard.token;
         let not_held = LockError::NotHeld { token };
+        // Only a request with an idempotency key or a session number can be recognised as a retry.
         let may_be_retry = context.origin != Origin::Unnumbered;
         // This read rules out a token that still waits. A token that holds keeps holding while its
         // key exists, and the transaction checks that when it is applied.
         let reading = step_context(context, context.deadline);
         let may_hold = self.read_queue(&reading, &shared, |store, state| {
             let queue = &state.queue;
+            // A token is the revision that created the guard's key. It is gone if that revision has
+            // passed and no key in the queue, with or without a lease, has it.
             let is_gone =
                 token <= store.revision() && queue.entry(token).is_none() && !queue.is_plain(token);
             // A token that is gone may have held at the first try, whose outcome the store replays.
             Ok(queue.holds(token) || (is_gone && may_be_retry))
         });
+        // No key has the token 0, which is what a dry run returns.
         if !may_hold.await?.value || token == 0 {
             return Err(not_held);
         }
+        // Nests `txn` in a transaction that runs it only if the guard's key exists. The wrapper can
+        // push `txn` over the limits on operations or nesting, which gets an error of its own.
         let guarded = txn.guarded(shared.range.clone(), token);
         let mut result =
             self.txn(context, consistency, guarded).await.map_err(|error| match error {
@@ -244,10 +252,12 @@ impl Service {
                 None => pending().await,
             }
         };
-        // Refreshes the state of the contact, in case the leader has just returned.
+        // Called for its side effect: it refreshes the cached state of the contact with the leader,
+        // so that an outdated `Lost` does not end the wait.
         self.0.contact.now();
         let has_ended = |contact| matches!(contact, LeaderContact::Lost | LeaderContact::Stopping);
         let mut site = self.replica().site_changes();
+        // The grace period lets the other site take over, so that the caller's retry can succeed.
         let became_standby = async {
             drop(site.wait_for(|site| site.role == SiteRole::Standby).await);
             sleep(self.wait_grace()).await;
@@ -351,6 +361,7 @@ async fn list(
         let read = |store: &Store| {
             Queue::load(store, name.into()).map(|queue| StoredState::of(store, &queue))
         };
+        // A lock with too many keys to load is skipped, and the list is marked as incomplete.
         let Ok(found) = replica.read(read) else {
             has_more = true;
             continue;

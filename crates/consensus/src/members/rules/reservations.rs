@@ -31,12 +31,14 @@ pub(crate) fn reserved(
     }
 }
 
-/// Finds the member at `address` whose id a new node may take; `directory` is the id of that node's
-/// data directory. The member must be an unclaimed reservation, or a learner that is this
-/// directory's already.
+/// Finds the member at `address` whose id a new node may claim, that is, adopt as its own.
+/// `directory` is the random id of that node's data directory. The member must be either a
+/// reservation (an id set aside for this address) that no node has claimed yet, or a learner that
+/// already belongs to this directory.
 ///
-/// A directory may repeat its claim, since it can miss the response or crash before it has stored
-/// the id. A voter has stored it, so a directory that claims a voter has lost data.
+/// The second case allows a retry: the node may have missed the response, or crashed before it
+/// stored the member id. A voter has certainly stored its id, so a node that claims the id of a
+/// voter has lost data, and is rejected.
 pub(crate) fn claimable<'a>(
     records: impl Iterator<Item = &'a MemberRecord>,
     is_voter: impl Fn(u64) -> bool,
@@ -59,8 +61,8 @@ pub(crate) fn claimable<'a>(
 }
 
 impl ClusterView {
-    /// Plans to add the reservation `record` as a learner, if its id and address are free and the
-    /// cluster has room.
+    /// Plans to add `record` as a learner, if its id and address are free and the cluster has room.
+    /// The record is a reservation: it sets a member id aside for a node that will start later.
     pub(super) fn reserve(&self, record: &MemberRecord) -> Result<MembershipPlan, MembershipError> {
         let id = record.directory_id;
         if self.removed.contains(&id) || self.members.contains_key(&id) {
@@ -75,9 +77,11 @@ impl ClusterView {
         Ok(MembershipPlan::Add { record: record.clone(), instead_of, replaces: None })
     }
 
-    /// Plans to give `node` the member id that is reserved for its address, by updating that
-    /// member's record. An entry is planned even for a repeated claim: only its commit proves that
-    /// the first one was not lost with a former leader.
+    /// Plans to give `node` the member id that was reserved for its peer address, by writing the
+    /// node's details into the record of that reservation.
+    ///
+    /// A log entry is planned even if the record already shows this claim. The earlier entry may be
+    /// uncommitted and could still be lost in a leader change; committing a new one rules that out.
     pub(super) fn claim(&self, node: &JoiningNode) -> Result<MembershipPlan, MembershipError> {
         self.check_compatible(node)?;
         let MemberRecord { name, directory_id: directory, peer_address, .. } = &node.record;
@@ -87,6 +91,8 @@ impl ClusterView {
         if let Some(id) = self.of_name(name).find(is_other) {
             return Err(MembershipError::NameTaken { name: name.clone(), id });
         }
+        // The record keeps the reserved id. It also remembers the id of the node's data directory,
+        // so that a retry by the same node is recognised.
         let claimed = |reservation| Reservation { claimed_by: Some(*directory), ..reservation };
         Ok(MembershipPlan::Describe(MemberRecord {
             directory_id: known.directory_id,
@@ -96,8 +102,9 @@ impl ClusterView {
     }
 
     /// Plans to record a new peer address and URLs for the member `id`. The address at which the
-    /// member last ran is kept as its former one. A change of address is refused if the voters
-    /// would have no quorum without that member.
+    /// member last ran is kept in `former_address`, so that a member that still advertises it does
+    /// not undo the change. A new address is rejected if the voters would have no quorum without
+    /// this member, unless the cluster has only one voter.
     pub(super) fn set_peer_urls(
         &self,
         id: u64,
@@ -110,15 +117,18 @@ impl ClusterView {
             peer_urls: peer_urls.to_vec(),
             ..known.clone()
         };
+        // A former address that is already set is still the one at which the member last ran. A
+        // reserved id that no node has claimed yet has never run anywhere.
         if record.former_address.is_empty() && !known.is_unclaimed() {
             record.former_address.clone_from(&known.peer_address);
         }
+        // The member is being set back to the address at which it last ran.
         if record.former_address == peer_address {
             record.former_address.clear();
         }
         self.check_address(&record, &[id])?;
-        // Older releases dial the new address before the change is committed, and nobody may listen
-        // there.
+        // Older releases dial the new address before the change is committed, and the member may
+        // not listen there yet. The other voters must then be able to commit the change.
         if peer_address != known.peer_address && self.voters.iter().all(|set| set.len() > 1) {
             let voters = self.voters.last().cloned().unwrap_or_default();
             self.tolerated_by(&voters, id, |voter| voter != id && self.responds(voter))?;

@@ -105,8 +105,9 @@ impl Cluster {
         })
     }
 
-    /// Waits briefly for the format that has reserved member ids, unless a member is known not to
-    /// support it.
+    /// Checks that the cluster's replicated data format is new enough for member ids that are
+    /// reserved before their node starts. A new cluster raises its format shortly after it starts,
+    /// so this waits briefly, unless a member is known to be too old for that format.
     async fn wait_for_reservations_format(&self, deadline: Instant) -> Result<(), MembershipError> {
         let running = self.core.running().ok_or(MembershipError::NotReady)?;
         let is_in_force = || self.core.store.format().now() >= RESERVATIONS_FORMAT;
@@ -124,6 +125,7 @@ impl Cluster {
         } else if is_unsupported() || self.status().has_quorum {
             Err(MembershipError::NotUpgraded)
         } else {
+            // Without a quorum the format cannot be raised, so the members may not be too old.
             Err(MembershipError::NoLeader)
         }
     }
@@ -176,8 +178,10 @@ impl Cluster {
         })
     }
 
-    /// Sends a request to the leader at the other end of `link`, and waits for the response. It
-    /// gives up at the deadline, or shortly after that node has stopped leading.
+    /// Sends a request to the leader at the other end of `link`, and waits for the response. `seen`
+    /// is the view of leadership from which the caller chose that node. The call fails at the
+    /// deadline, or once that node has been deposed for half the time limit of a leadership
+    /// transfer.
     async fn call_leader(
         &self,
         link: &PeerLink,

@@ -132,6 +132,7 @@ impl Cluster {
         let others =
             state.members.into_iter().filter(|(id, _)| running.peers.links.is_healthy(*id));
         let members = others.chain([own]);
+        // Only members that report a problem are listed; the default value means none.
         status.members =
             members.filter(|(_id, member)| *member != MemberIntegrity::default()).collect();
         status.confirmed = state.confirmed;
@@ -157,7 +158,9 @@ impl Cluster {
         placement
     }
 
-    /// The peers that this node cannot reach, or reaches only at an earlier address.
+    /// The problems of this node's links to its peers: founders that it still waits for to create
+    /// the cluster, members to which it cannot send the log, and members that respond only at an
+    /// earlier address.
     #[must_use]
     pub fn link_problems(&self) -> LinkProblems {
         let mut problems = LinkProblems::default();

@@ -35,12 +35,16 @@ impl Cluster {
         let running = running.as_deref();
         let has_quorum = running.is_some_and(|running| has_quorum(leadership, running));
         let log_fault = if has_quorum {
+            // This ends the start-up phase that `is_starting` reports.
             self.core.signals.has_had_quorum.store(true, Relaxed);
             self.core.log_fault()
         } else {
+            // Without a known quorum, only one fault is reported: this node receives appends from a
+            // leader, but cannot connect to it to forward requests.
             let cannot_dial = running.is_some_and(|node| node.log_health.cannot_dial(leadership));
             cannot_dial.then_some(LogFault::CannotForward)
         };
+        // The fields that are 0 or `None` here are filled in below.
         let mut status = Status {
             cluster_id: local_identity.cluster_id,
             epoch: local_identity.epoch,
@@ -130,7 +134,8 @@ impl Cluster {
         running: Option<&RaftNode>,
     ) -> i64 {
         let responds = |id| status.members.get(&id).is_some_and(|member| member.healthy);
-        // A voter with a damaged store leaves for its repair, or keeps lost writes and does not vote.
+        // A voter with a damaged store cannot be relied on: it leaves for a repair, or it stops
+        // voting while it holds writes that the cluster has lost.
         let is_damaged = |id| {
             let is_own = id == status.node_id && self.core.store.damage().of_store().is_some();
             is_own || self.core.store.agreement().is_damaged_at(id)
@@ -139,7 +144,9 @@ impl Cluster {
         let voters = self.core.signals.membership.borrow().voter_sets().to_vec();
         let tolerated =
             failures_tolerated(&voters, |id| responds(id) && !is_damaged(id) && keeps_up(id));
-        // A node that nobody can dial gets no reports of the other logs. Its leader does have a quorum.
+        // A node that no peer can dial receives neither appends nor reports about the other logs,
+        // so it counts too few voters. `NoAppends` is only set while the leader has a quorum, so
+        // the true number is at least 0.
         if status.log_fault == Some(LogFault::NoAppends) { tolerated.max(0) } else { tolerated }
     }
 

@@ -13,12 +13,19 @@ use crate::{
 };
 
 impl Log {
-    /// Waits until it is certain that no other site had taken over when a read was made. A read
-    /// index alone does not prove that. `epoch` is this site's epoch before the read.
+    /// Waits until the result of a linearizable read is safe to return, given that a standby site
+    /// (a second cluster that follows this one's archive) could take over. A read index only proves
+    /// leadership within this cluster. `epoch`, which every takeover raises, was taken before the
+    /// read.
     ///
-    /// A site that holds the permit normally returns immediately. The exception is a read that may
-    /// tell a waiter that a lock was released, while a failover could still undo that release.
-    /// `lock_release` returns the [`Store::lock_release_sequence`] of what was read.
+    /// It returns immediately if two conditions hold. First, no other site can have taken over, for
+    /// example because this site holds the permit, a lease at a third cluster. Second, a failover
+    /// would keep the writes that the read depends on. Otherwise it commits a
+    /// [barrier](Self::barrier), an empty entry that is acknowledged only once a failover would
+    /// keep it.
+    ///
+    /// `lock_release` returns the [`Store::lock_release_sequence`] of what was read: the last write
+    /// that may have released a lock in it.
     ///
     /// # Errors
     /// [`ReadIndexError`]; the result of the read must not be used.
@@ -28,12 +35,19 @@ impl Log {
         lock_release: impl FnOnce(&Store) -> u64,
         deadline: Instant,
     ) -> Result<(), ReadIndexError> {
+        // The write gate decides when this site may acknowledge. Its `rules` are the failover
+        // settings, and its `facts` are what this node knows of the permit and the archive.
         let rules = self.replica.gate().rules();
         let facts = self.replica.gate().facts(epoch);
-        // The read may be returned once a failover would keep the writes up to this sequence.
+        // A failover must keep the writes up to this sequence (the store's count of applied
+        // commands).
         let sequence = if rules.ack == ArchiveAck::After {
+            // Writes are acknowledged only after they are archived, so a read must not show any
+            // that a failover could lose.
             self.replica.read(Store::sequence)
         } else if rules.guards_locks() {
+            // Recent writes may be lost, but not a lock release: the read may tell a waiter that it
+            // now holds the lock.
             self.replica.read(lock_release)
         } else {
             0
@@ -43,12 +57,14 @@ impl Log {
         }
         self.barrier(epoch, deadline).await.map_err(|error| match error {
             ProposeError::RequestRejection(rejection) => rejection.into(),
+            // A read changes nothing, so an unconfirmed barrier is simply a rejection.
             ProposeError::OutcomeUnknown { .. } => RequestRejection::SITE_CLOSED.into(),
         })
     }
 
-    /// Commits an entry without effect, and waits until an automatic failover would keep everything
-    /// that was applied in `epoch` so far.
+    /// Commits an entry without effect, and waits until it would survive an automatic failover to
+    /// the standby site. Everything that was applied before it then would, too. `epoch` identifies
+    /// this site's period as the primary; the barrier fails if that period has ended.
     ///
     /// # Errors
     /// [`ProposeError`]: it is unknown what a failover would keep.
@@ -62,27 +78,33 @@ impl Log {
             let applied = self
                 .try_propose(&Proposal::by_system(command), &ProposeOptions::default(), deadline)
                 .await?;
-            // Later reads of this state then need no barrier.
+            // Remember how far the writes are safe from a failover, so that later reads of this
+            // state need no barrier for that.
             self.replica.gate().note(epoch, |facts| facts.kept = facts.kept.max(applied.sequence));
             Ok(())
         })
     }
 
-    /// Like [`Self::staleness`], but against the primary site. On a standby it is measured with the
-    /// wall clocks of both sites, and is unknown while they contradict each other.
+    /// Like [`Self::staleness`], but measured against whichever site is the primary, the one of two
+    /// clusters that takes writes. The other, the standby, compares the primary's time stamps with
+    /// its own wall clock, and ignores those that lie in the future. `None` if there is no bound.
     #[must_use]
     pub fn staleness_across_sites(&self) -> Option<Duration> {
         let site = self.replica.site();
         let facts = self.replica.gate().facts(site.chain.epoch);
         if site.role == SiteRole::Standby {
+            // The primary's wall clock when this node last had all its entries, and at the newest
+            // entry applied here. The later of the two counts.
             return age(
                 [facts.current_as_of_ms, self.replica.read(Store::wall_ms)],
                 world::wall_clock_ms(),
             );
         }
-        // A primary may have been replaced since it last confirmed its role.
+        // The other site may have taken over unnoticed since this one last confirmed that it is the
+        // primary, so that time counts as staleness too.
         let unconfirmed = self.replica.gate().rules().time_unconfirmed(&facts, Instant::now())?;
         let within_site = self.staleness()?;
+        // A site that takes no writes may have been replaced already, so it has no bound.
         self.replica.is_site_open().then(|| within_site.max(unconfirmed))
     }
 }

@@ -40,10 +40,11 @@ pub enum AppliedLogError {
 
 impl Log {
     /// The applied entries in `range`, up to about `bytes_max`, but at least one if the first is
-    /// applied. The payload is the envelope; it is empty for entries of Raft's own.
+    /// applied. Each payload is an encoded command with its time stamp and origin; it is empty for
+    /// Raft's own entries, such as membership changes.
     ///
-    /// Later entries are left out, because an uncommitted entry can still disappear and must not
-    /// get into an archive.
+    /// Entries that are not applied yet are left out, because an uncommitted entry can still
+    /// disappear and must not get into an archive.
     ///
     /// # Errors
     /// [`AppliedLogError`].
@@ -127,7 +128,10 @@ impl Log {
         })
     }
 
-    /// Frees the garbage in this node's value files now, as far as the disk has room for copies.
+    /// Frees the space of obsolete values in this node's value files, which hold stored values on
+    /// disk. Each round copies the live values out of files with garbage, as far as the disk has
+    /// room, and then takes a snapshot, which releases those files and so makes room for the next
+    /// round.
     ///
     /// # Errors
     /// The error of the disk, or a value cannot be read. Nothing is lost.
@@ -136,10 +140,12 @@ impl Log {
             let Some(running) = self.core.running() else { return Ok(()) };
             for _round in 0..RECLAIM_ROUNDS_MAX {
                 let has_copied = rewrite_garbage(&running.store, &running.storage).await?;
+                // A snapshot would release no file.
                 if running.storage.unused_value_bytes() == 0 {
                     break;
                 }
                 running.retention.take_snapshot().await?;
+                // Nothing was left to copy, or there was no room for it.
                 if !has_copied {
                     break;
                 }

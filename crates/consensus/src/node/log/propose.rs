@@ -65,10 +65,13 @@ impl Log {
         self.propose_as(proposal, &ProposeOptions::default(), deadline).await
     }
 
-    /// Like [`Self::propose`], for a proposal that may be urgent or timed.
+    /// Like [`Self::propose`], with `handling` to give the proposal priority or to time its stages.
+    /// If the leader is lost and the outcome is unknown, a proposal that the store deduplicates is
+    /// retried once.
     ///
-    /// Where another site may take over, a write that may acquire a lock succeeds only after a
-    /// [barrier](Self::barrier), so that a failover cannot give the lock to a second holder.
+    /// If a standby site may take over, it can lack the latest writes. A write that may acquire a
+    /// lock therefore succeeds only after a [barrier](Self::barrier) has shown that a failover
+    /// would keep it. Otherwise the other site could give the lock to a second holder.
     ///
     /// # Errors
     /// As [`Self::propose`].
@@ -79,21 +82,27 @@ impl Log {
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
         let _pending = PendingProposalGuard::count(&self.core.counters.pending);
+        // A lock is a key with a lease. The failover settings say whether locks need a barrier.
         let may_lock =
             self.replica.gate().rules().guards_locks() && proposal.command.attaches_lease();
+        // Every takeover raises the epoch. It is read before the write, so that the barrier fails
+        // if there was one in between.
         let lock_epoch = may_lock.then(|| self.replica.primary_epoch()).transpose()?;
         let mut outcome = self.try_propose(proposal, handling, deadline).await;
+        // The store recognises a retry by its number in a session, or by its idempotency key.
         let is_applied_at_most_once = proposal.origin != Origin::Unnumbered;
         if is_applied_at_most_once
             && outcome.as_ref().is_err_and(|error| *error == ProposalFailure::Unknown.into())
         {
-            // Boxed: rare, and it keeps the futures of writes small.
+            // The retry is rare, and boxing it keeps the future of every write small. If it gives
+            // no outcome, the first error stays.
             outcome = Box::pin(self.retry(proposal, handling, deadline)).await.map_or(outcome, Ok);
         }
         if let Some(epoch) = lock_epoch
             && matches!(outcome, Ok(Applied { result: Ok(_), .. }))
             && self.barrier(epoch, deadline).await.is_err()
         {
+            // The write is applied, but a failover may lose it, so its outcome is unknown.
             outcome = Err(ProposeError::UNARCHIVED);
         }
         match &outcome {
@@ -114,7 +123,8 @@ impl Log {
         let deadline =
             deadline.min(Instant::now() + self.core.running()?.peers.timeouts().election());
         let applied = self.try_propose(proposal, handling, deadline).await.ok()?;
-        // A refusal of the retry alone does not show that the first attempt had no effect.
+        // `repeated` means that the store returned the saved outcome of the first attempt. If the
+        // store rejected the retry instead, the first attempt may still have had an effect.
         (applied.repeated || applied.result.is_ok()).then_some(applied)
     }
 
@@ -171,6 +181,7 @@ impl Log {
                     let mut outcome = submitted.outcome;
                     match world::timeout(left, &mut outcome).await {
                         Ok(outcome) => outcome.unwrap_or(Err(ProposalFailure::Unknown)),
+                        // The proposal was still queued and is now withdrawn, so it had no effect.
                         Err(_elapsed) if submitted.cancel_token.revoke() => {
                             return Err(self.queue_timeout_cause().into());
                         }
@@ -185,6 +196,8 @@ impl Log {
                 Err(failure) => Err(failure),
             };
             match outcome {
+                // The entry was committed but had no effect, because this cluster is not the
+                // primary site, the one that takes writes.
                 Ok(Applied { result: Err(Refusal::NotPrimary), .. }) => {
                     return Err(RequestRejection::SITE_CLOSED.into());
                 }
@@ -202,6 +215,8 @@ impl Log {
     /// The bytes of `proposal`, with its large values compressed if that is allowed and makes
     /// it shorter.
     async fn encode(&self, proposal: &Proposal) -> Result<Bytes, RequestRejection> {
+        // A standby site proposes each entry of the primary site inside a `Replicated` command,
+        // which may exceed the size limit by that wrapping.
         let is_wrapped = matches!(proposal.command, Command::Replicated { .. });
         let len = check_len(mainstay_codec::encoded_len(proposal), is_wrapped)?;
         if let Some(compressed) = self.compressed(proposal, len).await {
@@ -227,7 +242,8 @@ impl Log {
         }
     }
 
-    /// Checks that this node accepts proposals.
+    /// Checks that this node accepts proposals: it is not stopping, its storage works, and its
+    /// store has no known damage.
     fn check_open(&self) -> Result<(), RequestRejection> {
         if *self.core.signals.stopping.borrow() {
             return Err(RequestRejection::ShuttingDown);
@@ -236,6 +252,7 @@ impl Log {
             return Err(RequestRejection::ReadOnly { reason: ReadOnlyReason::StorageFailed });
         }
         self.replica.check_store()?;
+        // The voters' stores differ, and no majority has the same one.
         if self.core.is_disputed() {
             return Err(RequestRejection::ReadOnly { reason: ReadOnlyReason::Disputed });
         }

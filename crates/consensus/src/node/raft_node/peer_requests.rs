@@ -27,14 +27,17 @@ use crate::{
 };
 
 impl RaftNode {
-    /// Handles a call from `peer`.
+    /// Responds to a call from the member `peer`, by passing it to openraft or to the component
+    /// that it concerns. A call that has no result of its own gets [`Self::pong`], this node's
+    /// state.
     pub(crate) async fn handle(&self, peer: u64, call: PeerRequest) -> PeerResponse {
         match call {
             PeerRequest::Append(request) => {
                 self.append(peer, AppendEntriesRequest::from_message(request)).await
             }
             PeerRequest::Vote(request) => {
-                // So that the first writes for the winner need not wait for a connection.
+                // The ping opens the connection on which writes are forwarded to the candidate, so
+                // that it is ready if the candidate wins.
                 if let Some(candidate) = self.peers.links.find(peer) {
                     candidate.forward.notify(PeerRequest::Ping);
                 }
@@ -43,6 +46,8 @@ impl RaftNode {
                     Err(error) => PeerResponse::Refused(with_causes(&error)),
                 }
             }
+            // This node wrongly suspected its leader. openraft would grant the pre-vote, which
+            // could depose a healthy leader.
             PeerRequest::PreVote(_) if self.hears_leader_after_false_alarm() => {
                 PeerResponse::Refused("this node hears its leader".to_owned())
             }
@@ -71,6 +76,8 @@ impl RaftNode {
                 self.on_heartbeat(peer, beat, faults, links)
             }
             PeerRequest::Ping => PeerResponse::Heartbeat(self.pong()),
+            // The caller tests whether large messages get through. It also learns how many links of
+            // this node have failed that test, or have not finished their first one.
             PeerRequest::Echo(bytes) => {
                 PeerResponse::Echo { bytes, failing_links: self.peers.links.in_doubt() }
             }
@@ -78,10 +85,13 @@ impl RaftNode {
                 self.peers.links.test_large_messages();
                 PeerResponse::Heartbeat(self.pong())
             }
+            // The caller reports its latencies and the zone in which it prefers the leader.
             PeerRequest::Placement(report) => {
                 self.detector.placement_reports().insert(peer, report);
                 PeerResponse::Heartbeat(self.pong())
             }
+            // The caller asks for this node's configured options, such as its archive and memory
+            // limit.
             PeerRequest::Options => PeerResponse::Options {
                 incarnation: self.detector.incarnation(),
                 options: Box::new(ProposedOptions::clone(&self.options.own)),
@@ -102,6 +112,7 @@ impl RaftNode {
             PeerRequest::ReadIndexFor(following) => {
                 PeerResponse::ReadIndex(self.reads.index_for(peer, following).await)
             }
+            // The caller checks that this node still follows the given leader.
             PeerRequest::Confirm(following) => {
                 PeerResponse::Confirmed(FollowedLeader::of(&self.storage) == Some(following))
             }
@@ -113,6 +124,7 @@ impl RaftNode {
                 PeerResponse::MembersChanged(Box::new(self.change_members_here(&request).await))
             }
             PeerRequest::Secret(call) => PeerResponse::Secret(self.secret.handle(call).await),
+            // The repair task compares state hashes and serves the repair of damaged members.
             PeerRequest::Hashes(_) | PeerRequest::Repair(_) | PeerRequest::Copies(_) => {
                 Box::pin(self.repair.call(peer, call)).await
             }
@@ -127,6 +139,7 @@ impl RaftNode {
     /// Handles an append that came as a call, which is usually one of Raft's heartbeats.
     async fn append(&self, peer: u64, request: AppendEntriesRequest<TypeConfig>) -> PeerResponse {
         let from = request.vote;
+        // A leader whose log contradicts this node's committed entries must not overwrite them.
         if !self.append_guard.admits(&request).await {
             return PeerResponse::Refused(LOG_IS_FORKED.to_owned());
         }
@@ -155,7 +168,8 @@ impl RaftNode {
             && self.detector.last_append().is_some_and(|at| at.elapsed() < lease)
     }
 
-    /// Processes a heartbeat from a peer, and returns the response.
+    /// Passes a peer's heartbeat to the failure detector, with the peer's reports of its own
+    /// `faults` and of its network `links`. Returns this node's state as the response.
     fn on_heartbeat(
         &self,
         peer: u64,
@@ -163,12 +177,15 @@ impl RaftNode {
         faults: FaultReport,
         links: LinkReport,
     ) -> PeerResponse {
+        // Other tasks are woken if the peer is new, has restarted, is heard again after a silence,
+        // or has just seen its leader crash.
         if self.detector.on_heartbeat(peer, &beat, faults, links) {
             self.peers.links.note_peer_change();
         }
         if let Some(link) = self.peers.links.find(peer) {
             link.times().observe_disk(Duration::from_millis(beat.oldest_sync_ms), beat.last.index);
         }
+        // For a while after it has won, a leader describes its election in its heartbeats.
         if let Some(election) = beat.election {
             self.elections.reported(election);
         }
@@ -195,9 +212,10 @@ impl RaftNode {
         }
     }
 
-    /// Proposes an entry that records acknowledged writes which a member has found to be lost. The
-    /// leader checks that the format allows this entry, because the reporting member has stopped
-    /// applying and may not know that the format was raised.
+    /// Proposes an entry that records a loss of data: a member has acknowledged writes that the
+    /// rest of the cluster lacks. The entry exists only from the replicated format [`PAIR_FORMAT`]
+    /// on. The leader checks the format, because the reporting member has stopped applying entries
+    /// and may not know the current one.
     async fn record_loss(&self, loss: RecordedLoss) -> PeerResponse {
         if self.store.format().now() < PAIR_FORMAT {
             return PeerResponse::Refused("the format in force cannot record a loss".to_owned());
@@ -242,6 +260,7 @@ impl RaftNode {
             term: leadership.term,
             leads: leadership.leads,
             committed_index: Self::committed_at_most(&metrics, leadership.term),
+            // The only voter is a quorum by itself.
             quorum_age_ms: if leadership.alone {
                 Some(0)
             } else {

@@ -25,9 +25,12 @@ pub(super) struct FormerWitness {
 }
 
 impl FormerWitness {
-    /// Notes which witness the rules name now. If they named another one in the last call, a primary
-    /// starts a task that marks its report there, so that no standby fails over by that witness.
+    /// Remembers which witness (the third cluster, which arbitrates failover) the two sites are
+    /// configured to use. If that has changed since the last call, a primary starts a task that
+    /// marks its status report at the former witness as unfit for a failover. Otherwise a standby
+    /// that has missed the change would see the primary's lease expire there, and take over.
     pub(super) fn withdraw_if_replaced(&mut self, view: &SiteView) {
+        // The rules are the sites' replicated configuration. At version 0, none is committed yet.
         let are_rules_stored = view.pair.version > 0;
         let stored = view.pair.rules.witness.as_ref().filter(|_| are_rules_stored);
         let current_id = stored.and_then(|witness| witness.cluster_id);
@@ -52,9 +55,13 @@ impl FormerWitness {
     }
 }
 
-/// Removes the bound on the loss from the report that the primary `own_id` of `chain` has left at the
-/// former witness `witness_id`. A standby does not fail over by a report without one. Returns true when
-/// no such report is left, and false if it has changed meanwhile and the call must be retried.
+/// Keeps a standby from failing over through the former witness `witness_id`. The primary `own_id`
+/// has left a status report there, and this clears its `loss_ms_max`, the bound on the writes that
+/// a failover would lose. A standby does not take over by itself without that bound. `chain`
+/// identifies the pair of sites and the primary's epoch.
+///
+/// Returns true if nothing is left to clear, and false if the report has changed concurrently and
+/// the call must be retried.
 async fn withdraw(
     witness: &WitnessClient,
     witness_id: u64,

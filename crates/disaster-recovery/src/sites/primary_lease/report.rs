@@ -97,9 +97,13 @@ impl PrimaryReporter {
         }
     }
 
-    /// Decides whether the leader's next report keeps the permit that it has `renewed`, or takes a new
-    /// one because the rules ask for another time to live. The new time must have been announced at the
-    /// witness for twice the old one, so that no node of this site still counts on the old one.
+    /// Decides whether the primary keeps its permit (its lease at the witness cluster), or replaces
+    /// it because another time to live (TTL) has been configured. `renewed` is the permit that this
+    /// node has just renewed, if any, and `state` is what it has read from the witness.
+    ///
+    /// Every node of the site renews the permit, and computes by itself until when it is valid. So
+    /// the leader first announces the new TTL in its status report at the witness, and replaces the
+    /// permit only after twice the old TTL, when no node relies on the old one any more.
     pub(super) fn change_of_permit(
         &mut self,
         view: &SiteView,
@@ -111,6 +115,7 @@ impl PrimaryReporter {
             report.term == view.term && report.permit_ttl_ms == Some(whole_ms(ttl))
         });
         let leadership = self.leadership(view);
+        // The wait begins only when the witness has the new TTL in a report of this Raft term.
         if !is_announced {
             leadership.ttl_announced_at = None;
             return PrimaryLeaseChange::Keep;
@@ -124,11 +129,13 @@ impl PrimaryReporter {
         }
     }
 
-    /// Replaces the primary's report at the witness, and changes the `permit` in the same transaction.
-    /// Returns the version of the rules that the report states; `None` if a later leader has reported,
-    /// or the report has changed since `state` was read.
+    /// Writes the primary's status report to the witness cluster, where the standby reads whether
+    /// it may take over. The same transaction keeps or takes the `permit`, the primary's lease
+    /// there. `state` is what this node has last read from the witness.
     ///
-    /// The witness learns that the archive's lag is unbounded before the write gate relies on that.
+    /// Returns the version of the rules (the sites' replicated configuration) that the report
+    /// states. Returns `None`, and writes nothing, if a leader of a later term has reported, or if
+    /// the report has changed since `state` was read.
     pub(super) async fn report(
         &mut self,
         view: &SiteView,
@@ -141,6 +148,8 @@ impl PrimaryReporter {
         if last.is_some_and(|last| last.term > view.term) {
             return Ok(None);
         }
+        // The proof says whether this site has found a test object that the standby has written,
+        // which shows that both use the same object store.
         let proof = self.check_proof(view, state, last).await;
         let (store_change, newest) = {
             let archiver = self.sites.archiver().shared.state.borrow();
@@ -150,6 +159,8 @@ impl PrimaryReporter {
         self.proof_read.take_if(|_| store_change.is_some());
         let mut is_same_store = store_change.is_none();
         planted!(self.sites.options.buggify, StoreChangeUnreported, is_same_store = true);
+        // A standby that has abandoned a failover may have left a write in flight that would close
+        // this primary's archive: an END marker.
         let pending_end =
             state.pending_end(view.chain.epoch, newest.map_or(0, |segment| segment.number));
         let bound = self.loss_bound(view, last, pending_end.is_some());
@@ -160,6 +171,7 @@ impl PrimaryReporter {
             rules_version: self.rules_version(view, last),
             proof: proof.filter(|_| is_same_store),
             permit_ttl_ms: Some(view.pair.rules.permit_ttl_ms),
+            // A primary yields by letting its permit expire, so that the standby takes over.
             yields: permit == PrimaryLeaseChange::Keep && self.should_yield(view, state),
             ..self.sites.basic_report(view)
         };
@@ -171,12 +183,15 @@ impl PrimaryReporter {
             }
             self.reported_at = Some(Instant::now());
         }
+        // The witness now has a report without a loss bound, which keeps the standby from taking
+        // over. Only now may the write gate, which decides when writes are acknowledged, ignore how
+        // far the archive lags.
         if bound.disregards_lag {
             assert_eq!(report.loss_ms_max, None, "the witness learns of an unbounded lag first");
             let gate = self.sites.replica().gate();
             gate.note(view.gate_epoch(), |facts| facts.unbounded_in = Some(view.term));
         }
-        // The archiver waits until the witness knows which store this site uses.
+        // After a move to another object store, the archiver waits until that has been reported.
         self.sites.archiver().shared.inputs.send_if_modified(|inputs| {
             let before = *inputs;
             inputs.reported_change = store_change;
@@ -216,13 +231,19 @@ impl PrimaryReporter {
         });
     }
 
-    /// The version of the pair's rules that the primary's next report states. The primary relies on its
-    /// permit only once it has reported the current version, so the version of the `last` report is
-    /// repeated for as long as the standby may still act on the old rules. Versions are store sequences.
+    /// Chooses which version of the rules (the two sites' replicated configuration) the primary
+    /// states in its next report to the witness cluster. A version is the position of the change in
+    /// the store's sequence of applied commands.
+    ///
+    /// Until the primary has reported the current version, `gate_version`, it acknowledges a write
+    /// only after archiving it. So this repeats the version in the `last` report for as long as the
+    /// standby may still act on the old rules.
     fn rules_version(&mut self, view: &SiteView, last: Option<&SiteReport>) -> u64 {
         let last_version = last.map_or(0, |last| last.rules_version);
-        // If the rules have begun to allow a loss, the standby needs time to read that. An earlier
-        // leader may have been in the middle of that wait.
+        // Unless writes are acknowledged `After` they are archived, a failover can lose some. If
+        // the last report promised that none is lost, the standby needs time to read that this no
+        // longer holds. A new leader restarts that wait, which its predecessor may not have
+        // finished.
         let allows_loss = view.pair.rules.archive_ack != ArchiveAck::After;
         let promises_no_loss = last.is_some_and(|last| last.loss_ms_max == Some(0));
         let has_inherited_wait = last.is_some_and(|last| last.term < view.term)
@@ -247,10 +268,13 @@ impl PrimaryReporter {
             || view.site.opened_at.is_some_and(|at| at.sequence >= sequence)
     }
 
-    /// Decides which bound on the loss in a failover the primary reports after its `last` report. If the
-    /// rules put availability first and the archive lags, it reports none, and goes on acknowledging
-    /// writes. It must not do so while the END marker of an abandoned failover may still appear, because the
-    /// standby would then open without those writes.
+    /// Computes the loss bound for the primary's next report to the witness cluster: the longest
+    /// time span of acknowledged writes that a failover would lose, because they are not archived
+    /// yet. Without a bound, the standby does not take over by itself. `last` is the previous
+    /// report.
+    ///
+    /// `end_may_appear` says that a standby has abandoned a failover, but that its END marker, the
+    /// object that closes this primary's archive, may still arrive in the object store.
     fn loss_bound(
         &mut self,
         view: &SiteView,
@@ -262,12 +286,18 @@ impl PrimaryReporter {
         let facts = gate.facts(view.gate_epoch());
         let ack = view.pair.rules.archive_ack;
         let was_unbounded = last.is_some_and(|last| last.loss_ms_max.is_none());
-        // A new leader does not know the lag until its archiver has caught up once.
+        // A new leader does not know the archive's lag until its archiver has caught up once. Until
+        // then it assumes a lag if the last report had no bound, or if catching up takes too long.
         let lag = facts.lag(view.term, Instant::now());
         let lags = lag.map_or(was_unbounded || led_for > LAG_TO_MARK, |lag| lag > LAG_TO_MARK);
+        // `Before` puts availability first: the primary gives up the bound, and keeps acknowledging
+        // writes that are not archived. It must not do so while an END marker may appear, because
+        // the standby would then become the primary without those writes.
         if lags && ack == ArchiveAck::Before && !end_may_appear {
             return LossBound { loss_ms_max: None, disregards_lag: true };
         }
+        // If the write gate, which decides when writes are acknowledged, has been ignoring the lag,
+        // that ends now.
         if facts.unbounded_in.is_some() {
             gate.note(view.gate_epoch(), |facts| facts.unbounded_in = None);
             self.unbounded_until = Some(Instant::now());
@@ -279,7 +309,8 @@ impl PrimaryReporter {
         if was_unbounded && !has_caught_up {
             return LossBound { loss_ms_max: None, disregards_lag: false };
         }
-        // What was acknowledged before the rule became `after` may not be archived yet.
+        // With `After`, a write is archived before it is acknowledged, so the bound is zero. That
+        // holds only once the archive has all writes from before that setting took effect.
         let rule_changed_at = view.pair.gate_version;
         let was_lossless = last.is_some_and(|last| {
             last.rules_version == rule_changed_at && last.loss_ms_max == Some(0)
@@ -290,9 +321,13 @@ impl PrimaryReporter {
         LossBound { loss_ms_max: Some(whole_ms(loss_max)), disregards_lag: false }
     }
 
-    /// The primary's half of the proof that both sites use one object store. If the standby's report
-    /// names a new proof object, this looks for it in the primary's archive. Otherwise, or if that takes
-    /// too long, it returns the result in the `last` report.
+    /// Checks that both sites use the same object store. The standby writes a test object with a
+    /// random token in its name, and states the token in its report at the witness cluster. This
+    /// looks for that object in the primary's store, and returns the token and whether it was
+    /// found.
+    ///
+    /// If there is no new token, or the lookup is impossible, fails or is slow, this returns the
+    /// result in the primary's `last` report, provided that it was about the same store.
     async fn check_proof(
         &mut self,
         view: &SiteView,
@@ -313,6 +348,8 @@ impl PrimaryReporter {
         }
         let began_in = LeaderTerm::of(view);
         let token = offered.token;
+        // A lookup that an earlier call has left running is reused only if it is for the same
+        // token, and began in this epoch and Raft term.
         let under_way = under_way.filter(|read| read.began_in == began_in && read.token == token);
         let mut read = under_way.unwrap_or_else(|| {
             let name = ObjectNames::new(view.chain.home).proof(token);
@@ -339,15 +376,18 @@ impl PrimaryReporter {
             && archiver.status.error.is_none()
     }
 
-    /// Whether the primary should let its permit expire, so that the standby takes over: it rejects writes
-    /// because it cannot reach the archive, while the standby is alive, uses the same archive, and has
-    /// every acknowledged write.
+    /// Whether the primary should let its permit (its lease at the witness cluster) expire, so that
+    /// the standby takes over. It should if it rejects writes because it cannot reach the archive,
+    /// while the standby is alive, uses the same object store, and would lose no acknowledged
+    /// write.
     fn should_yield(&self, view: &SiteView, state: &WitnessState) -> bool {
         let Some(standby) = state.standby_in(view.chain.epoch) else { return false };
         let standby_has_all = match view.pair.rules.archive_ack {
-            // Under this rule, the primary takes writes without the archive.
+            // Writes are acknowledged before they are archived, and go on without the archive.
             ArchiveAck::Before => return false,
+            // The last acknowledged writes may not be archived, so the revisions must be compared.
             ArchiveAck::Bounded => standby.revision >= self.sites.replica().read(Store::revision),
+            // Every acknowledged write is in the archive, where the standby can read it.
             ArchiveAck::After => true,
         };
         planted!(self.sites.options.buggify, KeepPermit, return false);
@@ -381,8 +421,10 @@ fn newest_segment(tail: Option<&ChainTail>, last: Option<&SiteReport>) -> Option
     }
 }
 
-/// Logs the differences between the primary's `last` and `new` report that decide whether the standby
-/// will take over.
+/// Logs those differences between the primary's `last` and `new` status report to the witness
+/// cluster that decide whether the standby will take over: the archive begins or ceases to lag
+/// without a bound, the standby's test object is not found in the primary's object store, or the
+/// primary begins to let its permit (its lease at the witness) expire.
 fn log_changes(last: Option<&SiteReport>, new: &SiteReport) {
     let is_unbounded = |report: &SiteReport| report.loss_ms_max.is_none();
     match (last.is_some_and(is_unbounded), is_unbounded(new)) {

@@ -70,8 +70,9 @@ impl LogRepair<'_> {
         let peers = self.replies.iter().filter(|(_address, reply)| reply.outline().is_some());
         let peers: Vec<String> = peers.map(|(address, _reply)| address.clone()).collect();
         for address in peers {
-            // A peer that has not said that it lacks the entries counts as silent, and so is
-            // awaited.
+            // Once the memory limit for fetched entries is exceeded, the peer is not asked. It may
+            // still have the entries, so it is noted as silent, like a peer that fails to respond.
+            // The repair keeps waiting for silent peers instead of giving up.
             if self.fetched_bytes > self.fetched_bytes_max {
                 self.silent_before.push(address);
             } else if let Some(entries) = self.contacts.entries(&address, wanted).await {
@@ -112,14 +113,16 @@ impl LogRepair<'_> {
         true
     }
 
-    /// Whether to ask the archive for the entry `index` now. The peers come first. An index is
-    /// asked for again only if the archive has not responded, and only after a pause.
+    /// Whether to ask the archive for the entry `index` now. It is asked only after the peers have
+    /// been asked once, and only while the fetched entries fit their memory limit. The same index
+    /// is requested again only if the archive did not respond, and only after a pause.
     fn may_ask_archive(&self, index: u64) -> bool {
         let is_due = self
             .archive_calls
             .get(&index)
             .is_none_or(|call| !call.has_responded && call.ended_at.elapsed() >= ARCHIVE_PAUSE);
-        // Without a snapshot the log is needed from its first membership on, which is not archived.
+        // A node that has purged entries and has no snapshot would need the whole log again. The
+        // archive lacks its beginning, the first membership entry, so it cannot help that node.
         let is_of_use = self.directory.covered().is_some() || self.directory.purged().is_none();
         let has_room = self.fetched_bytes <= self.fetched_bytes_max;
         self.rounds > 0 && is_due && is_of_use && has_room
@@ -161,6 +164,8 @@ impl LogRepair<'_> {
         }
         let sources = self.snapshot_sources(least);
         let is_first_try = self.failed_snapshots.is_empty();
+        // Damaged snapshots are renamed first, so that they are kept for inspection. Otherwise a
+        // start would delete them once a new snapshot is stored.
         if !sources.is_empty() && is_first_try {
             match directory.set_snapshots_aside().await {
                 Ok(kept) => self.record_kept(&kept),
@@ -170,6 +175,9 @@ impl LogRepair<'_> {
         for SnapshotSource { applied, address } in sources {
             let fetching = self.contacts.fetch_snapshot(&address, wanted.min(applied), directory);
             let fetched = Box::pin(fetching).await;
+            // Success is judged by the snapshot that is now on disk, since a transfer can succeed
+            // and yet deliver one that is too old. Fetched entries that it covers are no longer
+            // needed.
             if let Some(covered) = sufficient_snapshot() {
                 self.terms.note_committed(covered);
                 self.fetched.retain(|(_term, index), _payload| *index > covered.index);

@@ -100,6 +100,8 @@ impl Acquisition {
             Err(error) => Some(Err(error)),
         };
         let result = match result {
+            // No retry could find the lease that this call has created, and its key would block the
+            // lock. So the call tries to revoke it before it reports the error.
             Some(Err(error)) if self.has_unknown_lease() => Some(Err(self.abandon(error).await)),
             other => other,
         };
@@ -111,12 +113,16 @@ impl Acquisition {
         }
     }
 
-    /// Gets a lease and joins the queue. A retry continues the request's current [`Attempt`]. If
-    /// that attempt turns out to be over, the call moves on to a newer one, and fails if there is
-    /// none.
+    /// Gets a lease and puts the caller's key into the lock's queue.
+    ///
+    /// All retries of a request with an idempotency key or a session number share one [`Attempt`]:
+    /// one lease and one position in the queue. A new attempt begins only when the previous one has
+    /// left the queue without the lock. If the attempt that this call joins is already over, the
+    /// call moves on to the newer one, and fails if there is none.
     async fn join(&mut self) -> Result<(), LockError> {
         let mut attempt = Attempt::current(&self.service, &self.context, &self.request);
-        // A retryable request is never rejected early, because it may be in the queue already.
+        // The early check is skipped for a call without a time limit, which always queues as in
+        // etcd, and for a retryable request, which may be in the queue already.
         if self.until.is_some() && attempt.is_none() {
             self.check_queue().await?;
         }
@@ -133,12 +139,14 @@ impl Acquisition {
             }
             attempt = newest;
         }
+        // Other copies of this request keep beginning newer attempts, so this call yields to them.
         Err(LockError::Superseded)
     }
 
-    /// Grants a lease if the caller has none, and writes the caller's key. With an `attempt`, both
-    /// writes are idempotent, so a retry finds the lease and the key of the earlier call. If these
-    /// no longer exist, the result is [`LockError::AcquisitionEnded`].
+    /// Grants a lease if the caller has none, and writes the caller's key into the lock's queue. An
+    /// `attempt` supplies the idempotency keys for both writes, so that a retry gets the lease and
+    /// the key of the earlier call instead of new ones. If those no longer exist, the result is
+    /// [`LockError::AcquisitionEnded`].
     async fn join_as(&mut self, mut attempt: Option<Attempt>) -> Result<(), LockError> {
         let Self { service, context, request, .. } = self;
         let lease = match request.lease {
@@ -152,6 +160,7 @@ impl Acquisition {
             }
         };
         planted!(service.buggify(), JoinIgnoresIdempotencyKey, attempt = None);
+        // "Repeated" means that the store replayed the outcome of an earlier call's write.
         let is_lease_repeated = self.new_lease.as_ref().is_some_and(NewLease::is_repeated);
         let place = match Place::join(service, context, request, lease, attempt).await {
             Err(LockError::Service(error)) if is_lease_repeated && is_lease_gone(&error) => {
@@ -162,7 +171,8 @@ impl Acquisition {
         if !place.grant.is_repeated {
             return Ok(());
         }
-        // The store only replayed the earlier outcome, and the value may have changed since.
+        // The store only replayed the earlier outcome, so the key may since have been changed or
+        // deleted. Writing it again restores the value and proves that the key still exists.
         let rewritten = place.rewrite(&service.next_step(context), request.value.clone()).await;
         rewritten.map_err(|error| match after_joining(error) {
             LockError::Lost { .. } | LockError::LeaseEnded { .. } => LockError::AcquisitionEnded,
@@ -211,6 +221,7 @@ impl Acquisition {
         };
         let context = self.service.next_step(&self.context);
         let has_left = self.leave(&context).await.map_err(after_joining)?;
+        // Another copy of this request has taken the key over, and may still get the lock.
         if !has_left {
             return Err(LockError::Superseded);
         }
@@ -224,16 +235,19 @@ impl Acquisition {
         Err(read.await?.value.into_held_error(context.deadline).await)
     }
 
-    /// Waits until the caller's key holds the lock, and meanwhile renews a lease that this node has
-    /// granted. Returns `None` if the key still waits when the time is over.
+    /// Waits until the caller's key holds the lock. If this call has created the lease, it renews
+    /// that lease meanwhile, and gives it its full time to live before returning. Returns `None` if
+    /// the key is still waiting when the call's time limit expires.
     async fn wait_for_grant(&mut self) -> Result<Option<LockGrant>, LockError> {
         let Self { context, until, new_lease, place, .. } = self;
         let place = place.as_mut().expect("a call waits only after it has joined the queue");
+        // A dry run has written no key, so it has nothing to wait for and no fencing token.
         if context.dry_run {
             return Ok(Some(LockGrant { token: 0, ..place.grant.clone() }));
         }
-        // The first key in a queue holds. But only a read tells how long the caller's own lease has
-        // left, which the native API reports and etcd's does not.
+        // A key that joined an empty queue holds the lock, so the read of the queue can be skipped.
+        // The exception is a native API call (one with a time limit) that brought its own lease:
+        // its response includes the lease's remaining time, which only that read provides.
         let needs_remaining_ttl = new_lease.is_none() && until.is_some();
         if !place.was_first || needs_remaining_ttl {
             let renewing = async {
@@ -291,10 +305,13 @@ impl Acquisition {
         }
     }
 
-    /// Removes the key of a call that ended without the lock, unless a retry could still use it.
-    /// The key would block the lock, so this keeps trying through an outage, until
-    /// [`LEAVE_TIMEOUT`] or until the failure is permanent.
+    /// Removes the key of a call whose caller did not get the lock. The key would block the lock,
+    /// so this keeps trying through an outage, until [`LEAVE_TIMEOUT`] or until the failure is
+    /// permanent.
     async fn clean_up(&mut self) {
+        // The key is removed if no retry could find its lease, or if the call has no time limit and
+        // so behaves as in etcd. Otherwise it stays, so that a retry keeps its position in the
+        // queue.
         let has_etcd_semantics = self.until.is_none();
         if !self.has_unknown_lease() && !has_etcd_semantics {
             return;

@@ -37,9 +37,10 @@ impl Attempt {
         Some(Self { request, number })
     }
 
-    /// The idempotency key for the write that grants this attempt's lease. The first attempt uses
-    /// the key that the `client` sent, as all releases do, so that a retry finds its lease on a
-    /// node of any version.
+    /// The idempotency key for the write that grants the lease of this attempt to get a lock. The
+    /// first attempt uses the key that the `client` sent. Every version of Mainstay does that, so a
+    /// retry finds its lease whichever node it reaches. A later attempt needs a new lease, so it
+    /// derives a key from its number.
     pub(super) fn lease_origin(&self, client: &Origin) -> Origin {
         match self.number {
             0 => client.clone(),

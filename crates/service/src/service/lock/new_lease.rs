@@ -44,14 +44,19 @@ impl NewLease {
         context: &RequestContext,
         wanted_ms: u64,
     ) -> Result<Self, ServiceError> {
+        // A request without an idempotency key or session number cannot find its lease again. A
+        // time to live above the maximum is passed on unchanged, for the store to reject. Extending
+        // a lease needs the cluster to be at `LOCK_RETRY_FORMAT` or later.
         let mut begins_short = context.has_unrepeatable_effect()
             && (UNKNOWN_TTL_MS + 1..=LEASE_TTL_MS_MAX).contains(&wanted_ms)
             && service.settings().format >= LOCK_RETRY_FORMAT;
         planted!(service.buggify(), LongUnknownLease, begins_short = false);
         let first_ms = if begins_short { UNKNOWN_TTL_MS } else { wanted_ms };
         let began = Instant::now();
+        // The id 0 asks for a new lease id to be chosen.
         let granted = service.lease_grant(context, 0, first_ms).await?;
         let (id, ttl_ms) = granted.outcome;
+        // If the store replayed an earlier call's grant, the lease's remaining time is unknown.
         let mut renewed_at = (!granted.repeated).then_some(began);
         planted!(service.buggify(), GrantOnSpentLease, renewed_at = Some(began));
         Ok(Self {

@@ -132,8 +132,9 @@ impl Place {
         }
     }
 
-    /// Finds out with one linearizable read whether the key holds the lock or waits, and updates
-    /// the grant's revision and remaining lease time. Fails if the key is gone.
+    /// Finds out with one linearizable read whether the caller's key holds the lock or waits, and
+    /// updates the revision and the remaining lease time that the caller will be told. Fails if the
+    /// key is gone. The first read of a new key can also fail because waiting is pointless.
     async fn read_turn(&mut self, context: &RequestContext) -> Result<Turn, LockError> {
         let LockGrant { token, lease, .. } = self.grant;
         let read = self.service.read_queue(context, &self.shared, |store, state| {
@@ -144,9 +145,13 @@ impl Place {
                     GrantWithoutKey,
                     return Ok((Turn::Holds { mod_revision: self.written }, ttl_ms))
                 );
+                // The key is gone: either its lease has ended, or somebody has deleted it.
                 ttl_ms.ok_or(LockError::LeaseEnded { id: lease })?;
                 return Err(LockError::Lost { token });
             };
+            // Checked once for a new key of a call with a time limit: no key without a lease may be
+            // ahead of it, and the caller's limit on holders must match that of the current
+            // holders.
             if self.unchecked_limit.is_some() {
                 state.queue.check_waiter(token, self.unchecked_limit)?;
             }
@@ -160,7 +165,8 @@ impl Place {
         self.grant.revision = read.revision;
         self.grant.ttl_ms = ttl_ms.unwrap_or_default();
         self.unchecked_limit = None;
-        // A key that still waits has never held, so no call has granted the lock.
+        // A key that still waits has never held the lock. So no retry of this request has told the
+        // client that it holds, and this call may safely delete the key.
         self.may_leave |= matches!(turn, Turn::Waits(_));
         Ok(turn)
     }
@@ -180,6 +186,8 @@ impl Place {
             success: vec![put(&key, value, lease)],
             failure: Vec::new(),
         };
+        // Another copy may have told the client that it holds the lock before this write. So this
+        // call must not delete the key until it has seen the key waiting again.
         self.may_leave = false;
         let result = self.service.txn(context, Consistency::Linearizable, txn).await?;
         self.written = result.revision;
@@ -187,10 +195,14 @@ impl Place {
         if result.outcome.succeeded { Ok(()) } else { Err(LockError::Lost { token }) }
     }
 
-    /// Leaves the queue by deleting the key, and returns whether it did. The key stays if another
-    /// copy of the request may have granted the lock, or has written the key since this call did.
+    /// Leaves the lock's queue by deleting the caller's key, and returns whether it did.
+    ///
+    /// Retries of one request share the key, and may run concurrently at several nodes. The key
+    /// stays if another of them may have told the client that it holds the lock, or has written the
+    /// key since this call did.
     pub(super) async fn leave(&mut self, context: &RequestContext) -> Result<bool, ServiceError> {
-        // The read sets `may_leave` if it sees the key wait.
+        // `may_leave` is set once it is certain that the client was not given the lock before this
+        // call's last write. The read sets it if it finds the key still waiting.
         if !self.may_leave
             && let Err(LockError::Service(error)) = self.read_turn(context).await
         {
@@ -204,6 +216,8 @@ impl Place {
             condition = Some(Operand::CreateRevision(self.grant.token.cast_signed()))
         );
         let Some(condition) = condition else { return Ok(false) };
+        // The deletion gets an idempotency key. The store's record of it tells a later retry that
+        // this attempt left without the lock, so that the retry may join the queue again.
         let origin =
             self.attempt.map_or(Origin::Unnumbered, |attempt| attempt.leave_origin(self.written));
         let context = RequestContext { origin, ..context.clone() };
@@ -224,10 +238,17 @@ pub(super) fn after_joining(error: impl Into<LockError>) -> LockError {
     }
 }
 
-/// The transaction that writes a caller's `key`. If the key is new, the last outcome is that of a
-/// nested transaction, which succeeds if `queue` was empty. Otherwise it is a read of the key.
+/// The transaction that joins a lock's queue, the key range `queue`, by writing the caller's `key`
+/// under `lease`. Its last outcome tells the caller where it stands:
+///
+/// - For a new key, it is a nested transaction that succeeds if the queue was empty before.
+/// - For an existing key, it is a read of that key, whose create revision is its position.
+///
+/// Without a `value`, a new key is empty and an existing key keeps its value.
 fn join_txn(queue: &KeyRange, key: &Bytes, value: Option<Bytes>, lease: u64) -> Txn {
     let own_key = KeyRange::key(key.clone());
+    // As in etcd, a version or create revision of 0 means that no such key exists, and nested
+    // comparisons see the state before the transaction's writes.
     let compares = vec![equals(queue.clone(), Operand::Version(0))];
     let is_empty = Operation::Txn(Txn { compares, success: Vec::new(), failure: Vec::new() });
     let read_key = RangeQuery { keys_only: true, ..RangeQuery::new(own_key.clone()) };
