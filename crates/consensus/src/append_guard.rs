@@ -86,15 +86,17 @@ impl AppendGuard {
         if !self.admits_positions(term, leader, named_ids.map(position)) {
             return false;
         }
-        let Some(committed) = self.committed_for(term) else { return true };
+        // There is nothing to check if nothing is committed, or if the leader is of an old term.
+        let Some(committed) = self.committed_entry_required_in(term) else { return true };
         // If a member has forgotten its vote, a term can have had two leaders, whose entries differ
         // despite equal index and term. So the last entry of the request that this node already has
         // is compared byte for byte.
         let own_last = self.storage.last().map(|last| last.index);
-        let resent = request.entries.partition_point(|entry| Some(entry.log_id.index) <= own_last);
-        let last_resent = request.entries[..resent].last().cloned().map(stored_entry);
+        let resent_count =
+            request.entries.partition_point(|entry| Some(entry.log_id.index) <= own_last);
+        let last_resent = request.entries[..resent_count].last().cloned().map(stored_entry);
         if let Some(Ok(theirs)) = last_resent
-            && let Some(own) = Box::pin(self.own_envelope(theirs.index)).await
+            && let Some(own) = Box::pin(self.own_proposal_at(theirs.index)).await
             && own.term == theirs.term
             && own.payload != theirs.payload
         {
@@ -110,11 +112,12 @@ impl AppendGuard {
         true
     }
 
-    /// Whether a message from the `leader` of `term`, which names the log positions `theirs`, may
-    /// be passed to openraft. It is rejected if it proves a fork, that is, that the cluster's log
-    /// has diverged from what this node has committed: a position contradicts the committed log, or
-    /// the term already has another leader. The fork is reported, and all later messages are
-    /// rejected.
+    /// Whether a message from the `leader` of `term` may be passed to openraft. `theirs` are the
+    /// log positions that the message names.
+    ///
+    /// The message is rejected if it proves a fork: that the cluster's log has diverged from what
+    /// this node has committed. The proof is a position that contradicts the committed log, or a
+    /// second leader in one term. The fork is reported, and all later messages are rejected.
     pub(crate) fn admits_positions(
         &self,
         term: u64,
@@ -126,7 +129,8 @@ impl AppendGuard {
             self.suspect.send_replace(leader);
             return false;
         }
-        let Some(committed) = self.committed_for(term) else { return true };
+        // There is nothing to check if nothing is committed, or if the leader is of an old term.
+        let Some(committed) = self.committed_entry_required_in(term) else { return true };
         // While a snapshot is being installed, the log may still have stale entries that it
         // replaces. So the log is used for comparison only if it holds the last committed entry.
         let own_position_at = |index| {
@@ -158,7 +162,7 @@ impl AppendGuard {
 
     /// The last committed entry, which the leader of `term` must have too. `None` if nothing is
     /// committed, or if `term` is so old that its leader may rightly lack the entry.
-    fn committed_for(&self, term: u64) -> Option<LogPosition> {
+    fn committed_entry_required_in(&self, term: u64) -> Option<LogPosition> {
         let committed = self.committed()?;
         (term >= self.term_since(committed)).then_some(committed)
     }
@@ -181,14 +185,14 @@ impl AppendGuard {
 
     /// This node's entry at `index`, if it is readable and holds a proposal. Blank and membership
     /// entries can be equal in two forked logs, so comparing them proves nothing.
-    async fn own_envelope(&self, index: u64) -> Option<LogEntry> {
+    async fn own_proposal_at(&self, index: u64) -> Option<LogEntry> {
         self.storage.try_read(index..index + 1, 0).await.ok()?.pop().filter(is_envelope)
     }
 }
 
-/// Whether a log with the entry `theirs` cannot also have the entry `committed`. The terms in a log
-/// never decrease, and two logs that share an entry share all before it. `own` looks up this node's
-/// earlier entries, as far as it still has them.
+/// Whether the leader's entry `theirs` proves that its log lacks this node's entry `committed`.
+/// This rests on two rules of Raft: the terms in a log never decrease, and two logs that share an
+/// entry share all earlier ones. `own` looks up this node's entry at an index, if it still has it.
 fn contradicts(
     committed: LogPosition,
     theirs: LogPosition,

@@ -107,6 +107,9 @@ enum ApplyError {
 }
 
 impl StateMachine {
+    /// A state machine that has applied nothing to `store` yet. If an entry or a snapshot cannot be
+    /// applied, the reason is published through `failure`. `buggify` holds the simulator's hooks,
+    /// such as deliberately planted bugs.
     pub(crate) fn new(
         node_id: u64,
         store: SharedStore,
@@ -149,6 +152,7 @@ impl StateMachine {
     /// read. During the replay at a start, that is an error. Later it is reported as damage and
     /// retried until it succeeds, so that the node keeps its vote and its log and can be repaired.
     async fn apply_decoded(&mut self, mut commands: VecDeque<CommittedEntry>) -> io::Result<()> {
+        // In a simulation, a deliberately planted bug may alter the entries.
         self.planted_bugs.entries(&mut commands);
         let mut reported = Vec::new();
         while let Err(error) = self.applier.apply(&mut commands).await {
@@ -156,11 +160,13 @@ impl StateMachine {
                 return Err(io::Error::other(error));
             }
             let damage = Damage::NeededValue(error.place);
-            if self.store.damage().report(damage.clone()) {
+            let is_new = self.store.damage().report(damage.clone());
+            if is_new {
                 reported.push(damage);
             }
             mainstay_world::sleep(UNREADABLE_PAUSE).await;
         }
+        // All entries are applied, so the values could be read after all.
         reported.iter().for_each(|damage| self.store.damage().resolve(damage));
         Ok(())
     }
@@ -189,6 +195,7 @@ impl StateMachine {
     fn apply_membership(&mut self, next: StoredMembership) {
         let members = self.membership.nodes().map(|(id, _record)| *id);
         let removed = members.filter(|id| next.get_node(id).is_none()).collect();
+        // This changes nothing, unless the simulator has deliberately planted a bug.
         let removed = self.planted_bugs.removed(removed);
         if !removed.is_empty() {
             self.store.note_removed(removed);
@@ -220,7 +227,7 @@ impl StateMachine {
             let next = self.last_applied.as_ref().map_or(0, |last| last.index + 1);
             assert_eq!(index, next, "openraft applies each entry once and in order");
             assert!(Some(next) <= committed, "entry {next} is applied, {committed:?} is committed");
-            let mark = self.mark_of(&entry)?;
+            let mark = self.simulator_mark_of(&entry)?;
             let envelope = match entry.payload {
                 EntryPayload::Blank => None,
                 EntryPayload::Normal(encoded) => match self.decode(&encoded.0, index) {
@@ -256,7 +263,8 @@ impl StateMachine {
 
     /// Decodes the committed entry at `index` into an envelope (a command with its time stamp and
     /// origin), and checks that this binary supports the data format that the command requires.
-    /// Returns the envelope and its size after decompression.
+    /// Returns the envelope and its size after decompression. Compressed values are also counted in
+    /// the statistics, and handed to the value cache.
     fn decode(&self, bytes: &[u8], index: u64) -> Result<(Envelope, usize), ApplyError> {
         let (envelope, compressed_values) =
             Envelope::decode(bytes).map_err(|source| ApplyError::Envelope { index, source })?;
@@ -293,7 +301,7 @@ impl StateMachine {
     }
 
     /// The fingerprint by which the simulator identifies an entry; `None` outside a simulation.
-    fn mark_of(&self, entry: &Entry) -> io::Result<Option<EntryMark>> {
+    fn simulator_mark_of(&self, entry: &Entry) -> io::Result<Option<EntryMark>> {
         if !self.buggify.is_watched() {
             return Ok(None);
         }

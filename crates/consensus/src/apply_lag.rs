@@ -15,40 +15,40 @@ pub(crate) struct ApplyLag(Arc<Mutex<Samples>>);
 #[derive(Debug, Default)]
 struct Samples {
     /// When the newest commit index was sampled that is known to be applied.
-    reached: Option<Instant>,
+    complete_as_of: Option<Instant>,
     /// A later sample, with its commit index.
-    awaited: Option<(Instant, u64)>,
+    unapplied: Option<(Instant, u64)>,
 }
 
 impl ApplyLag {
     /// Records that at the time `now`, the log was `committed` and `applied` up to these indexes.
-    /// The samples bound how stale the store is: `reached` is the time of the newest sample whose
-    /// commit index has been applied, and `awaited` is a later sample that has not been applied
-    /// yet.
+    ///
+    /// Such samples bound how stale the store is. Once the commit index of a sample is applied, the
+    /// store has everything that was committed at the time of that sample.
     pub(crate) fn record(&self, now: Instant, committed: u64, applied: u64) {
         let mut samples = self.advanced_to(applied);
         if committed <= applied {
-            *samples = Samples { reached: Some(now), awaited: None };
+            *samples = Samples { complete_as_of: Some(now), unapplied: None };
         } else {
-            // An earlier sample is kept. If each new one replaced it, a store that always lags a
-            // little would never reach any.
-            samples.awaited.get_or_insert((now, committed));
+            // An earlier unapplied sample is kept. If each new one replaced it, a store that always
+            // lags a little would never catch up with any sample.
+            samples.unapplied.get_or_insert((now, committed));
         }
     }
 
     /// The latest sampled time at which nothing after the index `applied` was committed. A store at
     /// that index is at most that stale.
     pub(crate) fn complete_at(&self, applied: u64) -> Option<Instant> {
-        self.advanced_to(applied).reached
+        self.advanced_to(applied).complete_as_of
     }
 
-    /// Locks the samples of the commit index, and brings them up to date with the `applied` index.
-    /// If the commit index of the `awaited` sample has now been applied, its time becomes
-    /// `reached`: the store has everything that was committed at that time.
+    /// Locks the samples, and updates them for the `applied` index. A sample is a time and the
+    /// commit index at that time. Once that index is applied, the store is complete as of that
+    /// time.
     fn advanced_to(&self, applied: u64) -> MutexGuard<'_, Samples> {
         let mut samples = self.0.lock();
-        if let Some((at, _index)) = samples.awaited.take_if(|(_at, index)| *index <= applied) {
-            samples.reached = Some(at);
+        if let Some((at, _index)) = samples.unapplied.take_if(|(_at, index)| *index <= applied) {
+            samples.complete_as_of = Some(at);
         }
         samples
     }

@@ -23,7 +23,7 @@ const WANTED_MAX: usize = 128;
 pub(crate) struct BatchLinger {
     largest: Option<(usize, Instant)>,
     /// When the last batch began, if it had only one request.
-    lone_at: Option<Instant>,
+    single_request_batch_at: Option<Instant>,
 }
 
 impl BatchLinger {
@@ -37,6 +37,7 @@ impl BatchLinger {
         queue: &mut mpsc::Receiver<T>,
         may_wait: fn(&T) -> bool,
     ) -> Vec<T> {
+        // Forgets the largest batch once it is no longer recent.
         self.largest.take_if(|(_size, at)| at.elapsed() > REMEMBERED_FOR);
         let largest = self.largest.map_or(0, |(size, _at)| size);
         let wanted = WANTED_MAX.min(largest / 2);
@@ -53,13 +54,14 @@ impl BatchLinger {
             let _filled = world::timeout(LINGER_MAX, filling).await;
         }
         // Yielding lets requests that have already arrived at a socket join the batch, but costs a
-        // system call. It is skipped when traffic is sparse: the queue is empty, and the previous
-        // batch had a single request and began (`lone_at`) at least `LINGER_MAX` ago.
-        if !queue.is_empty() || self.lone_at.is_none_or(|at| at.elapsed() < LINGER_MAX) {
+        // system call. That does not pay while requests arrive one at a time.
+        let is_traffic_sparse = queue.is_empty()
+            && self.single_request_batch_at.is_some_and(|at| at.elapsed() >= LINGER_MAX);
+        if !is_traffic_sparse {
             tokio::task::yield_now().await;
         }
         let size = batch.len() + queue.len();
-        self.lone_at = (size == 1).then(Instant::now);
+        self.single_request_batch_at = (size == 1).then(Instant::now);
         if size >= LARGE.max(largest) {
             self.largest = Some((size, Instant::now()));
         }

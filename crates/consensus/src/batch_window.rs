@@ -35,9 +35,11 @@ impl BatchWindow {
         Self { permits: Arc::new(Semaphore::new(BATCHES_MAX as usize)), usual, timeouts }
     }
 
-    /// Waits until the next batch may be sent. Up to the usual number of batches are admitted
-    /// immediately. Beyond that, where commits take long, one more is admitted every [`PACE`],
-    /// provided that the previous batch, of `previous_bytes`, was small.
+    /// Waits until the next batch may be sent. It counts as in flight until the permit is dropped.
+    ///
+    /// A batch is admitted immediately while fewer than `self.usual` are in flight. If commits are
+    /// slow, a higher limit applies after a wait of [`PACE`]. That limit is used only if the
+    /// previous batch was small; `previous_bytes` is its size.
     pub(crate) async fn admit(&self, previous_bytes: usize) -> OwnedSemaphorePermit {
         loop {
             if let Some(permit) = self.admit_below_within(self.usual, PACE).await {

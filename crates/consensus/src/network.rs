@@ -148,12 +148,12 @@ struct Follower {
 }
 
 impl Follower {
-    /// Handles the follower's response that it lacks the entry `index`. `before` is what the
+    /// Handles the follower's response that it lacks the entry `index`. `acked_before` is what the
     /// follower had acknowledged when the request was sent. If it had acknowledged this entry to
     /// the leader of `term`, its disk has lost data, and the repair task is asked to tell the
     /// operator.
-    fn note_conflict(&self, before: FollowerLog, term: u64, index: u64) {
-        if let Some(had) = self.acknowledged.note_conflict(self.id, before, term, index) {
+    fn note_conflict(&self, acked_before: FollowerLog, term: u64, index: u64) {
+        if let Some(had) = self.acknowledged.note_conflict(self.id, acked_before, term, index) {
             let text = format!(
                 "{} had acknowledged the log up to index {had}, and lacks entry {index} now: its \
                  disk has lost writes or was put back. It is sent the entries again",
@@ -176,15 +176,16 @@ impl PeerNetwork {
         self.link().control.call(&call).await.map_err(rpc_error)
     }
 
-    /// Sends a vote or pre-vote request, depending on the constructor `call`. It also dials the log
-    /// connection already, so that a winner can replicate immediately.
+    /// Sends a vote or pre-vote request; `wrap_request` is the [`PeerRequest`] variant to use. It
+    /// also starts dialling the connection for replication, so that this node can replicate
+    /// immediately if it wins.
     async fn request_vote(
         &self,
-        call: fn(message::VoteRequest) -> PeerRequest,
+        wrap_request: fn(message::VoteRequest) -> PeerRequest,
         rpc: VoteRequest<TypeConfig>,
     ) -> Result<VoteResponse<TypeConfig>, RpcError> {
         self.link().dial_log_early();
-        let response = match self.call(call(vote_request(rpc.clone()))).await {
+        let response = match self.call(wrap_request(vote_request(rpc.clone()))).await {
             Ok(PeerResponse::Vote(response)) => Ok(Convert::from_message(response)),
             Ok(_) => Err(unexpected_response()),
             Err(error) => Err(error),
@@ -216,13 +217,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let number = self.links.read_acks.next_number();
         // What the follower has acknowledged so far. A conflict within that part of the log would
         // show that it has lost data.
-        let before = self.follower.acknowledged.of(self.follower.id);
+        let acked_before = self.follower.acknowledged.of(self.follower.id);
         let previous = rpc.prev_log_id;
         let last = rpc.entries.last().map(|entry| entry.log_id).or(previous);
         match self.call(PeerRequest::Append(rpc.into_message())).await? {
             PeerResponse::Append(response) => {
                 if let (AppendResponse::Conflict, Some(previous)) = (&response, previous) {
-                    self.follower.note_conflict(before, term, previous.index);
+                    self.follower.note_conflict(acked_before, term, previous.index);
                 }
                 if !matches!(response, AppendResponse::HigherVote(_)) {
                     self.links.read_acks.acknowledged(self.link.node_id, term, number);
@@ -254,21 +255,22 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             let term = self.storage.vote().map_or(0, |vote| vote.term);
             // What the follower has acknowledged so far. A conflict within that part of the log
             // would show that it has lost data.
-            let before = follower.acknowledged.of(follower.id);
+            let acked_before = follower.acknowledged.of(follower.id);
             let purged = self.storage.purged().map_or(0, |purged| purged.index);
             let responses = log_stream::run(&mut self.connection, links, link, purged, input)
                 .await
                 .map_err(stream_error)?;
+            // For tracing writes: records up to which index this follower has synced the log.
             let recorder = &self.recorder;
             let synced = LogTraceEvent::SyncedBy(self.link.node_id);
             let responses = responses.inspect(move |response| match response {
                 // The follower has accepted the append, and has the log up to `last`.
                 Ok(Ok(Some(last))) => {
-                    follower.acknowledged.note(follower.id, before, term, last.index);
+                    follower.acknowledged.note(follower.id, acked_before, term, last.index);
                     recorder.reached(synced, last.index);
                 }
                 Ok(Err(AppendError::Conflict { log_id, .. })) => {
-                    follower.note_conflict(before, term, log_id.index);
+                    follower.note_conflict(acked_before, term, log_id.index);
                 }
                 Ok(_) | Err(_) => {}
             });
@@ -294,9 +296,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         self.request_vote(PeerRequest::PreVote, rpc).await
     }
 
-    /// Sends this node's snapshot file to the member on a connection of its own, unless openraft
-    /// cancels first. It is sent only after another voter has confirmed the hash of that state, if
-    /// one can. Failures are recorded on the link.
+    /// Sends this node's snapshot file to the member on a separate connection, unless openraft
+    /// cancels first. Failures are recorded on the link.
+    ///
+    /// To avoid spreading a corrupt state, it first has another voter confirm the hash of this
+    /// node's store, if a voter can.
     async fn full_snapshot(
         &mut self,
         vote: Vote,
@@ -309,20 +313,21 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         };
         let link = self.link();
         let last = snapshot.meta.last_log_id.as_ref().map_or(0, |last| last.index);
+        // While this guard lives, log retention tries to keep the entries after the snapshot.
         let _in_flight = self.links.snapshot_begins(self.link.node_id, last);
         let confirmation = async {
             planted!(self.buggify, SnapshotFromDamagedLeader, return Ok(()));
             self.store.confirm(last).await
         };
         let sending = async {
-            // A wrong state would otherwise spread, and could become the majority's.
+            // A corrupt state that is copied to other members could end up on a majority.
             confirmation.await?;
             let connection = link.dial_snapshot().await.map_err(SnapshotSendError::Unreachable)?;
             let on_progress = || link.record_progress();
-            let theirs =
+            let member_vote =
                 snapshot_stream::send(connection, vote.into_message(), file, on_progress).await?;
             link.replication_failures.responded();
-            Ok(SnapshotResponse::new(Convert::from_message(theirs)))
+            Ok(SnapshotResponse::new(Convert::from_message(member_vote)))
         };
         let record_failure = |error: &SnapshotSendError| {
             link.replication_failures.failed(with_causes(error).into());
@@ -345,14 +350,16 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         }
     }
 
-    /// Tells the member of a leadership transfer, with its cause. If the target has not caught up,
-    /// the request names no last entry, so that the target campaigns without waiting for it.
+    /// Tells the member of a leadership transfer, and of its cause. If the next leader has not
+    /// caught up with the log, `last_log_id` is cleared. That node then campaigns immediately,
+    /// instead of waiting to receive that entry.
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let notice = *self.transfer_notice.lock();
+        // A peer with an older protocol version may not know every cause.
         let cause = message::cause_for_peer(
             notice.cause,
             self.links.peer_versions().protocol(self.link.node_id),

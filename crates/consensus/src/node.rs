@@ -69,7 +69,8 @@ impl LocalNode {
     }
 
     /// Stores in the data directory which cluster this node is in, and starts taking part; does
-    /// nothing when it is in that cluster already.
+    /// nothing when it is in that cluster already. `epoch` is the cluster's generation, which a
+    /// recovery, a failover or a switchover raises.
     ///
     /// # Errors
     /// [`EnterError`]: the directory is in another cluster, or its disk fails.

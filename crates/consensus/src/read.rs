@@ -51,7 +51,7 @@ const READERS_MAX: usize = 64 * 1024;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Rounds in flight on a fast network: requests of one node, and confirmations on the leader.
-const ROUNDS_USUAL: u32 = 8;
+const USUAL_ROUNDS_IN_FLIGHT: u32 = 8;
 
 /// How long a round in flight delays the next.
 const STAGGER: Duration = Duration::from_millis(5);
@@ -66,7 +66,7 @@ const PREFETCHED_MIN: usize = 4;
 const PREFETCHED_MAX: usize = 256;
 
 /// The pause before a node without a leader asks again, unless one appears sooner.
-const PAUSE: Duration = Duration::from_millis(20);
+const NO_INDEX_RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Hands out read indexes, and brings this node's store up to date for its readers.
 #[derive(Clone)]
@@ -129,8 +129,8 @@ impl ReadQueue {
         index.await.ok().flatten()
     }
 
-    /// The read index for `follower`, whose request says which leader it is `following`. If the two
-    /// nodes form a quorum, that request is all the confirmation needed. Otherwise this waits for a
+    /// The read index for `follower`. Its request names the leader that it is `following`, which
+    /// confirms this node's leadership if the two nodes form a quorum. Otherwise this waits for a
     /// round of confirmations, and returns `None` if that fails.
     pub(crate) async fn index_for(&self, follower: u64, following: FollowedLeader) -> Option<u64> {
         let limit = self.task.node.peers.timeouts().confirmation();
@@ -143,7 +143,8 @@ impl ReadQueue {
 
 /// Groups the waiting requests into rounds, and spawns a task that serves each round.
 async fn serve_rounds(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadRequest>) {
-    let rounds = BatchWindow::new(ROUNDS_USUAL, task.node.peers.links.quorum_timeouts.clone());
+    let timeouts = task.node.peers.links.quorum_timeouts.clone();
+    let rounds = BatchWindow::new(USUAL_ROUNDS_IN_FLIGHT, timeouts);
     let mut linger = BatchLinger::default();
     while let Some((permit, round)) = next_round(&rounds, &mut waiting, &mut linger).await {
         let task = Arc::clone(&task);
@@ -154,9 +155,11 @@ async fn serve_rounds(task: Arc<ReadTask>, mut waiting: mpsc::Receiver<ReadReque
     }
 }
 
-/// Collects the next *round*: the read requests that will share one read index. Waits for a first
-/// request and until `rounds`, which limits how many are in flight, admits another. The round
-/// counts as in flight until the returned permit is dropped. `None` when the queue is closed.
+/// Collects the next *round*: the read requests that will share one read index. Returns `None` when
+/// the queue is closed.
+///
+/// `rounds` limits the rounds in flight, so this may wait for earlier ones. The new round counts as
+/// in flight until the returned permit is dropped.
 async fn next_round<T>(
     rounds: &BatchWindow,
     waiting: &mut mpsc::Receiver<T>,
@@ -166,7 +169,7 @@ async fn next_round<T>(
     // Earlier rounds get up to `STAGGER` to finish, so that more requests share this one. The 0 is
     // the previous batch's size in bytes: a round has no payload.
     let permit = rounds.admit_after_earlier(STAGGER, 0).await;
-    // Soon after a large round, this waits briefly for more requests. Any read may be delayed so.
+    // Soon after a large round, this waits briefly for more requests. Every read may be delayed.
     let mut round = linger.start(first, waiting, |_any| true).await;
     while let Ok(next) = waiting.try_recv() {
         round.push(next);
@@ -175,9 +178,11 @@ async fn next_round<T>(
 }
 
 impl ReadTask {
-    /// Serves one round of requests with one read index. Followers get the index, or `None`, after
-    /// the first attempt. Local readers are released once the store has applied the index; for them
-    /// the attempt is repeated until there is an index or all have given up.
+    /// Serves one round of requests with one read index.
+    ///
+    /// Followers get the result of the first attempt to obtain the index, even if that is `None`.
+    /// For local readers, attempts continue until one succeeds or all readers have given up. They
+    /// are woken once the store has applied the index.
     async fn serve(&self, round: Vec<ReadRequest>) {
         let mut readers = Vec::with_capacity(round.len());
         let mut followers = Vec::new();
@@ -207,18 +212,18 @@ impl ReadTask {
                 let _ = follower.send(index);
             }
             if let Some(index) = index {
-                return self.release_readers(readers, index).await;
+                return self.wake_when_applied(readers, index).await;
             }
             tokio::select! {
                 changed = leadership.changed() => if changed.is_err() { return },
-                () = world::sleep(PAUSE) => {}
+                () = world::sleep(NO_INDEX_RETRY_PAUSE) => {}
             }
         }
     }
 
     /// Waits until the store has applied `index`, then wakes the readers. If there are several,
     /// their keys are prefetched into the CPU cache together.
-    async fn release_readers(&self, readers: Vec<PendingLocalRead>, index: u64) {
+    async fn wake_when_applied(&self, readers: Vec<PendingLocalRead>, index: u64) {
         let mut applied = self.node.store.applied_index();
         let outcome = match applied.wait_for(|applied| *applied >= index).await {
             Ok(_applied) => Ok(()),
@@ -248,12 +253,15 @@ impl ReadTask {
         let link = self.node.peers.links.find(leader)?;
         // Naming the leader that this node follows counts as a confirmation, which can save that
         // leader a round trip. A node that has never voted has none to name.
-        let call = FollowedLeader::of(&self.node.storage)
-            .map_or(PeerRequest::ReadIndex, PeerRequest::ReadIndexFor);
+        let call = match FollowedLeader::of(&self.node.storage) {
+            Some(following) => PeerRequest::ReadIndexFor(following),
+            None => PeerRequest::ReadIndex,
+        };
         let called = CalledLeader { node: leader, seen, leadership: self.node.leadership.clone() };
-        // A read index can be requested again, so the response of a deposed leader is not waited
-        // for.
-        let response = called.response(link.forward.call(&call), Duration::ZERO, || ());
+        // A read index can be requested again, so a deposed leader gets no time to respond.
+        let deposed_grace = Duration::ZERO;
+        let when_deposed = || ();
+        let response = called.response(link.forward.call(&call), deposed_grace, when_deposed);
         match response.await {
             Ok(PeerResponse::ReadIndex(index)) => index,
             Ok(_other) => None,
@@ -282,7 +290,8 @@ impl ReadTask {
     /// are asked first, and the others only if those are late or refuse. The last resort is a round
     /// of openraft's heartbeats.
     async fn confirmed_index(&self) -> Option<u64> {
-        // Messages to voters are numbered. Only responses to those sent from now on count.
+        // Messages to voters are numbered. Only responses to `first_number` or later ones count,
+        // because earlier messages were sent before this call.
         let first_number = self.node.peers.links.read_acks.next_number();
         // `LeaseRead` fetches the index without sending messages; the lease is not trusted as proof
         // of leadership. It fails if no quorum has been heard from lately.
@@ -407,7 +416,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn readers_that_arrive_while_a_round_is_in_flight_share_the_next_one() {
-        let rounds = BatchWindow::at_round_trip(ROUNDS_USUAL, Duration::ZERO);
+        let rounds = BatchWindow::at_round_trip(USUAL_ROUNDS_IN_FLIGHT, Duration::ZERO);
         let (queue, mut waiting) = mpsc::channel(8);
         let mut linger = BatchLinger::default();
         let mut next =
@@ -430,17 +439,17 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_number_of_rounds_in_flight_is_limited() {
-        let rounds = BatchWindow::at_round_trip(ROUNDS_USUAL, Duration::ZERO);
+        let rounds = BatchWindow::at_round_trip(USUAL_ROUNDS_IN_FLIGHT, Duration::ZERO);
         let (queue, mut waiting) = mpsc::channel(64);
         let mut linger = BatchLinger::default();
         let mut permits = Vec::new();
-        for number in 0..ROUNDS_USUAL {
+        for number in 0..USUAL_ROUNDS_IN_FLIGHT {
             queue.try_send(number).unwrap();
             permits.push(
                 next_round(&rounds, &mut waiting, &mut linger).await.expect("somebody waits").0,
             );
         }
-        queue.try_send(ROUNDS_USUAL).unwrap();
+        queue.try_send(USUAL_ROUNDS_IN_FLIGHT).unwrap();
         let another =
             world::timeout(Duration::from_secs(1), next_round(&rounds, &mut waiting, &mut linger));
         assert!(another.await.is_err(), "every place is taken");

@@ -47,7 +47,7 @@ impl RepairQueue {
     pub(crate) async fn call(&self, peer: u64, request: PeerRequest) -> PeerResponse {
         let (response, responded) = oneshot::channel();
         let call = RepairInput::Call { peer, request: Box::new(request), response };
-        // A call that is dropped closes the channel of its response.
+        // If sending fails, `call` is dropped with its `response`, which ends the wait below.
         drop(self.0.send(call).await);
         let refusal = |_closed| PeerResponse::Refused("this node runs no repair".to_owned());
         responded.await.unwrap_or_else(refusal)

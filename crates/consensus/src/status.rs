@@ -209,7 +209,10 @@ impl fmt::Display for ReplicationFailure {
         } else {
             write!(formatter, "replication to {address} has made no progress for {seconds} s")?;
         }
-        self.error.iter().try_for_each(|error| write!(formatter, "; the last error is: {error}"))
+        if let Some(error) = &self.error {
+            write!(formatter, "; the last error is: {error}")?;
+        }
+        Ok(())
     }
 }
 

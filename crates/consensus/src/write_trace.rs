@@ -36,8 +36,8 @@ const SPANS_MAX: usize = 16 * 1024;
 const MILESTONES_MAX: usize = 256;
 
 /// Traced writes for which followers may still report a sync, and for how long.
-const REPLICATING_MAX: usize = 256;
-const REPLICATING_FOR: Duration = Duration::from_secs(2);
+const AWAITING_SYNCS_MAX: usize = 256;
+const LATE_SYNC_WAIT: Duration = Duration::from_secs(2);
 
 /// An index in [`WRITE_STAGES`].
 #[derive(Debug, Clone, Copy)]
@@ -87,8 +87,8 @@ pub struct TraceSpan {
 /// The milestones and spans of one node.
 #[derive(Debug, Default)]
 pub struct WriteRecorder {
-    /// Running stopwatches, and entries of `replicating`.
-    interested: AtomicUsize,
+    /// Running stopwatches, and entries of `awaiting_syncs`.
+    watched_writes: AtomicUsize,
     traces: AtomicBool,
     recorded: Mutex<WriteRecorderState>,
 }
@@ -96,7 +96,7 @@ pub struct WriteRecorder {
 #[derive(Debug, Default)]
 struct WriteRecorderState {
     milestones: VecDeque<Milestone>,
-    replicating: VecDeque<TracedWrite>,
+    awaiting_syncs: VecDeque<TracedWrite>,
     spans: Vec<TraceSpan>,
     spans_dropped: u64,
 }
@@ -173,11 +173,12 @@ impl WriteRecorder {
     }
 
     /// Records a *milestone*: the time at which the log up to `index` was synced by some node, or
-    /// committed. Timed writes look these times up once they are applied. A traced write that is
-    /// applied already gets a span if this is a late node's sync of its entry. Does nothing while
-    /// no write is timed.
+    /// committed. Does nothing while no write is timed or traced.
+    ///
+    /// A timed write looks up its milestones when it is applied. A node may sync the entry later
+    /// than that. If the write is traced, the span for such a late sync is made here.
     pub(crate) fn reached(&self, event: LogTraceEvent, index: u64) {
-        if self.interested.load(Relaxed) == 0 {
+        if self.watched_writes.load(Relaxed) == 0 {
             return;
         }
         let reached = Milestone { event, upto: index, at: Instant::now() };
@@ -186,13 +187,12 @@ impl WriteRecorder {
             recorded.milestones.pop_front();
         }
         recorded.milestones.push_back(reached);
-        // `replicating` holds the applied writes that still wait for late syncs. Each of them
-        // counts in `interested`, which keeps the recording on, until it expires.
-        let has_expired = |write: &mut TracedWrite| reached.at.since(write.sent) > REPLICATING_FOR;
-        while recorded.replicating.pop_front_if(has_expired).is_some() {
-            self.interested.fetch_sub(1, Relaxed);
+        // Forgets the applied writes that have waited long enough for late syncs.
+        let has_expired = |write: &mut TracedWrite| reached.at.since(write.sent) > LATE_SYNC_WAIT;
+        while recorded.awaiting_syncs.pop_front_if(has_expired).is_some() {
+            self.watched_writes.fetch_sub(1, Relaxed);
         }
-        let writes = recorded.replicating.iter_mut();
+        let writes = recorded.awaiting_syncs.iter_mut();
         let spans: Vec<_> = writes.filter_map(|write| write.span_of(reached)).collect();
         recorded.keep(spans);
     }
@@ -204,7 +204,7 @@ impl WriteRecorder {
         request: Option<SpanContext>,
         parent_id: [u8; 8],
     ) -> Arc<WriteStopwatch> {
-        self.interested.fetch_add(1, Relaxed);
+        self.watched_writes.fetch_add(1, Relaxed);
         let began = Instant::now();
         let trace =
             request.map(|request| WriteTrace { request, began, began_unix_ns: wall_clock_ns() });
@@ -219,23 +219,23 @@ impl WriteRecorder {
         let milestones = recorded.milestones.iter();
         let spans: Vec<_> = milestones.filter_map(|reached| write.span_of(*reached)).collect();
         recorded.keep(spans);
-        // `interested` counts each remembered write, to keep syncs being recorded. If the new write
-        // displaces the oldest, the count stays the same.
-        if recorded.replicating.len() == REPLICATING_MAX {
-            recorded.replicating.pop_front();
+        // If the new write displaces the oldest, the number of watched writes stays the same.
+        if recorded.awaiting_syncs.len() == AWAITING_SYNCS_MAX {
+            recorded.awaiting_syncs.pop_front();
         } else {
-            self.interested.fetch_add(1, Relaxed);
+            self.watched_writes.fetch_add(1, Relaxed);
         }
-        recorded.replicating.push_back(write);
+        recorded.awaiting_syncs.push_back(write);
     }
 
-    /// When the `wanted` event first covered the entry `index`, which was handed to openraft at
-    /// `sent`. `None` if that has not been recorded.
+    /// The time of the first `wanted` event (a sync or a commit) that included the entry `index`.
+    /// Events before `sent`, when the entry was handed to openraft, are ignored. `None` if no such
+    /// event is recorded.
     fn time_of(&self, wanted: LogTraceEvent, index: u64, sent: Instant) -> Option<Instant> {
         let recorded = self.recorded.lock();
         let since_sent = recorded.milestones.iter().filter(|milestone| milestone.at >= sent);
-        let mut wanted = since_sent.filter(|milestone| milestone.event == wanted);
-        wanted.find(|milestone| milestone.upto >= index).map(|milestone| milestone.at)
+        let mut matching = since_sent.filter(|milestone| milestone.event == wanted);
+        matching.find(|milestone| milestone.upto >= index).map(|milestone| milestone.at)
     }
 }
 
@@ -322,7 +322,7 @@ impl WriteStopwatch {
     /// the write is traced.
     pub(crate) fn lap(&self, stage: WriteStage) {
         let now = Instant::now();
-        let start = self.add(stage, now);
+        let start = self.end_stage_at(stage, now);
         self.emit(|trace| trace.span(WRITE_STAGES[stage as usize], start, now));
     }
 
@@ -331,15 +331,14 @@ impl WriteStopwatch {
     /// committed up to that index.
     pub(crate) fn applied(&self, index: u64) {
         let sent = self.laps.lock().last_end;
-        let time_of = |milestone| self.recorder.time_of(milestone, index, sent);
-        // If no commit time was recorded, the present stands in for it. Followers can commit the
-        // entry before this node has synced it; the sync stage then ends at the commit.
+        let time_of = |event| self.recorder.time_of(event, index, sent);
+        // If no commit time was recorded, the current time is used.
         let committed = time_of(LogTraceEvent::Committed).unwrap_or_else(Instant::now);
-        self.add(
-            WriteStage::Sync,
-            time_of(LogTraceEvent::Synced).unwrap_or(committed).min(committed),
-        );
-        self.add(WriteStage::Replication, committed);
+        // Followers can commit the entry before this node has synced it. The sync stage then ends
+        // at the commit.
+        let synced = time_of(LogTraceEvent::Synced).unwrap_or(committed).min(committed);
+        self.end_stage_at(WriteStage::Sync, synced);
+        self.end_stage_at(WriteStage::Replication, committed);
         self.lap(WriteStage::Apply);
         if let Some(trace) = self.trace {
             self.recorder.trace_syncs(TracedWrite { trace, index, sent, reported: Vec::new() });
@@ -348,7 +347,7 @@ impl WriteStopwatch {
 
     /// Counts the time from the end of the previous stage until `end` for `stage`. Returns when
     /// that time began.
-    fn add(&self, stage: WriteStage, end: Instant) -> Instant {
+    fn end_stage_at(&self, stage: WriteStage, end: Instant) -> Instant {
         let Laps { last_end, times } = &mut *self.laps.lock();
         times[stage as usize] += end.since(*last_end);
         std::mem::replace(last_end, end)
@@ -364,7 +363,7 @@ impl WriteStopwatch {
 
 impl Drop for WriteStopwatch {
     fn drop(&mut self) {
-        self.recorder.interested.fetch_sub(1, Relaxed);
+        self.recorder.watched_writes.fetch_sub(1, Relaxed);
     }
 }
 
@@ -408,7 +407,7 @@ mod tests {
         assert_eq!(request.parent_id, CLIENT.span_id);
         assert!(spans.iter().all(|span| span.is_request || span.parent_id == request.span_id));
         after(2_000, || recorder.reached(LogTraceEvent::Synced, 10)).await;
-        assert_eq!(recorder.interested.load(Relaxed), 0, "nothing is recorded any more");
+        assert_eq!(recorder.watched_writes.load(Relaxed), 0, "nothing is recorded any more");
     }
 
     #[test]

@@ -107,7 +107,9 @@ impl ArchiveReaderOptions {
     /// Why the node of `sites`, which uses `resident_bytes` of memory, should not start a reader.
     #[must_use]
     pub fn obstacle(&self, sites: &Sites, resident_bytes: Option<u64>) -> Option<String> {
-        sites.fork().or_else(|| restore_shortage(sites.replica(), resident_bytes, &self.scratch))
+        sites
+            .fork_error()
+            .or_else(|| restore_shortage(sites.replica(), resident_bytes, &self.scratch))
     }
 
     /// Starts reading the archive of `sites`. One reader at a time may run with these options.

@@ -189,11 +189,10 @@ impl Sites {
             witness: Arc::default(),
         };
         // A new cluster takes no writes until it has checked that no other one holds its site name.
-        // One without a pair or a site name does not wait for that check.
-        sites.set_fenced(
-            sites.replica().gate().rules().is_paired
-                || !sites.cluster().own_record().site.is_empty(),
-        );
+        // Only a cluster with neither a paired site nor a site name does not wait for that check.
+        let must_check_name = sites.replica().gate().rules().is_paired
+            || !sites.cluster().own_record().site.is_empty();
+        sites.set_fenced(must_check_name);
         let for_task = sites.clone();
         world::spawn_restarted("site", move || reconciler::run(for_task.clone()));
         let for_task = sites.clone();
@@ -281,10 +280,10 @@ impl Sites {
         let site = self.replica().site();
         let phase = self.phase_of(&site);
         let mut pair = self.replica().gate().pair();
-        // `pair` holds the replicated settings (rules) of the pair of sites; version 0 means that
-        // none are stored. A new cluster that is blocked because an existing pair uses its site
-        // name takes the witness from the settings that this pair has recorded in the archive.
-        if pair.version == 0
+        // A new cluster has no replicated settings (rules) yet. If an existing pair of sites uses
+        // its site name, it borrows the witness from the rules that the pair has archived.
+        let has_stored_rules = pair.version != 0;
+        if !has_stored_rules
             && phase != Phase::Primary
             && let Some(recorded) = self.observations.borrow().recorded_rules.clone()
         {
@@ -324,7 +323,7 @@ impl Sites {
         Arc::clone(client.get_or_insert_with(|| Arc::new(self.witness_at(endpoints))))
     }
 
-    /// A client of the witness at `endpoints`, which need not be that of the rules.
+    /// A new client for the witness at `endpoints`, which may differ from the configured witness.
     pub(crate) fn witness_at(&self, endpoints: &[String]) -> WitnessClient {
         let SitesOptions { net, witness_user, .. } = &*self.options;
         WitnessClient::new(
@@ -350,18 +349,19 @@ impl Sites {
         pause: Duration,
         woken: impl Future<Output = ()>,
     ) {
-        let mut leader = self.cluster().status_changes();
+        let mut raft_status = self.cluster().status_changes();
         let mut site = self.replica().site_changes();
-        let has_changed =
+        let site_differs =
             |site: &Arc<Site>| since.is_some_and(|was| was.site.changes != site.changes);
         let mut rules = self.replica().gate().rule_changes();
-        let has_other_rules =
+        let rules_differ =
             |rules: &RulesInForce| since.is_some_and(|was| was.pair.version != rules.pair.version);
+        // A closed channel yields `false`, which disables its branch instead of ending the sleep.
         tokio::select! {
             biased;
-            true = leader.changed() => {}
-            true = async { rules.wait_for(has_other_rules).await.is_ok() } => {}
-            true = async { site.wait_for(has_changed).await.is_ok() } => {}
+            true = raft_status.changed() => {}
+            true = async { rules.wait_for(rules_differ).await.is_ok() } => {}
+            true = async { site.wait_for(site_differs).await.is_ok() } => {}
             () = woken => {}
             () = world::sleep(pause) => {}
         }
@@ -369,7 +369,7 @@ impl Sites {
 
     /// An error message if the archive has forked, that is, holds entries that this cluster lacks. A
     /// restore would then not yield this cluster's state.
-    pub(crate) fn fork(&self) -> Option<String> {
+    pub(crate) fn fork_error(&self) -> Option<String> {
         self.replica().gate().facts(self.replica().site().chain.epoch).is_forked.then(|| {
             "the archive holds another history than this cluster's; see mainstay backup status"
                 .to_owned()

@@ -32,6 +32,7 @@ pub(crate) enum CopyRefusal {
 /// newest membership, as far as the intact parts of the files show them.
 pub(crate) fn damaged_outline(node_id: u64, directory: &DamagedDirectory) -> LogOutline {
     let in_snapshots = directory.snapshot_metas().iter().filter_map(|meta| members_in(meta));
+    // The scan of the damaged log has kept the intact membership entries as its notable entries.
     let in_log = directory.notable_entries().iter().filter_map(|stored| {
         let Ok(Payload::Membership(membership)) = Payload::from_stored(stored.payload.clone())
         else {
@@ -84,6 +85,7 @@ pub(crate) async fn entries(
     wanted: TermSpan,
 ) -> CopyResponse {
     let (terms, last) = storage.known_terms();
+    // The range of indexes that each term has in this node's log.
     let own_spans = last.map(|last| terms.trace(last)).unwrap_or_default();
     let Some(held) = own_spans.into_iter().find(|span| span.term == wanted.term) else {
         return response(Vec::new());
@@ -105,8 +107,8 @@ pub(crate) async fn entries(
     response(read.take_while(|entry| wanted.contains(entry.position())).collect())
 }
 
-/// Packs the first of the consecutive `entries` into a response: as many as fit into
-/// [`RESPONSE_BYTES_MAX`], but at least one.
+/// Packs a prefix of the consecutive `entries` into a response: as many as fit into
+/// [`RESPONSE_BYTES_MAX`]. The first entry is included even if it is larger.
 pub(crate) fn response(entries: Vec<LogEntry>) -> CopyResponse {
     let first = entries.first().map_or(0, |entry| entry.index);
     let mut bytes = 0;

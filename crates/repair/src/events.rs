@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use tracing::{error, info, warn};
 
 /// Kind of the records in the history.
-const KIND: &str = "repair";
+const RECORD_KIND: &str = "repair";
 
 /// The number of events that are kept.
-const KEPT: usize = 1_000;
+const EVENTS_KEPT: usize = 1_000;
 
 /// The maximum size of a record in bytes, and of its text.
 const RECORD_BYTES_MAX: usize = 8 * 1024;
@@ -71,8 +71,8 @@ pub struct RepairEvent {
     pub text: String,
 }
 
-/// Logs a step of a repair, and appends it to the node's local `history`. A long `text` is cut
-/// there.
+/// Logs a step of a repair, and appends it to the node's local `history`. The history stores at
+/// most [`TEXT_BYTES_MAX`] bytes of `text`.
 pub(crate) fn record_repair_event(history: &dyn History, step: RepairStep, text: &str) {
     let word = step.as_str();
     match step {
@@ -83,13 +83,13 @@ pub(crate) fn record_repair_event(history: &dyn History, step: RepairStep, text:
     let text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
     let event = RepairEvent { wall_ms: world::wall_clock_ms(), step: word.to_owned(), text };
     if let Ok(bytes) = mainstay_codec::encode(&event) {
-        history.append(KIND, Bytes::from(bytes), KEPT);
+        history.append(RECORD_KIND, Bytes::from(bytes), EVENTS_KEPT);
     }
 }
 
 /// The newest events of `history`, at most `limit`, newest first.
 pub(crate) fn repair_events(history: &dyn History, limit: usize) -> Vec<RepairEvent> {
-    let records = history.newest(KIND, limit).into_iter();
+    let records = history.newest(RECORD_KIND, limit).into_iter();
     records
         .filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX).ok())
         .collect()
@@ -97,7 +97,7 @@ pub(crate) fn repair_events(history: &dyn History, limit: usize) -> Vec<RepairEv
 
 /// The number of events since `history` began, including those that it no longer has.
 pub(crate) fn event_count(history: &dyn History) -> u64 {
-    history.newest(KIND, 1).first().map_or(0, |newest| newest.sequence.saturating_add(1))
+    history.newest(RECORD_KIND, 1).first().map_or(0, |newest| newest.sequence.saturating_add(1))
 }
 
 #[cfg(test)]

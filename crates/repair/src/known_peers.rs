@@ -7,14 +7,14 @@ use mainstay_peer::peers::Peers;
 use mainstay_world::History;
 
 /// Kind of the record in the history.
-const KIND: &str = "peers";
+const RECORD_KIND: &str = "peers";
 
 /// The maximum size of the record in bytes.
 const RECORD_BYTES_MAX: usize = 64 * 1024;
 
 /// The peer addresses of the other members, as last recorded in `history`; empty if there are none.
 pub(crate) fn load(history: &dyn History) -> Vec<String> {
-    let newest = history.newest(KIND, 1).pop();
+    let newest = history.newest(RECORD_KIND, 1).pop();
     let decoded = newest.map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX));
     decoded.and_then(Result::ok).unwrap_or_default()
 }
@@ -30,7 +30,8 @@ pub(crate) async fn keep_current(history: Arc<dyn History>, mut peers: Peers) {
             && addresses != load(history.as_ref())
             && let Ok(bytes) = mainstay_codec::encode(&addresses)
         {
-            history.append(KIND, bytes.into(), 1);
+            let records_to_keep = 1;
+            history.append(RECORD_KIND, bytes.into(), records_to_keep);
         }
         if peers.membership.changed().await.is_err() {
             return;

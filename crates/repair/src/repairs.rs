@@ -31,24 +31,24 @@ pub struct Repairs {
 
 impl Repairs {
     /// Starts the tasks that find and repair damage while the node runs. They wait until the node
-    /// is a member of a cluster. `start` is the repair stage of the node's startup, whose record
-    /// may name an unfinished repair for these tasks to complete.
+    /// is a member of a cluster. `startup` is the repair stage of the node's startup. Its stored
+    /// record may name an unfinished repair, which these tasks then complete.
     pub fn start(
-        start: StartRepair,
+        startup: StartRepair,
         node: &LocalNode,
         inputs: mpsc::Receiver<RepairInput>,
         scrub_options: ScrubOptions,
     ) -> Self {
-        let World { history, snapshot_disk: disk, buggify, .. } = &start.world;
-        let state = Arc::new(RepairState::new(Arc::clone(history), start.record.clone()));
+        let World { history, snapshot_disk: disk, buggify, .. } = &startup.world;
+        let state = Arc::new(RepairState::new(Arc::clone(history), startup.record.clone()));
         let (scrub, scrub_requests) = ScrubState::new();
-        let repairs = Self { mode: start.options.mode, state, scrub: Arc::new(scrub) };
+        let repairs = Self { mode: startup.options.mode, state, scrub: Arc::new(scrub) };
         // The repair has set the whole data directory aside, so the node must join its cluster
         // again as a new member, in place of the `former` one.
-        if let Some(Pending::Rejoin(former)) = &start.record.pending {
+        if let Some(Pending::Rejoin(former)) = &startup.record.pending {
             let state = Arc::clone(&repairs.state);
             let rejoining =
-                rebuild::rejoin(node.clone(), start.world.clone(), state, former.clone());
+                rebuild::rejoin(node.clone(), startup.world.clone(), state, former.clone());
             world::spawn_critical_job("rejoin", rejoining);
         }
         let Self { mode, state, scrub } = repairs.clone();
@@ -116,6 +116,7 @@ impl Repairs {
         let mut restart = self.state.restart.subscribe();
         Box::pin(async move {
             if restart.wait_for(|is_needed| *is_needed).await.is_err() {
+                // The sender is gone, so no restart will ever be requested.
                 pending().await
             }
         })

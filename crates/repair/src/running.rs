@@ -54,8 +54,9 @@ impl RunningNode {
         world::spawn_critical_job("repair-requests", Arc::new(self).serve(inputs));
     }
 
-    /// Handles the repair calls of peers and the notices of consensus, each in a task of its own.
-    /// The peer server limits how many there are.
+    /// Handles each of the `inputs` in a task of its own: a peer's repair call, a peer's request
+    /// for a snapshot, or a notice from consensus to record as an event. The peer server limits the
+    /// number of concurrent calls.
     async fn serve(self: Arc<Self>, mut inputs: mpsc::Receiver<RepairInput>) {
         while let Some(input) = inputs.recv().await {
             let node = Arc::clone(&self);
@@ -75,9 +76,9 @@ impl RunningNode {
         }
     }
 
-    /// Responds to a repair call of the member `peer`. It asks for hashes of the store to compare
-    /// with its own, about a *grant* (the permission to leave the cluster for a repair), or for a
-    /// copy of data.
+    /// Responds to a repair call from the member `peer`. The peer wants to compare store hashes, to
+    /// fetch a copy of data, or to negotiate a *grant* (the permission to leave the cluster for a
+    /// repair). Any other request is refused.
     async fn respond(&self, peer: u64, request: PeerRequest) -> PeerResponse {
         match request {
             PeerRequest::Hashes(request) => {

@@ -63,8 +63,11 @@ impl Salvage {
             let is_complete = newest.as_ref().is_ok_and(|salvage| {
                 salvage.lost_keys.is_empty() && Some(salvage.state.last) == log_end
             });
-            let Some(skipped) = snapshot.filter(|_snapshot| !is_complete) else { return newest };
-            // An older snapshot or the log may have what this snapshot has lost.
+            if is_complete {
+                return newest;
+            }
+            let Some(skipped) = snapshot else { return newest };
+            // Tries again without this snapshot: an older one or the log may have what it has lost.
             let (reader, damage) = OfflineReader::salvage(disk, Some(skipped.file_name)).await?;
             match (newest, Self::replay(reader, damage).await) {
                 (Ok(newest), Ok(older)) if older.is_at_least_as_good_as(&newest) => Ok(older),
@@ -109,8 +112,8 @@ async fn find_lost_values(state: &OfflineState, damage: &mut Vec<String>) -> Vec
     let store = &state.store;
     let mut batch = ValueBatch::default();
     let mut lost_keys = Vec::new();
-    while let Some(all) = state.next_cold_values(&mut batch) {
-        if load_values(&all).await.is_ok() {
+    while let Some(whole_batch) = state.next_cold_values(&mut batch) {
+        if load_values(&whole_batch).await.is_ok() {
             continue;
         }
         // Some value in this batch is unreadable, so each is read separately to find out which.

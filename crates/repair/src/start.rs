@@ -83,10 +83,11 @@ impl StartRepair {
     /// The facts about this node that the choice of a remedy for a failed start depends on.
     #[must_use]
     pub const fn facts(&self) -> StartFacts {
+        let (_oldest_protocol, newest_protocol) = self.node.versions.protocols;
         StartFacts {
             mode: self.options.mode,
             keeps_lost_writes: self.record.loss().is_some(),
-            can_ask_for_copies: self.node.versions.protocols.1 >= COPIES_SINCE,
+            can_ask_for_copies: newest_protocol >= COPIES_SINCE,
         }
     }
 

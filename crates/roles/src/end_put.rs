@@ -21,11 +21,11 @@ pub enum EndPut {
 }
 
 impl EndPut {
-    /// Returns the state that applies once this node proposes that the site enter the phase `to`.
+    /// What this node knows about the END marker once it proposes that the site enter the phase
+    /// `to`. That marker is the archive object that makes the standby the primary in a switchover.
     ///
-    /// The END marker is the archive object that lets the standby become the primary in a
-    /// switchover. A proposal to make this site the primary again can commit even after it has
-    /// timed out. From then on the marker must not be sent, or both sites could take writes.
+    /// Proposing `Primary` undoes the switchover, and can commit even after a timeout. So a marker
+    /// that was not sent yet must never be sent (`GivenUp`), or both sites could take writes.
     #[must_use]
     pub const fn proposing(self, to: Phase) -> Self {
         match (self, to) {

@@ -68,7 +68,7 @@ pub struct Rules {
 }
 
 impl From<&Pair> for Rules {
-    /// Copies from the stored rules of a pair of sites those on which changes of role depend.
+    /// Extracts the settings that affect switchover and failover from the state of a pair of sites.
     fn from(pair: &Pair) -> Self {
         Self {
             has_witness: pair.rules.witness.is_some(),
@@ -129,11 +129,11 @@ impl SiteFacts {
         }
         let report =
             witness.current_report(self.rules.witness_version).ok_or(Obstacle::Unreported)?;
-        // The report predates the current primary's first write if it is from an earlier epoch, or
-        // is the one that this primary made while it was still failing over (`replaces` is set).
-        let is_from_before_opening = report.epoch < self.chain.epoch
+        // A report from an earlier epoch predates the current primary's first write. So does the
+        // one that this primary made while it was still failing over (`replaces` is set).
+        let predates_first_write = report.epoch < self.chain.epoch
             || (report.epoch == self.chain.epoch && report.replaces.is_some());
-        if is_from_before_opening {
+        if predates_first_write {
             // A primary must report before it lets the archive lag without bound, and this one has
             // not reported since it took over. So the bound follows from the pair's settings.
             return match self.rules.ack {
@@ -148,10 +148,11 @@ impl SiteFacts {
         }
         // A primary reports no bound while it acknowledges writes that it cannot archive in time.
         let bound = report.loss_ms_max.ok_or(Obstacle::Ineligible(report.revision))?;
-        // The bound holds only if both sites use the same archive: the primary must have found this
-        // standby's test object (the proof) there, and the standby must not have missed a reported
-        // segment since.
-        if report.has_read(self.cluster_id, Some(self.store)) && !self.doubts_store {
+        // The bound holds only if both sites use the same archive. The proof is a test object that
+        // this standby writes and the primary reads. If the standby later misses a reported
+        // segment, it `doubts_store` until the primary has read a new proof.
+        let has_read_proof = report.has_read(self.cluster_id, Some(self.store));
+        if has_read_proof && !self.doubts_store {
             Ok(bound)
         } else if report.proof.is_none() {
             Err(Obstacle::NotYetProven(report.revision))
@@ -160,10 +161,12 @@ impl SiteFacts {
         }
     }
 
-    /// Checks that this standby may fail over, given the state of the `witness`: no site is taking
-    /// over in a later epoch, the primary's lease there (the permit) has expired, and the loss of
-    /// writes is bounded. Returns the longest time span of acknowledged writes that can be lost, in
-    /// milliseconds.
+    /// Checks that this standby may fail over, given the state of the `witness`:
+    /// - No site is taking over in a later epoch.
+    /// - The primary's lease at the witness (the permit) has expired.
+    /// - The loss of writes is bounded.
+    ///
+    /// Returns the longest time span of acknowledged writes that can be lost, in milliseconds.
     pub(crate) fn check_failover(&self, witness: &WitnessState) -> Result<u64, Obstacle> {
         if let Some(claim) = witness.claim_after(self.chain.epoch) {
             return Err(Obstacle::OtherHolder(claim.cluster_id));
@@ -171,10 +174,9 @@ impl SiteFacts {
         if let (Some(primary), Some(_permit)) = (&witness.primary, witness.permit) {
             return Err(Obstacle::PrimaryAlive(primary.endpoint.clone()));
         }
-        // An abandoned failover may have sent an END marker, the object that closes the primary's
-        // archive, and that put can complete late. While the primary's report expects such a
-        // marker, the primary keeps the archive's lag within `lag_ms_max`. So that is the bound if
-        // the expected marker is the one that this standby has found.
+        // An abandoned failover may have sent an END marker, which closes the primary's archive and
+        // can arrive late. A primary that expects such a marker keeps the archive's lag within
+        // `lag_ms_max`. If this standby has found that very marker, the loss has the same bound.
         let has_found_end = matches!(self.read.segments.known(), Some(Segments::Ended(_)));
         // The 0 accepts an expected marker at any segment number.
         let expected_end = witness.pending_end(self.chain.epoch, 0);

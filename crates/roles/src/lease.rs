@@ -51,11 +51,13 @@ pub fn lease_step(facts: &SiteFacts, witness: &WitnessState) -> LeaseStep {
         if witness.report_of(facts.cluster_id, epoch).is_some_and(|own| own.yields) {
             return LeaseStep::Yield;
         }
-        let held = witness.permit_of(facts.cluster_id, epoch);
-        return held.map_or(LeaseStep::Take, LeaseStep::Renew);
+        return match witness.permit_of(facts.cluster_id, epoch) {
+            Some(own_permit) => LeaseStep::Renew(own_permit),
+            None => LeaseStep::Take,
+        };
     }
-    // A standby that still claims the next epoch has abandoned a failover. It releases the permit,
-    // and restores the primary's report, which its claim has kept in `replaces`.
+    // A standby that still claims the next epoch has abandoned a failover. It gives the permit
+    // back and restores the primary's report, which is saved in `replaces`.
     if matches!(facts.phase, Phase::Standby | Phase::FILLING)
         && let Some(own_claim) = witness.report_of(facts.cluster_id, epoch + 1)
         && let Some(replaced) = &own_claim.replaces

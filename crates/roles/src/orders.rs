@@ -88,11 +88,15 @@ pub(crate) fn switch_over(facts: &SiteFacts, order: Order) -> Next {
         return Err(Obstacle::OtherHolder(claim.cluster_id).into());
     }
     // The standby reads another object store than the one that this site writes.
-    if let (Some(primary), Some(false)) = (&witness.primary, witness.shares_store()) {
+    if let Some(primary) = &witness.primary
+        && witness.shares_store() == Some(false)
+    {
         return Err(Obstacle::Unproven(primary.revision).into());
     }
-    let standby = witness.switchover_target(facts.cluster_id, epoch);
-    let standby = standby.filter(|_| has_caught_up).ok_or(Obstacle::StandbyLags)?;
+    let standby = match witness.switchover_target(facts.cluster_id, epoch) {
+        Some(standby) if has_caught_up => standby,
+        _ => return Err(Obstacle::StandbyLags.into()),
+    };
     let to = Successor { cluster_id: standby.cluster_id, is_drill: order == Order::Drill };
     // `Draining` archives the last entries while the switchover can still be undone. An older
     // replicated format cannot store that phase, so it is skipped.
@@ -162,8 +166,8 @@ fn replace(facts: &SiteFacts, order: Order) -> Next {
 /// under way, and returns the change of phase that undoes it. `Err` is a fact to read first, or the
 /// reason to reject the command.
 ///
-/// It is too late once the old primary is shut out for good: by an END marker, the last object of
-/// its archive, which names the next primary, or by a successor's report at the witness.
+/// It is too late once the old primary is shut out. Either its archive has an END marker, which
+/// names the next primary, or a successor has reported to the witness.
 fn cancel(facts: &SiteFacts, order: Order) -> Next {
     let is_too_late = match facts.phase {
         // This site already knows that it has been replaced.
@@ -211,11 +215,13 @@ pub enum Outcome {
     Superseded,
 }
 
-/// Determines what has become of an operator's switchover or failover. `stored` is the change of
-/// phase that began it at this site, and `facts` describe the site some time later.
-/// `has_failed_over` says whether a failover has happened since, and `witness` is the witness's
-/// last response. Every change of primary raises the epoch, so the result follows from the site's
-/// phase and the number of epochs since.
+/// Determines what has become of an operator's switchover or failover. Every change of primary
+/// raises the epoch, so the result follows from the site's phase and how far the epoch has risen.
+///
+/// - `stored` is the change of phase that began the operation at this site.
+/// - `facts` describe the site now.
+/// - `has_failed_over` says whether a failover has happened in between.
+/// - `witness` is the witness's last response.
 #[must_use]
 pub fn outcome(
     stored: &Change,
@@ -235,14 +241,14 @@ pub fn outcome(
     };
     // The command was a switchover. The new primary is known to take writes once it has archived a
     // segment, or has reported no bound on the loss, which it does when it cannot archive.
-    let reports_open = witness
+    let witness_shows_writes = witness
         .report_of(to.cluster_id, stored.chain.epoch + 1)
         .is_some_and(|report| report.newest.is_some() || report.loss_ms_max.is_none());
-    let has_archived = epochs_since == 1 && !facts.is_chain_empty;
-    let has_opened = reports_open || has_archived;
+    let archive_shows_writes = epochs_since == 1 && !facts.is_chain_empty;
+    let successor_serves = witness_shows_writes || archive_shows_writes;
     match (facts.phase, epochs_since) {
         _ if has_failed_over => Outcome::Superseded,
-        (Phase::HandingOver(_), 0) | (Phase::Standby, 1) if has_opened && !to.is_drill => {
+        (Phase::HandingOver(_), 0) | (Phase::Standby, 1) if successor_serves && !to.is_drill => {
             Outcome::Done
         }
         (Phase::Draining(_) | Phase::HandingOver(_), 0) | (Phase::Standby, 1) => Outcome::Pending,

@@ -55,7 +55,8 @@ impl Phase {
         }
     }
 
-    /// The role that the replicated state records for a site in this phase.
+    /// The role that the replicated state records for a site in this phase. A new cluster (`Fenced`
+    /// or `Joining`) is stored as a primary too, with the chain id 0.
     #[must_use]
     pub const fn role(self) -> SiteRole {
         match self {

@@ -32,7 +32,8 @@ pub(crate) fn serve(facts: &SiteFacts) -> Next {
     }
     // A new primary needs an entry for its first archive segment. A segment is also needed if an
     // abandoned failover has sent an END marker, the object that would close this site's archive.
-    // That put may still complete, unless a segment takes its number first.
+    // The marker may still arrive, unless a segment takes its number first. The 0 accepts a marker
+    // at any segment number.
     let pending_end =
         facts.last_witness()?.and_then(|witness| witness.pending_end(facts.chain.epoch, 0));
     let needs_entry = facts.awaits_first_write || pending_end.is_some();
@@ -57,10 +58,10 @@ pub(crate) fn drain(facts: &SiteFacts, successor: Successor) -> Next {
     }
 }
 
-/// The next step of a primary in the last phase of a switchover. It ends its chain, the numbered
-/// segments that it has archived, with an END marker that names `successor`, which takes writes as
-/// soon as it finds the marker. So this site may resume as the primary only if it knows that no
-/// marker was sent. `Err` is a fact to read first, or a reason to wait.
+/// The next step of a primary in the last phase of a switchover. It closes its chain of archive
+/// segments with an END marker that names `successor`. The successor takes writes as soon as it
+/// finds the marker, so this site may resume as the primary only if it knows that none was sent.
+/// `Err` is a fact to read first, or a reason to wait.
 pub(crate) fn hand_over(facts: &SiteFacts, successor: Successor) -> Next {
     let tail = facts.read.tail.attempt(Read::LastTail)?;
     // The chain has ended already, or the witness names a new primary.
@@ -103,9 +104,9 @@ pub(crate) fn hand_over(facts: &SiteFacts, successor: Successor) -> Next {
     Ok(Step::EndChain { number: last_segment.number + 1, end })
 }
 
-/// Makes a former primary the standby of its successor, once its own archive has an END marker, the
-/// last segment, which names that successor. After a clean switchover it keeps its state. Otherwise
-/// it may have writes that the successor lacks, so it loads the successor's base backup
+/// Makes a former primary the standby of its successor. The END marker, the last segment of this
+/// site's archive, names that successor. After a clean switchover the site keeps its state.
+/// Otherwise it may have writes that the successor lacks, so it loads the successor's base backup
 /// (`FILLING`). `Err` is a fact to read first, or a reason to wait.
 pub(crate) fn follow_successor(facts: &SiteFacts) -> Next {
     // If the archive cannot be read or has no marker, `rejoin` asks the witness for the successor.

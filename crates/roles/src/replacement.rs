@@ -12,9 +12,9 @@ use crate::{
 };
 
 /// The next step of a new cluster, which takes no writes until it knows that it is not a second
-/// primary. It is allowed to take them (`Admit`) unless a cluster of an existing pair of sites has
-/// its site name: then it stays blocked (fenced). `home` is the id of that pair. `Err` is a fact to
-/// read first, or a reason to wait.
+/// primary. If its site name is free, it may take writes (`Admit`). If an existing pair of sites
+/// (`home`) uses that name, the cluster stays blocked (`Fenced`). `Err` is a fact to read first, or
+/// a reason to wait.
 pub(crate) fn check_name(facts: &SiteFacts) -> Next {
     let Some(home) = name_holder(facts)? else { return Ok(Step::Admit) };
     // This cluster may have abandoned an attempt to replace that pair's primary. If a delayed call of
@@ -43,17 +43,20 @@ pub(crate) fn name_holder(facts: &SiteFacts) -> Result<Option<u64>, Step> {
 }
 
 /// The next step of a new cluster that an operator has forced to replace the primary of a pair of
-/// sites. It reports a higher epoch to the witness (its claim), and waits for the old primary's
-/// lease there (the permit) to expire. It then ends that primary's archive chain with an END marker
-/// that names this cluster, and begins to take writes. Without a reachable witness it only does the
-/// last two. `Err` is a fact to read first, or a reason to wait.
+/// sites. The cluster does the following, and skips 1 and 2 if it has no reachable witness:
+/// 1. It reports a higher epoch to the witness (its claim).
+/// 2. It waits until the old primary's lease at the witness (the permit) has expired.
+/// 3. It closes the old primary's archive chain with an END marker that names this cluster.
+/// 4. It begins to take writes.
+///
+/// `Err` is a fact to read first, or a reason to wait.
 pub(crate) fn replace(facts: &SiteFacts) -> Next {
-    // The chain's newest segment is read before the pair's settings, which name the witness. If the
-    // pair changes its witness in between, that adds a segment, so the END marker finds its number
-    // taken and nothing is decided at the wrong witness.
+    // The archive is read before the pair's settings, which name the witness. A change of witness
+    // in between adds a segment, which takes the END marker's number. So a claim at the former
+    // witness cannot complete the replacement.
     let tail = facts.require_tail()?;
     match tail.end {
-        Some(end) if facts.is_successor(&end) => return Ok(facts.open(&end)),
+        Some(end) if facts.is_successor(&end) => return Ok(facts.become_primary(&end)),
         // Another site has taken over, so that one is to be replaced.
         Some(end) => return Ok(facts.enter_after(&end, Phase::Replacing, None)),
         None => {}
@@ -67,15 +70,16 @@ pub(crate) fn replace(facts: &SiteFacts) -> Next {
     if let Some(witness) = witness_unless_lost(facts, facts.chain.home)? {
         let has_claimed = witness.report_of(end.successor, end.successor_epoch).is_some();
         if !has_claimed {
-            let last = witness.primary.clone().unwrap_or_default();
-            if last.epoch >= end.successor_epoch {
+            let last_report = witness.primary.clone().unwrap_or_default();
+            if last_report.epoch >= end.successor_epoch {
                 // The pair has reached that epoch meanwhile, so begin again from its newest chain.
                 let chain = newest_chain(facts, facts.chain.home)?;
-                return Ok(enter_replacing(Chain { epoch: chain.epoch.max(last.epoch), ..chain }));
+                let epoch = chain.epoch.max(last_report.epoch);
+                return Ok(enter_replacing(Chain { epoch, ..chain }));
             }
             return Ok(Step::Claim(Box::new(Claim {
                 version: witness.version,
-                report: facts.report_after(&end, &last),
+                report: facts.takeover_report(&end, &last_report),
                 // The old primary may still rely on its permit, so that is left to expire.
                 permit: PrimaryLeaseChange::Keep,
             })));

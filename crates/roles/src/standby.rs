@@ -52,8 +52,8 @@ pub(crate) fn follow(facts: &SiteFacts) -> Next {
     if takeover.is_some() && facts.is_overdue && !has_own_end(facts)? {
         return Ok(facts.abandon(Obstacle::Overdue));
     }
-    // The witness's response is taken before the archive is read, so any segment that the primary
-    // has reported in it must be found. A failover that needs the permit skips this, because
+    // The witness is consulted before the archive, so the archive must already hold every segment
+    // that the witness knows of. A failover that needs the permit skips this, because
     // `claim_permit` reads the witness afresh.
     let needs_permit = matches!(takeover, Some(Takeover::Automatic | Takeover::Requested));
     let witness = if needs_permit { None } else { facts.last_witness()? };
@@ -131,16 +131,16 @@ enum Permit {
     Denied(Obstacle),
 }
 
-/// Decides how a standby that fails over gets the permit, the primary's lease at the witness. It
-/// does so by a claim: one transaction that takes the lease and replaces the primary's status
-/// report with its own. `end` is the END marker by which it closes the old primary's archive; it
-/// names the new epoch. `Err` is a fact to read first, or a wait if such a read has failed.
+/// Decides how a standby that fails over gets the permit, the primary's lease at the witness. The
+/// standby makes a claim: one transaction that takes the lease and replaces the primary's status
+/// report with its own. `end` is the END marker that closes the old primary's archive and names the
+/// new epoch. `Err` is a fact to read first, or a wait if such a read has failed.
 ///
-/// Each decision claims the permit anew, even if an earlier one has taken it. That changes the
-/// report's version, so that a delayed attempt to give the permit back fails.
+/// The standby repeats its claim in each decision, even if it holds the permit already. That
+/// changes the report's version, so that a delayed attempt to give the permit back fails.
 fn claim_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Permit, Step> {
     assert!(facts.is_successor(end), "a site claims the permit only for itself");
-    // The claim of this same decision has succeeded.
+    // The caller has carried out the claim that an earlier call in this decision returned.
     if facts.read.has_permit {
         return Ok(Permit::Held);
     }
@@ -149,7 +149,7 @@ fn claim_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Permit, Step> {
         return Ok(Permit::Denied(Obstacle::Left));
     }
     let witness = facts.require_witness()?;
-    let last = witness.primary.clone().unwrap_or_default();
+    let last_report = witness.primary.clone().unwrap_or_default();
     let ttl = Duration::from_millis(facts.rules.permit_ttl_ms);
     let mut permit = PrimaryLeaseChange::Take(ttl);
     let has_claimed_before = witness.report_of(end.successor, end.successor_epoch).is_some();
@@ -173,12 +173,13 @@ fn claim_permit(facts: &SiteFacts, end: &ChainEnd) -> Result<Permit, Step> {
             return Ok(Permit::NotYet(Step::Idle));
         }
     }
-    // The claim carries the old primary's report, which is restored if the failover is abandoned. It
-    // then tells that primary where an END marker may still appear.
-    let old_report = if has_claimed_before { last.replaces.as_deref() } else { Some(&last) };
+    // The claim saves the old primary's report in `replaces`, to restore it if the failover is
+    // abandoned. `pending_end` then warns that primary that an END marker may still appear.
+    let old_report =
+        if has_claimed_before { last_report.replaces.as_deref() } else { Some(&last_report) };
     let pending_end = Some(PendingEnd { epoch: facts.chain.epoch, number: facts.next_segment });
     let replaces = old_report.map(|old| Box::new(SiteReport { pending_end, ..old.clone() }));
-    let report = SiteReport { replaces, ..facts.report_after(end, &last) };
+    let report = SiteReport { replaces, ..facts.takeover_report(end, &last_report) };
     Ok(Permit::NotYet(Step::Claim(Box::new(Claim { version: witness.version, report, permit }))))
 }
 
@@ -191,7 +192,7 @@ fn end_chain(facts: &SiteFacts, number: u64) -> Step {
     assert!(may_end, "a standby ends the chain only with the permit, or by force");
     match facts.read.tail.known().and_then(|tail| tail.end) {
         None => Step::EndChain { number, end: facts.failover_end(1) },
-        Some(end) if facts.is_successor(&end) => facts.open(&end),
+        Some(end) if facts.is_successor(&end) => facts.become_primary(&end),
         Some(_of_other_site) => facts.abandon(Obstacle::OtherSuccessor),
     }
 }
@@ -206,10 +207,9 @@ fn force_end(facts: &SiteFacts, number: u64) -> Next {
     Ok(end_chain(facts, number))
 }
 
-/// The next step of a standby that has applied its primary's archive chain up to `end`, the END
-/// marker that closes the chain and names the next primary. If that is this site, it begins to take
-/// writes (`open`). Otherwise it follows the named site's chain. `Err` is a fact to read first, or
-/// a reason to wait.
+/// The next step of a standby that has applied its primary's archive chain up to the END marker
+/// `end`, which names the next primary. If that is this site, it begins to take writes. Otherwise
+/// it follows the named site's chain. `Err` is a fact to read first, or a reason to wait.
 fn continue_after_end(facts: &SiteFacts, end: &ChainEnd) -> Next {
     let is_switchover = end.kind != ChainEndKind::Failover;
     if !facts.is_successor(end) {
@@ -226,14 +226,14 @@ fn continue_after_end(facts: &SiteFacts, end: &ChainEnd) -> Next {
     }
     // Only a failover with a witness has to take the permit, the primary's lease there, first.
     if is_switchover || !facts.rules.has_witness {
-        return Ok(facts.open(end));
+        return Ok(facts.become_primary(end));
     }
     match facts.phase.takeover() {
         // The marker of an abandoned failover has appeared late, so that failover is resumed.
         None => Ok(facts.enter(Phase::TakingOver(Takeover::Automatic), None)),
-        Some(Takeover::Forced) => Ok(facts.open(end)),
+        Some(Takeover::Forced) => Ok(facts.become_primary(end)),
         Some(Takeover::Automatic | Takeover::Requested) => match claim_permit(facts, end)? {
-            Permit::Held => Ok(facts.open(end)),
+            Permit::Held => Ok(facts.become_primary(end)),
             Permit::NotYet(step) => Ok(step),
             // The chain has ended, so the failover can no longer be abandoned.
             Permit::Denied(why) => Err(why.into()),

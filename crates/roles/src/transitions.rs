@@ -21,7 +21,7 @@ impl SiteFacts {
 
     /// The step by which the site becomes the primary, after it has found the END marker `end` that
     /// closes the former primary's chain.
-    pub(crate) fn open(&self, end: &ChainEnd) -> Step {
+    pub(crate) fn become_primary(&self, end: &ChainEnd) -> Step {
         assert!(self.is_successor(end), "a site opens only after an END marker that names it");
         self.enter_after(end, Phase::Primary, Some(Event::Opened(*end)))
     }
@@ -58,10 +58,9 @@ impl SiteFacts {
     /// The status report that this site writes to the witness in order to take over as the primary.
     /// `end` is the END marker that closes the old primary's archive and names the new epoch.
     ///
-    /// The report overwrites the `last` one there, so it copies that one's time, revision and loss
-    /// bound. The site needs them later, to skip the old primary's revisions and to record what was
-    /// lost.
-    pub(crate) fn report_after(&self, end: &ChainEnd, last: &SiteReport) -> SiteReport {
+    /// It overwrites the `previous` report, and carries over its time, revision and loss bound.
+    /// The site needs them later, to skip the old primary's revisions and to record what was lost.
+    pub(crate) fn takeover_report(&self, end: &ChainEnd, previous: &SiteReport) -> SiteReport {
         let Chain { id, epoch, .. } = chain_after(self.chain, end);
         SiteReport {
             cluster_id: self.cluster_id,
@@ -69,12 +68,12 @@ impl SiteFacts {
             chain: Some(id),
             store: Some(self.store),
             rules_version: self.rules.gate_version,
-            wall_ms: last.wall_ms,
-            revision: last.revision,
-            loss_ms_max: last.loss_ms_max,
-            // The warning that an abandoned failover's marker may still appear is dropped if it
-            // concerns an earlier epoch.
-            pending_end: last.pending_end.filter(|pending| pending.epoch >= epoch),
+            wall_ms: previous.wall_ms,
+            revision: previous.revision,
+            loss_ms_max: previous.loss_ms_max,
+            // `pending_end` warns that the END marker of an abandoned failover may still appear. A
+            // warning about an earlier epoch is dropped.
+            pending_end: previous.pending_end.filter(|pending| pending.epoch >= epoch),
             ..SiteReport::default()
         }
     }

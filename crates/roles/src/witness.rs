@@ -154,8 +154,8 @@ pub struct SharedBucketProof {
 impl SiteReport {
     /// Whether the primary that made this report has found, in its own archive, the test object
     /// (the proof) that the standby `cluster_id` wrote. That shows that both sites use the same
-    /// archive. `store` is the fingerprint of the standby's archive URL. A primary of an early
-    /// release looks for no such object, and always passes.
+    /// archive. `store` is the fingerprint of the standby's archive URL. An early Mainstay version
+    /// looks for no such object, so its reports always pass.
     #[must_use]
     pub fn has_read(&self, cluster_id: u64, store: Option<u64>) -> bool {
         let is_read = self.proof.is_some_and(|proof| {
@@ -201,9 +201,10 @@ impl WitnessState {
     pub fn successor_of(&self, epoch: u64) -> Option<&SiteReport> {
         let claim = self.claim_after(epoch)?;
         // While a failover can still be abandoned, the new site's report carries the old primary's
-        // in `replaces`. Early releases never set that field, so their reports never count as
-        // final.
-        (claim.replaces.is_none() && !claim.predates_proofs()).then_some(claim)
+        // in `replaces`. Early Mainstay versions (`predates_proofs`) never set that field, so their
+        // reports never count as final.
+        let is_final = claim.replaces.is_none() && !claim.predates_proofs();
+        is_final.then_some(claim)
     }
 
     /// The primary's report, unless it may be stale: because the witness was restored to an earlier
@@ -245,9 +246,9 @@ impl WitnessState {
         (holds_permit && self.shares_store() == Some(true)).then_some(standby)
     }
 
-    /// Whether both sites use the same object store, judged by whether the primary has found the
-    /// proof object that the standby wrote; `None` while the primary has not looked for it. Sites of
-    /// an early release, which knows no proofs, count as proven.
+    /// Whether both sites use the same object store. The standby writes a test object (the proof),
+    /// and the primary looks for it. `None` until both sites have reported in the same epoch and
+    /// the primary has looked. Early Mainstay versions have no proofs, and always pass.
     #[must_use]
     pub fn shares_store(&self) -> Option<bool> {
         let primary = self.primary.as_ref()?;

@@ -23,18 +23,19 @@ impl ApplyPlantedBugs {
     /// Corrupts the committed entries that are about to be applied, if the simulator has planted
     /// such a bug on purpose, to test that its checkers notice. Does nothing in production.
     pub(super) fn entries<R>(&mut self, entries: &mut VecDeque<CommittedEntry<R>>) {
-        if !self.buggify.is_watched() {
+        let is_simulated = self.buggify.is_watched();
+        if !is_simulated {
             return;
         }
         self.inject_store_faults(entries);
         if self.buggify.is_planted(Bug::ApplyOutOfOrder) && entries.len() > 1 {
             entries.swap(0, 1);
         }
-        // Drops the reads from transactions for which no proposer waits on this node. One that
-        // reads a compacted revision then succeeds here, although it fails on the leader.
+        // Drops the reads from each transaction that no proposer on this node waits for. A read
+        // of a compacted revision then fails the transaction on the leader, but not here.
         if self.buggify.is_planted(Bug::ForgiveCompactedRead) {
-            let followed = entries.iter_mut().filter(|entry| entry.responder.is_none());
-            followed.filter_map(|entry| entry.envelope.as_mut()).for_each(forgive_reads);
+            let unawaited = entries.iter_mut().filter(|entry| entry.responder.is_none());
+            unawaited.filter_map(|entry| entry.envelope.as_mut()).for_each(forgive_reads);
         }
         // The remaining bugs repeat or skip the first command after the node has loaded its own
         // snapshot at startup.
@@ -95,7 +96,8 @@ impl ApplyPlantedBugs {
         self.is_just_restored = true;
     }
 
-    /// Counts a snapshot from the leader. With the planted bug, the second one panics.
+    /// Counts a snapshot from the leader. If the simulator has planted the bug `OneSnapshotOnly`,
+    /// to test that its checkers notice, the second snapshot causes a panic.
     pub(super) fn snapshot_received(&mut self) {
         self.is_just_restored = false;
         self.received_snapshots += 1;

@@ -83,8 +83,8 @@ impl PendingSnapshot {
     /// index that it covers.
     ///
     /// # Errors
-    /// The error of the disk, or the store is not trusted. Nothing is left behind but a file that
-    /// the next start removes.
+    /// Fails if the disk fails, the store is replaced meanwhile, or the state does not pass
+    /// verification. An unfinished file may be left behind, which the next start removes.
     pub(crate) async fn write(mut self) -> io::Result<u64> {
         let last = self.header.last_position();
         let target = self.storage.snapshot_target();
@@ -122,18 +122,17 @@ impl PendingSnapshot {
         Ok(index)
     }
 
-    /// Checks that the state which was just written to a snapshot, up to the entry `index`, is
-    /// intact, so that corrupted memory never replaces a good snapshot. The store's content must
-    /// match its hash, and another voter must confirm that hash, unless none that could do so
-    /// responds.
+    /// Checks that the state in the new snapshot, up to the entry `index`, is intact. This keeps
+    /// corrupted memory from replacing a good snapshot. The store's content must match its hash.
+    /// Another voter must also confirm that hash, unless no voter that could confirm it responds.
     async fn verify(&self, index: u64) -> io::Result<()> {
         // The walk that wrote the snapshot has checked the versions of the keys on its way.
         if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotIterator::are_versions_intact) {
             let location = "the versions of keys".to_owned();
             self.store.damage().report(Damage::Memory { location });
         }
-        // A scrub checks the rest of the store. Its result can be ignored: damage is reported, here
-        // as above, and any reported damage makes `confirm` fail.
+        // A scrub checks the rest of the store. Its result can be ignored, because the scrub
+        // reports damage itself. Any reported damage makes `confirm` fail.
         let _is_intact =
             MemoryScrub::new(self.store.clone(), Scrub::begin_without_versions).run().await;
         planted!(self.buggify, SnapshotFromDamagedLeader, return Ok(()));
@@ -199,9 +198,8 @@ pub(super) fn stored_snapshot(
     Ok(openraft::Snapshot { meta: snapshot_meta(header), snapshot: SnapshotData::Stored(reader) })
 }
 
-/// Loads a snapshot file of this node. Returns its store and the ids of the removed members. If the
-/// store has been `preloaded` from that file and has no values in value files, it is not read
-/// again.
+/// Loads a snapshot file of this node. Returns the store and the ids of the removed members.
+/// `preloaded` is a store that was loaded from the same file earlier. It is reused if possible.
 pub(super) async fn restore_with_removed(
     reader: SnapshotReader,
     storage: &Storage,
@@ -210,8 +208,8 @@ pub(super) async fn restore_with_removed(
 ) -> io::Result<(Store, BTreeSet<u64>)> {
     let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
     let mover = ValueMover::new(storage.value_files().clone(), storage.value_options());
-    // Cold values, those in value files, are read through the storage that loaded them. That of a
-    // preloaded store has been closed, so a store with such values is loaded again.
+    // Cold values are kept in value files instead of memory. A preloaded store cannot read them,
+    // because the storage that loaded it has been closed. Such a store is loaded again.
     let store = match preloaded.filter(|store| store.cold_value_bytes() == 0) {
         Some(store) => *store,
         None => restore_store(reader, versions, Some(mover)).await?,

@@ -21,7 +21,7 @@ const KIND: &str = "elections";
 const KEPT: usize = 1_000;
 
 /// The number of elections for which a report of the winner is awaited at the same time.
-const OPEN_MAX: usize = 8;
+const PENDING_MAX: usize = 8;
 
 /// The campaigns that the winner of a hand-over may need, for example if votes are slow to sync.
 const HAND_OVER_TERMS_MAX: u64 = 4;
@@ -37,7 +37,7 @@ pub(crate) struct ElectionHistory {
 struct ElectionHistoryState {
     /// Elections that are not in the history yet, oldest first, because their winners may still
     /// report.
-    open: VecDeque<PendingElection>,
+    pending: VecDeque<PendingElection>,
     /// The newest term in the history.
     stored_term: u64,
     /// The newest election that this node won since its start.
@@ -73,7 +73,7 @@ impl ElectionHistory {
     /// history.
     pub(crate) fn newest(&self, limit: usize) -> Vec<Election> {
         let mut elections: Vec<Election> =
-            self.state.lock().open.iter().rev().map(|open| open.election.clone()).collect();
+            self.state.lock().pending.iter().rev().map(|known| known.election.clone()).collect();
         let kept = self.history.newest(KIND, limit);
         elections.extend(
             kept.iter().filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_MAX).ok()),
@@ -105,30 +105,31 @@ impl ElectionHistory {
     }
 
     /// Records an election for the operator's election history. `from_winner` says whether this is
-    /// the winner's own report, which is more detailed than what another node observes. It replaces
-    /// an earlier record of the same term, except that an observation never replaces the winner's.
+    /// the winner's own report, which is more detailed than what another node observes. A new
+    /// record replaces one of the same term, but an observation never replaces the winner's report.
     ///
-    /// Records wait in memory (`open`), in term order. The oldest moves to the stored history when
-    /// its winner has reported all phases, or when more than [`OPEN_MAX`] are waiting.
+    /// Records wait in memory, in term order. The oldest moves to the stored history when its
+    /// winner has reported all phases, or when more than [`PENDING_MAX`] are waiting.
     fn note(&self, election: Election, from_winner: bool) {
         let mut state = self.state.lock();
         let term = election.term;
-        // A leadership transfer that an earlier leader has announced is over with this election.
+        // Forgets a leadership transfer that was announced in an earlier term: it is over now.
         state.announced.take_if(|(announced_in, _cause)| *announced_in < term);
         // The stored history is append-only and in term order, so this record comes too late.
         if term <= state.stored_term {
             return;
         }
         let new = PendingElection { election, from_winner };
-        let position = state.open.partition_point(|known| known.election.term < term);
-        match state.open.get_mut(position).filter(|known| known.election.term == term) {
+        let position = state.pending.partition_point(|known| known.election.term < term);
+        match state.pending.get_mut(position).filter(|known| known.election.term == term) {
             Some(known) if known.from_winner && !from_winner => {}
             Some(known) => *known = new,
-            None => state.open.insert(position, new),
+            None => state.pending.insert(position, new),
         }
-        // Leaders may change twice within moments, and their reports arrive in any order.
-        while state.open.len() > OPEN_MAX
-            || state.open.front().is_some_and(PendingElection::is_final)
+        // Only the oldest record can be stored. A complete newer one waits behind it, because the
+        // winners of two elections in quick succession may report in either order.
+        while state.pending.len() > PENDING_MAX
+            || state.pending.front().is_some_and(PendingElection::is_final)
         {
             self.store_oldest(&mut state);
         }
@@ -137,7 +138,7 @@ impl ElectionHistory {
     /// Writes all elections to the history, complete or not.
     pub(crate) fn flush(&self) {
         let mut state = self.state.lock();
-        while !state.open.is_empty() {
+        while !state.pending.is_empty() {
             self.store_oldest(&mut state);
         }
     }
@@ -146,7 +147,7 @@ impl ElectionHistory {
     /// Called before the node exits; later elections will be observed again after the next start.
     pub(crate) fn flush_reported(&self) {
         let mut state = self.state.lock();
-        while state.open.iter().any(|open| open.from_winner) {
+        while state.pending.iter().any(|known| known.from_winner) {
             self.store_oldest(&mut state);
         }
     }
@@ -171,7 +172,7 @@ impl ElectionHistory {
 
     /// Moves the oldest election from memory to the stored history, and counts its cause.
     fn store_oldest(&self, state: &mut ElectionHistoryState) {
-        let Some(PendingElection { election, .. }) = state.open.pop_front() else { return };
+        let Some(PendingElection { election, .. }) = state.pending.pop_front() else { return };
         assert!(election.term > state.stored_term, "each term is stored once, in order");
         state.stored_term = election.term;
         *state.counts.entry(election.cause.as_str()).or_default() += 1;
@@ -246,7 +247,7 @@ mod tests {
         for term in 1..=20 {
             elections.seen(election(term, ElectionCause::Untold, None));
         }
-        assert_eq!(elections.counts()["untold"], 20 - OPEN_MAX as u64);
+        assert_eq!(elections.counts()["untold"], 20 - PENDING_MAX as u64);
         assert_eq!(elections.newest(30).len(), 20);
     }
 

@@ -30,7 +30,8 @@ pub(crate) struct ElectionRecorder {
     last_leader: Option<u64>,
     campaign: Option<Campaign>,
     elected_for: ElectionCause,
-    unsettled_since: Option<Instant>,
+    /// When the last election was recorded, until the history is flushed.
+    unflushed_since: Option<Instant>,
 }
 
 /// This node's campaign, from its first pre-vote until a leader's term has begun.
@@ -55,7 +56,7 @@ impl ElectionRecorder {
             campaign: None,
             // A placeholder until this node wins an election.
             elected_for: ElectionCause::NoLeader,
-            unsettled_since: None,
+            unflushed_since: None,
         }
     }
 
@@ -81,10 +82,11 @@ impl ElectionRecorder {
         campaign.times.requested(Instant::now());
     }
 
-    /// Updates the operator's election history from `next`, this node's current view of who leads,
-    /// by comparing it with the previous view. It advances or ends this node's campaign (its
-    /// attempt to be elected, from the first pre-vote on), and records an election when any node
-    /// has won.
+    /// Compares `next`, this node's current view of who leads, with the previous view. When any
+    /// node has won an election, this records it in the election history for operators.
+    ///
+    /// It also tracks this node's own campaign, which lasts from the first pre-vote until the
+    /// outcome is known.
     pub(crate) fn follow(&mut self, next: KnownLeader) {
         let now = Instant::now();
         let before = self.seen;
@@ -104,16 +106,17 @@ impl ElectionRecorder {
                     self.elections.announced_cause(next.term).unwrap_or(campaign.cause);
                 campaign.times.elected(next.term, now);
                 self.elected_for = campaign.cause;
-                self.unsettled_since = Some(now);
+                self.unflushed_since = Some(now);
                 self.elections.won(campaign.election(self.node.peers.node_id, next.term, None));
             }
             (Some(campaign), _) if next.role == Role::Candidate => {
                 campaign.times.candidate(next.term, now);
             }
+            // Another node has won.
             (_, Some(leader)) if !next.leads && is_new_leadership => {
                 self.record_other_leader(leader, before.leader);
             }
-            // The leader is heard again, so the campaign was a false alarm.
+            // The leader has sent an append since the last pre-vote, so that was a false alarm.
             (Some(campaign), Some(_leader))
                 if !next.leads
                     && campaign.times.was_requested_before(self.detector.last_append()) =>
@@ -123,9 +126,10 @@ impl ElectionRecorder {
             _ => {}
         }
         self.finish_won_campaign();
-        // `unsettled_since` is when the last election was recorded. Its details have had time to
-        // arrive by now, so it is written to the stored history even if some are missing.
-        if self.unsettled_since.take_if(|since| now.since(*since) >= SETTLED_AFTER).is_some() {
+        // The details of an election get some time to arrive. After that, it is written to the
+        // stored history even if some are missing.
+        if self.unflushed_since.is_some_and(|since| now.since(since) >= SETTLED_AFTER) {
+            self.unflushed_since = None;
             self.elections.flush();
         }
     }
@@ -152,7 +156,7 @@ impl ElectionRecorder {
     /// unknown until that `leader` reports it.
     fn record_other_leader(&mut self, leader: u64, previous: Option<u64>) {
         self.campaign = None;
-        self.unsettled_since = Some(Instant::now());
+        self.unflushed_since = Some(Instant::now());
         self.elections.seen(Election {
             wall_ms: world::wall_clock_ms(),
             term: self.seen.term,
@@ -171,8 +175,8 @@ impl ElectionRecorder {
         Campaign { cause, previous, times: CampaignPhaseTimes::new(silence, Instant::now()) }
     }
 
-    /// Why this node campaigns against `leader`: the first that applies of a crash, a suspicious
-    /// silence, the leader being gone or having stepped down, and an expired lease.
+    /// The reason to record for this node's campaign to replace `leader`. If several reasons apply,
+    /// the most specific one is returned. An expired lease is the fallback.
     fn cause_against(&self, leader: u64) -> ElectionCause {
         if self.node.peers.links.has_crashed(leader) {
             return ElectionCause::Crash;
@@ -184,6 +188,7 @@ impl ElectionRecorder {
         {
             return ElectionCause::Silence { phi, threshold: reading.suspect_threshold };
         }
+        // `denied_at` is set if the newest heartbeat of `leader` says that it no longer leads.
         let has_stepped_down = self.detector.denied_at(leader, self.seen.term).is_some();
         if self.seen.leader.is_none() || has_stepped_down {
             return ElectionCause::NoLeader;

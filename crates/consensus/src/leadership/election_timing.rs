@@ -47,12 +47,11 @@ impl CampaignPhaseTimes {
 
     /// Records that a quorum has voted for this node in `term`.
     pub(crate) fn elected(&mut self, term: u64, now: Instant) {
-        // The node's role is only sampled, so its time as a candidate in `term` may have been
-        // missed. It then counts from the last pre-vote request. Without such a request the start
-        // is unknown, and a start that was recorded for another term is discarded.
-        match self.requested {
-            Some(requested) => self.candidate(term, requested),
-            None => self.candidate = self.candidate.filter(|(known, _since)| *known == term),
+        // The node's role is only sampled, so the start of its candidacy in `term` may have been
+        // missed. The last pre-vote request, if there was one, then counts as the start.
+        let was_seen_as_candidate = self.candidate.is_some_and(|(known, _since)| known == term);
+        if !was_seen_as_candidate {
+            self.candidate = self.requested.map(|requested_at| (term, requested_at));
         }
         self.elected = Some((term, now));
     }

@@ -103,6 +103,7 @@ impl FactSource {
         let peers = &self.node.peers;
         let faults = self.local_health.faults(seen.alone);
         let voter_sets = peers.membership.borrow().voter_sets().to_vec();
+        // The number of unheard voters whose link was lossy before they fell silent.
         let mut silent_lossy_links = peers.silent_lossy_links();
         planted!(self.node.buggify, IgnorePacketLoss, silent_lossy_links = 0);
         Leading { elected_for, faults, voter_sets, silent_lossy_links, is_transferring }
@@ -111,15 +112,17 @@ impl FactSource {
     /// The facts that only a follower or candidate has: what it last heard from the leader and,
     /// while the term has no leader, whom it has voted for.
     fn following(&self, seen: KnownLeader) -> Following {
+        // Set if the leader's newest heartbeat says that it no longer leads.
         let denied_at = seen.leader.and_then(|leader| self.detector.denied_at(leader, seen.term));
         let vote = seen.leader.is_none().then(|| self.node.storage.vote()).flatten();
-        let open_vote = vote.filter(|vote| !vote.committed && vote.term == seen.term);
+        // In openraft, a vote is `committed` once a quorum has granted it.
+        let undecided_vote = vote.filter(|vote| !vote.committed && vote.term == seen.term);
         Following {
             is_candidate: seen.role == status::Role::Candidate,
             leader: seen.leader.map_or(Liveness::Suspected, |leader| self.liveness(leader)),
             last_append: self.detector.last_append().map(|at| at.since(self.origin)),
             denied_at: denied_at.map(|at| at.since(self.origin)),
-            voted_for: open_vote.map(|vote| vote.node_id),
+            voted_for: undecided_vote.map(|vote| vote.node_id),
         }
     }
 
@@ -214,6 +217,7 @@ impl FactSource {
         match self.detector.level(id) {
             _ if self.node.peers.links.has_crashed(id) => Liveness::Crashed,
             Some(Level::Alive) => Liveness::Alive,
+            // The peer has not been heard yet, but its first heartbeat is not overdue.
             Some(Level::Unheard) => Liveness::Expected,
             Some(Level::Suspect | Level::Failed) | None => Liveness::Suspected,
         }

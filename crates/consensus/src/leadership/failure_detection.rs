@@ -91,7 +91,7 @@ struct PeerMonitorShared {
     incarnation: u64,
     sent: AtomicU64,
     placement_reports: PlacementReports,
-    lag_samples: SampleBuffer,
+    timer_delays: SampleBuffer,
     state: Mutex<PeerMonitorState>,
 }
 
@@ -118,7 +118,7 @@ impl PeerMonitor {
             incarnation: world::wall_clock_ms(),
             sent: AtomicU64::new(0),
             placement_reports: PlacementReports::default(),
-            lag_samples: SampleBuffer::default(),
+            timer_delays: SampleBuffer::default(),
             state: Mutex::new(PeerMonitorState {
                 detector,
                 own: OwnHealth::default(),
@@ -149,8 +149,10 @@ impl PeerMonitor {
     }
 
     /// Feeds a heartbeat of `peer` to the failure detector, and keeps what it reports about the
-    /// peer's health. Returns whether other tasks should be woken: the peer is new, has restarted,
-    /// is heard again, or has just seen its leader crash.
+    /// peer's health and its claim to lead. A heartbeat that the detector rejects is ignored.
+    ///
+    /// Returns whether other tasks should be woken: the peer is new, has restarted, is heard again,
+    /// or has just seen its leader crash.
     pub(crate) fn on_heartbeat(
         &self,
         peer: u64,
@@ -199,7 +201,8 @@ impl PeerMonitor {
         if beat.leads {
             self.note_claim(LeaderClaim { term: beat.term, leader: peer });
         }
-        if heard.was > Level::Alive {
+        let was_suspected = heard.was > Level::Alive;
+        if was_suspected {
             info!(peer, silence_ms = heard.silence.as_millis(), "a peer is heard again");
         }
         let had_seen_crash = before.is_some_and(|before| before.links.has_seen_crash);
@@ -252,8 +255,8 @@ impl PeerMonitor {
         self.0.state.lock().last_append_term
     }
 
-    /// Gives the failure detector this node's `own` health, and logs each peer of which it has
-    /// changed its judgement. Returns how soon this should be called again.
+    /// Passes this node's `own` health to the failure detector, and logs every change in the
+    /// detector's judgement of a peer. Returns how soon this should be called again.
     pub(crate) fn check(&self, own: OwnHealth) -> Duration {
         let now = self.now();
         let mut state = self.0.state.lock();
@@ -336,8 +339,8 @@ impl PeerMonitor {
     }
 
     /// The newest delays of this node's timers.
-    pub(crate) fn lag_samples(&self) -> &SampleBuffer {
-        &self.0.lag_samples
+    pub(crate) fn timer_delays(&self) -> &SampleBuffer {
+        &self.0.timer_delays
     }
 
     /// The number by which peers tell this run of the process from earlier ones.

@@ -72,14 +72,15 @@ impl HeartbeatSchedule {
         &mut self,
         now: Instant,
         peer: u64,
-        is_leader: bool,
+        is_peer_leader: bool,
     ) -> Option<DueHeartbeat> {
         let round = self.round();
-        let period = if self.is_slowed && !is_leader { CALM_PERIOD_TO_OTHERS } else { round };
+        let period = if self.is_slowed && !is_peer_leader { CALM_PERIOD_TO_OTHERS } else { round };
         let sent = self.sent.entry(peer).or_insert(SentHeartbeat { sequence: 0, next_at: now });
         // Rounds are not exactly on time, so one that is up to half a round early counts.
         let is_due = now + round / 2 >= sent.next_at;
-        if period > round && !is_due {
+        let may_skip_rounds = period > round;
+        if may_skip_rounds && !is_due {
             return None;
         }
         *sent = SentHeartbeat { sequence: sent.sequence + 1, next_at: now + period };

@@ -90,13 +90,16 @@ impl HeartbeatTask {
             let oldest_sync = Duration::from_millis(beat.oldest_sync_ms);
             // The timeouts adapt to the measured disk and network times.
             peers.links.own_times.observe_disk(oldest_sync, beat.last.index);
-            peers.update_timeouts(leadership.leader, |link| self.open_round_trip(leadership, link));
+            peers.update_timeouts(leadership.leader, |link| {
+                self.unanswered_heartbeat_age(leadership, link)
+            });
             // Tracks how far applying lags behind the commit index. A follower does so too: if it
             // is elected, this sample bounds the staleness of its store until the next round.
             let committed = self.node.committed_index();
             self.apply_lag.record(Instant::now(), committed, self.node.applied_index());
             self.log_health.sample();
-            // Before `send_round`, so that both kinds of heartbeat leave in one write.
+            // Raft's heartbeats are triggered just before `send_round`, so that they share a socket
+            // write with the heartbeats of this task.
             if server.borrow_watched().state == ServerState::Leader {
                 // Skipped if openraft's queue is full: the other heartbeats must not wait for it.
                 let _queued = raft.trigger().heartbeat().now_or_never();
@@ -119,20 +122,21 @@ impl HeartbeatTask {
         }
     }
 
-    /// The election to announce in this node's heartbeats: the newest one that it has won, until it
-    /// has been announced for [`REPORT_FOR`]. `reporting` remembers between calls which election
-    /// that is, and since when. It is announced even if leadership has been lost since, because no
-    /// other node knows why the election was held.
+    /// The election to announce in this node's heartbeats: the newest one that this node has won.
+    /// It is announced for [`REPORT_FOR`], even if leadership is lost meanwhile, because no other
+    /// node knows why it was held. `reporting` keeps its term and the start of that time.
     fn election_to_report(&self, reporting: &mut Option<Reporting>) -> Option<Election> {
         let election = self.elections.newest_won()?;
+        // A newer election restarts the time.
         reporting.take_if(|reporting| reporting.term != election.term);
-        let first = Reporting { term: election.term, since: Instant::now() };
-        (reporting.get_or_insert(first).since.elapsed() < REPORT_FOR).then_some(election)
+        let starting_now = Reporting { term: election.term, since: Instant::now() };
+        let reported_for = reporting.get_or_insert(starting_now).since.elapsed();
+        (reported_for < REPORT_FOR).then_some(election)
     }
 
     /// Whether this node may send fewer heartbeats: it hears a leader on time, has no faults to
-    /// report, and its disk is fast. The others measure a slow disk by its heartbeats, so they need
-    /// all of them then.
+    /// report, and its disk is fast. A node with a slow disk keeps the full rate, because its peers
+    /// learn the sync times from its heartbeats.
     fn is_calm_follower(
         &self,
         leadership: KnownLeader,
@@ -147,26 +151,24 @@ impl HeartbeatTask {
         hears_leader && faults == FaultReport::default() && slowest_sync < self.period / 2
     }
 
-    /// For how long this leader's oldest unanswered heartbeat has been under way on `link`. Zero
-    /// unless that exceeds a period while the peer's own heartbeats still arrive. This shows a
-    /// sudden rise of the round trip before the first slow response does, so that the timeouts grow
-    /// before the leader rejects writes.
-    fn open_round_trip(&self, leadership: KnownLeader, link: &PeerLink) -> Duration {
+    /// The age of this leader's oldest unanswered heartbeat on `link`, as a lower bound on the
+    /// round trip. It reveals a sudden slowdown before the first slow response arrives, so the
+    /// timeouts can grow before the leader rejects writes.
+    ///
+    /// Zero if this node does not lead, the age is at most one period, or the peer seems down.
+    fn unanswered_heartbeat_age(&self, leadership: KnownLeader, link: &PeerLink) -> Duration {
         if !leadership.leads {
             return Duration::ZERO;
         }
         let Some(answered) = link.last_heartbeat().sent_at else { return Duration::ZERO };
         // The first unanswered heartbeat left one period after the last answered one.
-        let open_for = answered.elapsed().saturating_sub(self.period);
+        let age = answered.elapsed().saturating_sub(self.period);
+        // A peer whose own heartbeats still arrive is slow to reach, and not down.
         let is_heard = || {
             let reported = self.detector.peer_health(link.node_id);
-            reported.is_some_and(|health| health.at.elapsed() < open_for / 2)
+            reported.is_some_and(|health| health.at.elapsed() < age / 2)
         };
-        if open_for > self.period && link.is_healthy() && is_heard() {
-            open_for
-        } else {
-            Duration::ZERO
-        }
+        if age > self.period && link.is_healthy() && is_heard() { age } else { Duration::ZERO }
     }
 
     /// A heartbeat with the current state of this node. Its sequence and period are filled in

@@ -34,7 +34,7 @@ impl LocalHealth {
     /// Records that a timer of this node has fired `late` after its time.
     pub(crate) fn timer_fired(&self, late: Duration) {
         self.lag.lock().record(late);
-        self.detector.lag_samples().record(late);
+        self.detector.timer_delays().record(late);
     }
 
     /// How late this node's timers are, and for how long its oldest sync has been unfinished.
@@ -77,19 +77,23 @@ impl LocalHealth {
 
     /// The fault of a stalled disk, if this node's oldest unfinished sync has exceeded its budget.
     fn stall(&self) -> Option<ElectionCause> {
-        // The minimum comes first, since the budget itself is costly to compute.
-        let oldest = Some(self.oldest_sync()).filter(|oldest| *oldest >= STALL_BUDGET_MIN)?;
+        let oldest = self.oldest_sync();
+        // The budget is costly to compute, and never below this minimum.
+        if oldest < STALL_BUDGET_MIN {
+            return None;
+        }
         let budget = self.node.stall_budget(self.node.peers.links.own_times.timeouts());
         let oldest_sync_ms = whole_ms(oldest);
         let budget_ms = whole_ms(budget);
         (oldest >= budget).then_some(ElectionCause::Stall { oldest_sync_ms, budget_ms })
     }
 
-    /// Whether a dispute cannot be settled while this node leads. In a dispute, no majority of the
-    /// voters has the same store hash, and writes are rejected. A live voter that lags could break
-    /// the tie once it has caught up. If it needs entries that this node has purged, it cannot
-    /// catch up, because a node in a dispute sends no snapshot. Another leader may still have those
-    /// entries.
+    /// Whether this leader keeps a dispute from being settled. In a dispute, no majority of the
+    /// voters has the same store hash, and writes are rejected.
+    ///
+    /// A live voter that lags could break the tie by catching up. But a leader in a dispute sends
+    /// no snapshot, so the voter is stuck if it needs entries that this leader has purged. Another
+    /// leader may still have those entries.
     fn prolongs_dispute(&self) -> bool {
         let Self { node, detector, .. } = self;
         planted!(node.buggify, SnapshotFromDamagedLeader, return false);

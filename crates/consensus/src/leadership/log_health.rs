@@ -43,14 +43,14 @@ struct Shared {
 
 struct State {
     next_sample: Instant,
-    ends: LogEnds,
+    leader_log_ends: LogEnds,
     /// The applied index at the last sample, and since when it has not changed.
     applied: u64,
     applied_since: Instant,
     recovery: Recovery,
     logged_fault: Option<LogFault>,
     /// The term in which this node leads; `replication` is empty if there is none.
-    leads_in: Option<u64>,
+    led_term: Option<u64>,
     replication: ReplicationWatch,
 }
 
@@ -59,20 +59,21 @@ impl LogHealth {
         let now = Instant::now();
         let state = Mutex::new(State {
             next_sample: now,
-            ends: LogEnds::default(),
+            leader_log_ends: LogEnds::default(),
             applied: 0,
             applied_since: now,
             recovery: Recovery::default(),
             logged_fault: None,
-            leads_in: None,
+            led_term: None,
             replication: ReplicationWatch::default(),
         });
         Self(Arc::new(Shared { node, detector, started_at: now, state }))
     }
 
-    /// Samples the progress of the log, at most once in [`SAMPLE_INTERVAL`]: where the leader's log
-    /// ends, what this node has applied and, on a leader, how replication to each member goes. It
-    /// also has suspect links tested, and logs when this node stops or resumes keeping up.
+    /// Samples the progress of the log, at most once in [`SAMPLE_INTERVAL`]. It records where the
+    /// leader's log ends and what this node has applied. A leader also samples its replication.
+    ///
+    /// It then starts tests of suspect links, and logs when this node falls behind or recovers.
     pub(crate) fn sample(&self) {
         let shared = &self.0;
         let now = Instant::now();
@@ -83,7 +84,7 @@ impl LogHealth {
         state.next_sample = now + SAMPLE_INTERVAL;
         let leadership = *shared.node.leadership.borrow();
         if let Some(end) = shared.leader_end(leadership) {
-            state.ends.observe(now, end, shared.lag_max());
+            state.leader_log_ends.observe(now, end, shared.lag_max());
             // A node that is catching up must not wait for entries that the leader does not have.
             state.recovery.limit_to(end);
         }
@@ -97,10 +98,10 @@ impl LogHealth {
         if !shared.has_contact(leadership) {
             state.recovery.restart();
         }
-        let leads_in = leadership.leads.then_some(leadership.term);
+        let led_term = leadership.leads.then_some(leadership.term);
         // What was observed about the followers is valid only for the term in which this node led.
-        if state.leads_in != leads_in {
-            state.leads_in = leads_in;
+        if state.led_term != led_term {
+            state.led_term = led_term;
             state.replication = ReplicationWatch::default();
         }
         if leadership.leads {
@@ -152,9 +153,11 @@ impl LogHealth {
             last_index = health.map(|health| health.last.index).max(node.matched(id)).unwrap_or(0);
             oldest_sync = health.map(|health| health.oldest_sync);
         }
-        // The log must include the entries that the leader has had for `lag_max`, and those that
-        // this node itself needed to catch up after its last start or outage.
-        last_index >= state.ends.overdue().max(state.recovery.required())
+        // An entry is overdue once the leader has had it for `lag_max`.
+        let overdue_index = state.leader_log_ends.overdue();
+        // The index that this node had to reach after its last start or outage.
+        let recovery_index = state.recovery.required();
+        last_index >= overdue_index.max(recovery_index)
             && oldest_sync.unwrap_or_default() < shared.lag_max()
             && state.replication.failures.iter().all(|failure| failure.member != id)
     }
@@ -171,8 +174,10 @@ impl LogHealth {
             return LinkState::Silent;
         }
         let state = self.0.state.lock();
-        let sampled = state.replication.links.get(&link.node_id);
-        *sampled.filter(|_sample| state.leads_in == Some(term)).unwrap_or(&LinkState::Works)
+        match state.replication.links.get(&link.node_id) {
+            Some(sampled) if state.led_term == Some(term) => *sampled,
+            Some(_) | None => LinkState::Works,
+        }
     }
 }
 
@@ -198,7 +203,7 @@ impl Shared {
         // An entry is overdue once the leader has had it for `lag_max`. If it is not applied,
         // either the leader does not commit, or this node has stopped applying, or it applies too
         // slowly.
-        if applied < state.ends.overdue() {
+        if applied < state.leader_log_ends.overdue() {
             let is_stuck =
                 applied == state.applied && state.applied_since.elapsed() >= self.lag_max();
             return Some(match self.leader_commit(leadership) {
@@ -241,13 +246,15 @@ impl Shared {
         }
     }
 
-    /// Tests for links that lose large messages, if a connection for forwarded requests or for the
-    /// log has fallen silent although its peer still responds to the small heartbeats. This node
-    /// tests its own links, and asks the other members to test theirs. The results show whether
-    /// another leader would have better links.
+    /// Starts link tests if a forwarding or replication connection has fallen silent while its peer
+    /// still responds to heartbeats. Heartbeats are small, so the link may lose large messages.
+    ///
+    /// This node tests its own links, and asks the other members to test theirs. The results show
+    /// whether another leader would have better links.
     fn test_links_after_silence(&self) {
         let links = &self.node.peers.links;
         let silent = links.all().into_iter().filter(|link| link.take_unexplained_silence());
+        // `count` visits every link, so the silence of each one is taken and triggers only once.
         if silent.count() == 0 {
             return;
         }

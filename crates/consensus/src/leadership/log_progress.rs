@@ -25,9 +25,10 @@ impl LogEnds {
         if end > self.recent.back().map_or(self.overdue, |(_at, newest)| *newest) {
             self.recent.push_back((now, end));
         }
-        while let Some((_at, end)) = self.recent.front().filter(|(at, _)| now.since(*at) >= lag_max)
+        while let Some(&(seen_at, oldest_end)) = self.recent.front()
+            && now.since(seen_at) >= lag_max
         {
-            self.overdue = *end;
+            self.overdue = oldest_end;
             self.recent.pop_front();
         }
     }
@@ -63,20 +64,23 @@ pub(crate) struct FollowerProgress {
 }
 
 impl FollowerProgress {
-    /// Updates this follower's timestamps from a new `sample`: the start of its current stall, the
-    /// start of its current run of heartbeat responses, and its last disk fault. A follower is
-    /// stalled while the leader waits for it, and it neither acknowledges entries nor reports that
-    /// data is still arriving.
+    /// Updates from a new `sample` since when this follower has been stalled, since when it has
+    /// responded to heartbeats, and when it last had a disk fault.
+    ///
+    /// A follower is stalled while the leader waits for it and sees no progress. Progress is an
+    /// acknowledgement of entries, or a report that data is still arriving.
     pub(crate) fn observe(&mut self, now: Instant, sample: FollowerSample) {
         let has_moved = sample.matched > self.last.matched
             || sample.progress_reports != self.last.progress_reports;
         // A follower that responds again starts with no stall: its downtime is no evidence of a bad
         // link.
         let is_back = sample.responds && !self.last.responds;
-        let since = self.stalled_since.filter(|_since| !has_moved && !is_back).unwrap_or(now);
+        let since = if has_moved || is_back { now } else { self.stalled_since.unwrap_or(now) };
         self.stalled_since = sample.is_waited_for.then_some(since);
         self.responding_since = sample.responds.then(|| self.responding_since.unwrap_or(now));
-        self.last_disk_fault = sample.has_disk_fault.then_some(now).or(self.last_disk_fault);
+        if sample.has_disk_fault {
+            self.last_disk_fault = Some(now);
+        }
         self.last = sample;
     }
 

@@ -85,8 +85,8 @@ impl KnownOptions {
         }
     }
 
-    /// Asks each responding peer whose options are unknown for them, unless its version is too old.
-    /// Also forgets the options of former members.
+    /// Fetches the startup options of each peer for which they are unknown. Skips peers that do not
+    /// respond or are too old for the request. Also forgets the options of former members.
     async fn fetch_unknown(&self) {
         let Self { of_peers, peers, .. } = self;
         let mut links = peers.links.all();

@@ -13,9 +13,9 @@ use crate::{
     node_handle::NodeHandle,
 };
 
-/// Once in each interval, judges whether this node is much slower than its peers, and sends all
-/// members a report with that verdict. Runs until the node stops. `preferred_zone` is where this
-/// node wants the leader, or empty.
+/// Sends all members a placement report in each interval, until the node stops. These reports help
+/// to choose a leader. They say whether this node is much slower than its peers, and whether it is
+/// damaged. They also carry `preferred_zone`: where this node wants the leader, or empty.
 pub(crate) async fn run(node: NodeHandle, detector: PeerMonitor, preferred_zone: String) {
     let links = &node.peers.links;
     let mut slowness = SlownessDetector::default();
@@ -52,12 +52,13 @@ fn end_interval(
     let samples = IntervalSamples {
         syncs: node.storage.take_sync_times(),
         round_trips: links.map(|link| (link.node_id, link.round_trip_samples.take())).collect(),
-        lags: detector.lag_samples().take(),
+        timer_delays: detector.timer_delays().take(),
     };
     let reports = detector.placement_reports();
-    reports.age();
+    reports.age_and_expire();
     // A learner only collects measurements: without peers to compare with, there is no verdict.
-    let peers = membership.voter_ids().filter(|id| *id != own && membership.is_voter(own));
+    let is_voter = membership.is_voter(own);
+    let peers = membership.voter_ids().filter(|id| is_voter && *id != own);
     slowness.end_interval(own, &samples, &reports.of(peers))
 }
 

@@ -27,8 +27,8 @@ impl PlacementReports {
         self.0.lock().insert(id, AgedReport { age: 0, report });
     }
 
-    /// Counts an interval, and drops the reports that are too old.
-    pub(crate) fn age(&self) {
+    /// Makes every report one interval older, and drops those that are too old.
+    pub(crate) fn age_and_expire(&self) {
         self.0.lock().retain(|_id, AgedReport { age, .. }| {
             *age += 1;
             *age <= AGE_MAX

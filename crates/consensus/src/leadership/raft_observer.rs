@@ -26,8 +26,9 @@ struct ObservedState {
     members: Arc<type_config::StoredMembership>,
 }
 
-/// Publishes the leader and the members whenever openraft's metrics change them, for as long as
-/// openraft runs. It also keeps the links and the failure detector in line with the members.
+/// Publishes who leads and who the members are, for as long as openraft runs. The sources are
+/// openraft's metrics and the claims of peers that say they lead. When the members change, this
+/// also updates the links and the failure detector.
 pub(crate) async fn follow(
     raft: RaftHandle,
     node_id: u64,
@@ -118,6 +119,7 @@ fn follow_members(
 ) {
     links.set_peer_urls(members.records().map(|(_id, record)| record));
     for (id, record) in members.records().filter(|(id, _record)| **id != node_id) {
+        // Creates the link if there is none, and follows a change of the member's address.
         links.to(*id, record);
     }
     links.retain(|id| members.record(id).is_some());

@@ -44,20 +44,22 @@ impl Recovery {
         self.required = self.required.min(end);
     }
 
-    /// Moves through the stages of catching up. First the node must be in contact with a leader and
-    /// have applied an entry of its term; the commit index at that moment becomes the target. It is
-    /// done when it has applied that index.
+    /// Moves through the stages of catching up. First the node must be in contact with a leader,
+    /// and apply an entry of that leader's term. The commit index at that moment becomes the
+    /// `required` index. The node has caught up once it has applied that index.
     pub(crate) fn advance(&mut self, sample: RecoverySample) {
         if self.stage == Stage::AwaitsTerm {
             // Until an entry of the leader's term is applied, the commit index is not reliable. The
-            // end of the leader's log, if it is known, serves as the target meanwhile.
+            // end of the leader's log, if it is known, is required meanwhile.
             let has_applied_term = sample.applied_term == sample.known_term;
-            let upper_bound = sample.leader_end.filter(|_end| !has_applied_term);
-            self.required = upper_bound.unwrap_or(sample.committed_index);
-            // An append from a term later than `known_term` means that there is a new leader of
-            // which this node has not learned yet. `has_applied_term` then refers to the old
-            // leader, and proves nothing.
-            if has_applied_term && sample.has_contact && sample.append_term <= sample.known_term {
+            self.required = match sample.leader_end {
+                Some(leader_end) if !has_applied_term => leader_end,
+                Some(_) | None => sample.committed_index,
+            };
+            // An append from a later term comes from a leader that this node does not know yet.
+            // `has_applied_term` then refers to the old leader, and proves nothing.
+            let is_known_term_outdated = sample.append_term > sample.known_term;
+            if has_applied_term && sample.has_contact && !is_known_term_outdated {
                 self.stage = Stage::AwaitsEntries;
             }
         }

@@ -28,8 +28,8 @@ pub(crate) struct ReplicationWatch {
 }
 
 impl ReplicationWatch {
-    /// Samples the replication to every member. Updates the members to which it fails, and the
-    /// state of each link whose member responds to heartbeats.
+    /// Samples this leader's replication to every member. Updates the list of replication failures,
+    /// and the state of each link whose member responds to heartbeats.
     pub(crate) fn observe(&mut self, node: &NodeHandle, detector: &PeerMonitor, now: Instant) {
         let links = node.peers.links.all();
         self.followers.retain(|id, _progress| links.iter().any(|link| link.node_id == *id));

@@ -43,9 +43,9 @@ const ROUND_TRIP_FLOOR_US: u64 = 10_000;
 /// How often a heartbeat and its response wait for the event loop of one node. A sync waits once.
 const ROUND_TRIP_WAITS: u64 = 4;
 
-/// The number of intervals in a row after which a voter is named, and after which it is cleared.
-/// The first covers the delay of reports, so that nobody is named when all slow down at once.
-const NAMED_AFTER: u32 = 4;
+/// The number of intervals in a row after which a voter is reported as slow, and after which it is
+/// cleared. The first covers the delay of reports, so that nobody is blamed when all slow down.
+const REPORTED_AFTER: u32 = 4;
 const CLEARED_AFTER: u32 = 6;
 
 /// What a node has measured in one interval.
@@ -55,7 +55,7 @@ pub(crate) struct IntervalSamples {
     /// The round trips to each of the other voters.
     pub(crate) round_trips: BTreeMap<u64, Vec<Duration>>,
     /// The delays of its timers.
-    pub(crate) lags: Vec<Duration>,
+    pub(crate) timer_delays: Vec<Duration>,
 }
 
 /// The measurements of one node, and the verdicts on it.
@@ -63,7 +63,7 @@ pub(crate) struct IntervalSamples {
 pub(crate) struct SlownessDetector {
     syncs: Series,
     round_trips: BTreeMap<u64, Series>,
-    lags: Series,
+    timer_delays: Series,
     disk: Verdict,
     links: Verdict,
 }
@@ -78,22 +78,21 @@ impl SlownessDetector {
         samples: &IntervalSamples,
         peers: &BTreeMap<u64, PlacementReport>,
     ) -> PlacementReport {
-        // Each series compares its recent times with its usual ones, which it learns from the past.
-        // It learns only while the disk or the links are calm, that is neither reported as slow nor
-        // suspected of it. Otherwise slow times would come to count as usual.
-        let is_disk_calm = self.disk.is_calm();
-        let are_links_calm = self.links.is_calm();
-        self.syncs.record(&samples.syncs, is_disk_calm);
-        self.lags.record(&samples.lags, is_disk_calm && are_links_calm);
+        // Each series of measurements has a recent value, and a usual one that it learns over time.
+        // It learns only while there is no sign of slowness, so that slow times never become usual.
+        let is_disk_normal = self.disk.is_normal();
+        let are_links_normal = self.links.is_normal();
+        self.syncs.record(&samples.syncs, is_disk_normal);
+        self.timer_delays.record(&samples.timer_delays, is_disk_normal && are_links_normal);
         self.round_trips.retain(|peer, _series| samples.round_trips.contains_key(peer));
         for (peer, round_trips) in &samples.round_trips {
-            self.round_trips.entry(*peer).or_default().record(round_trips, are_links_calm);
+            self.round_trips.entry(*peer).or_default().record(round_trips, are_links_normal);
         }
         // `busy_us` is how much later than usual this node's timers fire. That delay comes from a
         // busy event loop and is part of every measurement. It is discounted, because the same load
         // would slow down the next leader as well.
-        let lags = self.lags.recent.zip(self.lags.usual);
-        let busy_us = lags.map_or(0, |(recent, usual)| recent.saturating_sub(usual));
+        let delays = self.timer_delays.recent.zip(self.timer_delays.usual);
+        let busy_us = delays.map_or(0, |(recent, usual)| recent.saturating_sub(usual));
         self.disk.update(self.slow_disk(peers, busy_us));
         self.links.update(self.slow_links(own, peers, busy_us));
         let round_trips = self.round_trips.iter();
@@ -102,8 +101,7 @@ impl SlownessDetector {
             round_trips_us: round_trips
                 .filter_map(|(id, series)| Some((*id, series.recent?)))
                 .collect(),
-            // `named` holds the evidence while a part is reported as slow.
-            slow: self.disk.named.into_iter().chain(self.links.named).collect(),
+            slow: self.disk.reported.into_iter().chain(self.links.reported).collect(),
             ..PlacementReport::default()
         }
     }
@@ -119,10 +117,13 @@ impl SlownessDetector {
             .then_some(Slowness { part: SlowPart::Disk, recent_us, usual_us, peers_us })
     }
 
-    /// The evidence of slow links, if this node, whose id is `own`, is to blame for them. Every
-    /// link must be far slower than it used to be, and the voter at its other end must find it far
-    /// slower than its other links. That takes at least two peers. The fastest link is returned as
-    /// evidence. `busy_us` is the delay that a busy event loop explains.
+    /// The evidence of slow links, if this node, whose id is `own`, is to blame for them. That
+    /// takes at least two measured links, and each must meet both conditions:
+    /// - This node finds the link far slower than it used to be.
+    /// - The peer at the other end finds it far slower than that peer's other links.
+    ///
+    /// The evidence describes the fastest link. `busy_us` is the delay that a busy event loop
+    /// explains.
     fn slow_links(
         &self,
         own: u64,
@@ -137,17 +138,21 @@ impl SlownessDetector {
         let mut links = Vec::new();
         for (peer, report) in peers {
             // A peer that has just started has no opinion yet.
-            let Some(theirs_us) = report.round_trips_us.get(&own) else { continue };
+            let Some(measured_by_peer_us) = report.round_trips_us.get(&own) else { continue };
             let others = report.round_trips_us.iter().filter(|(id, _us)| **id != own);
             let peers_us = upper_median(others.map(|(_id, us)| *us))?;
             let series = self.round_trips.get(peer)?;
             let (recent_us, usual_us) = series.recent.zip(series.usual)?;
-            if !is_slower(recent_us, usual_us) || !is_slower(*theirs_us, peers_us) {
+            if !is_slower(recent_us, usual_us) || !is_slower(*measured_by_peer_us, peers_us) {
                 return None;
             }
             links.push(Slowness { part: SlowPart::Links, recent_us, usual_us, peers_us });
         }
-        links.iter().copied().min_by_key(|link| link.recent_us).filter(|_link| links.len() >= 2)
+        // A single slow link could as well be the fault of the peer.
+        if links.len() < 2 {
+            return None;
+        }
+        links.into_iter().min_by_key(|link| link.recent_us)
     }
 }
 
@@ -170,8 +175,9 @@ struct IntervalSummary {
 }
 
 impl Series {
-    /// Adds the samples of one interval to the window, and updates the recent value. If `learns`,
-    /// the interval that leaves the window counts towards the usual value.
+    /// Adds the samples of one interval to the sliding window, and updates the recent value. That
+    /// is the median of the intervals' medians, or `None` with too few samples. If `learns`, the
+    /// interval that leaves the window counts towards the usual value.
     fn record(&mut self, samples: &[Duration], learns: bool) {
         let micros = |sample: &Duration| u64::try_from(sample.as_micros()).unwrap_or(u64::MAX);
         let median = lower_median(samples.iter().map(micros));
@@ -188,8 +194,9 @@ impl Series {
         self.recent = lower_median(medians()).filter(|_median| is_enough);
     }
 
-    /// Adds the `median` of an old interval to the past, and updates the usual value. Once the past
-    /// has [`PAST_STRIDE`] values, only one interval in that many is added, so that it spans hours.
+    /// Adds the `median` of an old interval to `past`. The usual value is the median of `past`,
+    /// once that has enough values. After the first [`PAST_STRIDE`] values, only every
+    /// `PAST_STRIDE`th interval is added, so that `past` spans hours.
     fn learn(&mut self, median: u64) {
         self.skipped += 1;
         if self.past.len() >= PAST_STRIDE && self.skipped < PAST_STRIDE {
@@ -206,19 +213,19 @@ impl Series {
     }
 }
 
-/// Whether one part of the node is named as slow.
+/// Whether one part of the node is reported as slow.
 #[derive(Debug, Default)]
 struct Verdict {
-    /// The newest evidence, while the part is named.
-    named: Option<Slowness>,
+    /// The newest evidence, while the part is reported as slow.
+    reported: Option<Slowness>,
     /// The number of intervals in a row that contradict the verdict.
-    contrary: u32,
+    contradictions: u32,
 }
 
 impl Verdict {
     /// Whether the part is neither reported as slow nor under suspicion.
-    const fn is_calm(&self) -> bool {
-        self.named.is_none() && self.contrary == 0
+    const fn is_normal(&self) -> bool {
+        self.reported.is_none() && self.contradictions == 0
     }
 
     /// Whether the time `us` counts as slow: it is [`RATIO`] times `reference_us`, and at least
@@ -227,20 +234,20 @@ impl Verdict {
     fn exceeds(&self, us: u64, reference_us: u64, floor_us: u64) -> bool {
         let threshold =
             reference_us.saturating_mul(RATIO).max(reference_us.saturating_add(floor_us));
-        let hysteresis = if self.named.is_some() { (threshold - reference_us) / 2 } else { 0 };
+        let hysteresis = if self.reported.is_some() { (threshold - reference_us) / 2 } else { 0 };
         us >= threshold - hysteresis
     }
 
     /// Updates the verdict on the disk or the links with one interval's `evidence` of slowness;
-    /// `None` if that part was not slow in it. `named` is set while the part is reported as slow.
-    /// It is set or cleared only after several intervals in a row have contradicted it, which
-    /// `contrary` counts.
+    /// `None` if the interval was normal. The verdict changes only after several intervals in a row
+    /// have contradicted it.
     fn update(&mut self, evidence: Option<Slowness>) {
-        self.contrary += 1;
-        let agrees = evidence.is_some() == self.named.is_some();
-        let contrary_max = if self.named.is_some() { CLEARED_AFTER } else { NAMED_AFTER };
-        if agrees || self.contrary >= contrary_max {
-            *self = Self { named: evidence, contrary: 0 };
+        self.contradictions += 1;
+        let is_reported_slow = self.reported.is_some();
+        let confirms_verdict = evidence.is_some() == is_reported_slow;
+        let needed_to_change = if is_reported_slow { CLEARED_AFTER } else { REPORTED_AFTER };
+        if confirms_verdict || self.contradictions >= needed_to_change {
+            *self = Self { reported: evidence, contradictions: 0 };
         }
     }
 }

@@ -127,8 +127,10 @@ impl LeadershipTask {
     /// elections and the heartbeat task triggers Raft's heartbeats. There are two exceptions.
     ///
     /// A leader whose storage has failed needs the timer for Raft's heartbeats, because the
-    /// heartbeat task has ended. A sole voter elects itself by the timer, unless its log has
-    /// forked: it has committed entries that a leader lacked, and must take no part in Raft.
+    /// heartbeat task has ended.
+    ///
+    /// A sole voter needs the timer to elect itself, unless its log has forked. A forked log has
+    /// committed entries that a leader lacked, so its node must take no part in Raft.
     fn needs_election_timer(&self, seen: KnownLeader) -> bool {
         if seen.leads {
             return self.node.has_failed_storage();
@@ -153,33 +155,36 @@ impl LeadershipTask {
             TransferLeaderRequest::new(Vote::new_committed(seen.term, leader), leader, None);
         // If openraft has stopped, that is reported elsewhere.
         let _ = self.node.raft.handle_transfer_leader(notice).await;
-        // Called only to wait until openraft has processed its queue. The heartbeat that the next
-        // line triggers then reports a log that includes the leader's last append.
+        // `lease_ended` triggers a heartbeat, which should report a log that includes the leader's
+        // last append. Asking for the term waits until openraft has processed its queue.
         self.openraft_term().await;
         self.source.detector.lease_ended(seen.term);
     }
 
-    /// Makes openraft start a pre-vote, unless it has moved on to a later term than `seen`.
-    /// `silence` is for how long no leader was heard.
+    /// Makes openraft start a pre-vote. Does nothing if openraft is in a later term than `seen`, or
+    /// does not tell its term in time. `silence` is for how long no leader was heard.
     async fn request_pre_vote(&mut self, seen: KnownLeader, silence: Duration) {
-        // `seen` shows a vote only once it is saved. Before that, a pre-vote would be for the next
-        // term, and could depose the candidate that this node has just voted for.
+        // `seen` shows a new term only once this node's vote in it is on disk, so openraft may be
+        // ahead. A pre-vote could then depose the candidate that this node has just voted for.
         if self.openraft_term().await.is_none_or(|term| term > seen.term) {
             return;
         }
         self.recorder.on_pre_vote(silence);
         self.campaigns.fetch_add(1, Ordering::Relaxed);
-        let _ = self.node.raft.trigger().elect(true).await;
+        let with_pre_vote = true;
+        let _ = self.node.raft.trigger().elect(with_pre_vote).await;
     }
 
-    /// openraft's term after it has processed its queue; `None` if that takes long.
+    /// openraft's term after it has processed its queue. `None` if that takes longer than [`TICK`],
+    /// or openraft has stopped.
     async fn openraft_term(&self) -> Option<u64> {
-        // `with_raft_state` would log an error for every request that is given up.
-        let (sender, term) = oneshot::channel();
+        // openraft's `with_raft_state` is not used, because it would log an error at each timeout.
+        let (sender, receiver) = oneshot::channel();
         let request = self.node.raft.external_request(|state| {
             let _given_up = sender.send(state.vote_ref().leader_id.term);
         });
-        world::timeout(TICK, async { request.await.ok().and(term.await.ok()) }).await.ok()?
+        let term = async { request.await.ok().and(receiver.await.ok()) };
+        world::timeout(TICK, term).await.ok().flatten()
     }
 
     /// Spawns the task that performs a leadership transfer, and returns its handle.

@@ -79,21 +79,25 @@ impl LeaderTransfer {
         self.log(cause, self.hand_over(target, cause, false, deadline).await)
     }
 
-    /// Performs a transfer that this leader has decided on by itself, to the first of the listed
-    /// voters that responds. It is dropped if its cause has passed by the time that voter responds.
+    /// Performs a leadership transfer that this leader has decided on by itself. The target is the
+    /// first voter in `transfer.to` that responds. If the transfer is no longer needed by then, it
+    /// is abandoned.
     pub(crate) async fn perform(self: Arc<Self>, transfer: Transfer) {
         let Transfer { cause, is_resignation, ref to } = transfer;
         let target = self.first_responsive(to).await;
-        // `Untold` is a placeholder for the cause of this leader's own election. That cause only
-        // affects how soon a leader decides to transfer, and the decision has been made.
-        let facts = self.source.facts(self.seen(), ElectionCause::Untold, true);
+        // A placeholder will do. Why a leader was elected only affects how soon it decides on a
+        // transfer, and that decision has been made.
+        let elected_for = ElectionCause::Untold;
+        let is_transferring = true;
+        let facts = self.source.facts(self.seen(), elected_for, is_transferring);
         if target.as_ref().is_ok_and(|id| !transfer.is_still_wanted(*id, &facts)) {
             return info!(%cause, "the leadership transfer is no longer needed");
         }
         let deadline = Instant::now() + self.time_limit(target.clone().ok(), Timeouts::hand_over);
         // A leader resigns when its links cannot carry the log, so it does not insist that the
         // target catches up first.
-        let outcome = self.hand_over(async { target }, cause, is_resignation, deadline).await;
+        let may_lag = is_resignation;
+        let outcome = self.hand_over(async { target }, cause, may_lag, deadline).await;
         // Warns if a faulty leader may still be in charge. `NoLeader` means that it no longer
         // leads.
         if let Err(error) = self.log(cause, outcome)
@@ -164,17 +168,17 @@ impl LeaderTransfer {
         let wanted = target.await?;
         assert_ne!(wanted, self.node.peers.node_id, "a leader is not its own successor");
         let lagging = || HandOverError::Lagging { id: wanted, behind: self.node.behind(wanted) };
-        // Waits for the proposals in flight, and keeps new ones queued until `held` is dropped.
+        // Waits for the proposals in flight, and keeps new ones queued until `pause` is dropped.
         // Without a quorum, those in flight never end, and the wait times out.
-        let held_max = self.time_limit(Some(wanted), Timeouts::catch_up);
-        let held_until = Instant::now() + held_max;
-        let held = world::timeout(held_max, self.proposals.hold()).await;
-        // Proposals are still in flight. The transfer goes on only if the target may lag, or if
+        let catch_up_limit = self.time_limit(Some(wanted), Timeouts::catch_up);
+        let catch_up_deadline = Instant::now() + catch_up_limit;
+        let pause = world::timeout(catch_up_limit, self.proposals.hold()).await;
+        // With proposals still in flight, the transfer goes on only if the target may lag, or if
         // this leader has lost its quorum and the target is better placed to commit them.
-        if held.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
+        if pause.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
             return Err(lagging());
         }
-        let time_left = held_until.since(Instant::now());
+        let time_left = catch_up_deadline.since(Instant::now());
         let has_caught_up = match world::timeout(time_left, self.caught_up(wanted)).await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => return Err(error),
@@ -193,7 +197,7 @@ impl LeaderTransfer {
         let mut leadership = self.node.leadership.clone();
         let next = leadership.wait_for(|now| now.term > before.term && now.leader.is_some());
         let next = world::timeout(deadline.since(Instant::now()), next).await;
-        drop(held);
+        drop(pause);
         let Ok(Ok(next)) = next else { return Err(HandOverError::OutcomeUnknown) };
         Ok(CompletedLeaderTransfer {
             from: self.node.peers.node_id,
@@ -232,8 +236,9 @@ impl LeaderTransfer {
     fn has_no_quorum_but_target_hears_more(&self, id: u64) -> bool {
         let peers = &self.node.peers;
         let target = self.source.voter(id, self.seen());
+        let is_target_fit = !successors(&[target]).is_empty();
         !peers.hears_quorum()
-            && !successors(&[target]).is_empty()
+            && is_target_fit
             && u64::from(target.defects[Defect::UnheardVoters]) < peers.unheard_voters()
     }
 
@@ -246,7 +251,7 @@ impl LeaderTransfer {
     }
 
     /// Pings the `voters` one after the other, and returns the first that responds. A node that is
-    /// stopping does not.
+    /// shutting down does not respond.
     async fn first_responsive(&self, voters: &[u64]) -> Result<u64, HandOverError> {
         for id in voters {
             if self.ping(*id).await.is_ok() {

@@ -74,15 +74,15 @@ struct DiskSpaceState {
     space: watch::Receiver<FreeSpaceState>,
     write_policy: watch::Sender<LowDiskWritePolicy>,
     /// The first log index that was written from the reserve; `None` while the reserve is unused.
-    used_since: Mutex<Option<u64>>,
+    first_reserve_index: Mutex<Option<u64>>,
 }
 
 impl DiskSpace {
     pub(crate) fn new(storage: Storage) -> Self {
         let space = storage.space();
         let write_policy = watch::Sender::new(LowDiskWritePolicy::All);
-        let used_since = Mutex::default();
-        Self(Arc::new(DiskSpaceState { storage, space, write_policy, used_since }))
+        let first_reserve_index = Mutex::default();
+        Self(Arc::new(DiskSpaceState { storage, space, write_policy, first_reserve_index }))
     }
 
     /// Whether this node's disk is nearly full.
@@ -117,21 +117,23 @@ impl DiskSpace {
         DiskPressure { is_nearly_full, rejects_writes: write_policy != LowDiskWritePolicy::All }
     }
 
-    /// How much of the disk reserve is left. It is in use from the moment at which the disk is
-    /// nearly full, and exhausted once the log that was written since then, and that no snapshot
-    /// covers, reaches [`RESERVE_BYTES_MAX`].
+    /// The state of the disk reserve: the space set aside for writing log on a nearly full disk.
+    /// The first call that finds the disk nearly full notes where the log ends. The reserve is
+    /// exhausted when [`RESERVE_BYTES_MAX`] of log follow that point. Entries that a snapshot
+    /// covers do not count.
     fn reserve(&self, is_nearly_full: bool) -> DiskReserveState {
-        let mut used_since = self.0.used_since.lock();
+        let mut first_reserve_index = self.0.first_reserve_index.lock();
         if !is_nearly_full {
-            *used_since = None;
+            *first_reserve_index = None;
             return DiskReserveState::Unused;
         }
         let storage = &self.0.storage;
-        let since = *used_since
+        let first_index = *first_reserve_index
             .get_or_insert_with(|| storage.last().map_or(0, |last| last.index.saturating_add(1)));
-        let covered = storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
-        let written = storage.bytes_since(since.max(covered));
-        if written < RESERVE_BYTES_MAX {
+        let snapshot_index =
+            storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
+        let written_bytes = storage.bytes_since(first_index.max(snapshot_index));
+        if written_bytes < RESERVE_BYTES_MAX {
             DiskReserveState::InUse
         } else {
             DiskReserveState::Exhausted

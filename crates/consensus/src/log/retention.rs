@@ -48,7 +48,7 @@ const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(10);
 
 /// Factor by which more log is kept for a member that responds and is behind, or that is receiving
 /// a snapshot. A member that is further behind receives another snapshot.
-const KEPT_FOR_PEERS: u64 = 4;
+const LAGGING_MEMBER_FACTOR: u64 = 4;
 
 /// A start applies the entries after the last snapshot. For this not to take longer than loading
 /// the snapshot, however small the entries are, a snapshot is due after this many entries, or as
@@ -57,7 +57,7 @@ const ENTRIES_MIN: u64 = 2_000_000;
 
 /// While the disk is nearly full, a snapshot must free at least this many bytes, and a sixteenth of
 /// the state; and this much log is kept for a member that responds and is behind.
-const SHORT_BYTES_MIN: u64 = 4 * 1024 * 1024;
+const LOW_DISK_BYTES: u64 = 4 * 1024 * 1024;
 
 /// While no voter can confirm the state, the log may grow to this many times its usual size.
 const UNCONFIRMED_FACTOR: u64 = 4;
@@ -85,9 +85,9 @@ pub(crate) struct LogRetention {
     task: RetentionTask,
     /// Size of the state when the last snapshot was begun; for a snapshot from before the start,
     /// the size of its content.
-    snapshot_state_bytes: AtomicU64,
+    state_bytes_at_snapshot: AtomicU64,
     /// The bytes that compression had saved in the log by then.
-    saved_before_snapshot: AtomicU64,
+    compression_savings_at_snapshot: AtomicU64,
     one_at_a_time: Mutex<()>,
 }
 
@@ -97,8 +97,8 @@ impl LogRetention {
         let snapshot_bytes = task.node.storage.snapshot().map_or(0, |info| info.content_bytes);
         let retention = Arc::new(Self {
             task,
-            snapshot_state_bytes: AtomicU64::new(snapshot_bytes),
-            saved_before_snapshot: AtomicU64::new(0),
+            state_bytes_at_snapshot: AtomicU64::new(snapshot_bytes),
+            compression_savings_at_snapshot: AtomicU64::new(0),
             one_at_a_time: Mutex::default(),
         });
         world::spawn_critical("retention", Arc::clone(&retention).run());
@@ -106,8 +106,8 @@ impl LogRetention {
     }
 
     /// Once a second, takes a snapshot if one is due and purges the log, until the node stops.
-    /// Neither is done on a node whose log has forked, which means that it has committed entries
-    /// that a leader lacks.
+    /// A leader also forces a snapshot for a member that lags on a nearly full disk. Nothing is
+    /// done while this node's log has forked, that is, has committed entries that a leader lacks.
     async fn run(self: Arc<Self>) {
         let NodeHandle { store, storage, .. } = &self.task.node;
         // The largest size of the store since the disk of a member became nearly full.
@@ -118,15 +118,17 @@ impl LogRetention {
             if store.damage().is_forked() {
                 continue;
             }
-            let bytes = store.read(|store| store.space().bytes);
-            let matched_by_full = self.matched_by_full_members();
-            peak_bytes = if matched_by_full.is_some() { peak_bytes.max(bytes) } else { 0 };
+            let store_bytes = store.read(|store| store.space().bytes);
+            let low_disk_matched = self.matched_by_low_disk_members();
+            peak_bytes = if low_disk_matched.is_some() { peak_bytes.max(store_bytes) } else { 0 };
             // A member with a nearly full disk may have no room for the very entries that shrink
             // the store. If it still lacks entries from the previous round and the store has shrunk
             // enough, a snapshot is forced and the log purged. The member then receives the smaller
             // store as a snapshot instead of those entries.
-            let full_member_lags = matched_by_full.is_some_and(|index| index < previous_log_end);
-            let forces_snapshot = full_member_lags && frees_enough(0, peak_bytes, bytes);
+            let low_disk_member_lags =
+                low_disk_matched.is_some_and(|index| index < previous_log_end);
+            let has_shrunk_enough = frees_enough(0, peak_bytes, store_bytes);
+            let forces_snapshot = low_disk_member_lags && has_shrunk_enough;
             previous_log_end = storage.last().map_or(0, |last| last.index);
             if (forces_snapshot || self.is_snapshot_due())
                 && let Err(error) = self.take_snapshot().await
@@ -136,14 +138,14 @@ impl LogRetention {
             }
             self.purge(forces_snapshot).await;
             if forces_snapshot {
-                peak_bytes = bytes;
+                peak_bytes = store_bytes;
             }
         }
     }
 
     /// The last entry that all members with a nearly full disk have; `None` unless this node leads
     /// such a member.
-    fn matched_by_full_members(&self) -> Option<u64> {
+    fn matched_by_low_disk_members(&self) -> Option<u64> {
         let metrics = self.task.node.raft.data_metrics();
         let replication = metrics.borrow_watched().replication.clone();
         let full =
@@ -159,9 +161,9 @@ impl LogRetention {
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
         let _guard = self.one_at_a_time.lock().await;
         let NodeHandle { store, raft, .. } = &self.task.node;
+        // The size of the state, and the bytes that log compression has saved so far. Both are
+        // stored below, so that `is_snapshot_due` can tell how they changed since this snapshot.
         let state_bytes = store.read(own_snapshot_bytes);
-        // The bytes that log compression has saved so far. `is_snapshot_due` measures the growth
-        // since this snapshot against these two values.
         let saved_bytes = store.saved_log_bytes();
         let beginning = raft.with_state_machine(|machine| {
             let pending = machine.begin_snapshot();
@@ -169,14 +171,14 @@ impl LogRetention {
         });
         let pending = beginning.await.map_err(io::Error::other)?;
         let index = pending?.write().await?;
-        self.snapshot_state_bytes.store(state_bytes, Ordering::Relaxed);
-        self.saved_before_snapshot.store(saved_bytes, Ordering::Relaxed);
+        self.state_bytes_at_snapshot.store(state_bytes, Ordering::Relaxed);
+        self.compression_savings_at_snapshot.store(saved_bytes, Ordering::Relaxed);
         // This writes no second snapshot: openraft's snapshot builder returns the file just
         // written.
         raft.trigger().snapshot().await.map_err(io::Error::other)?;
         let mut metrics = raft.data_metrics();
         let noticed = world::timeout(NOTICE_DEADLINE, async {
-            // openraft does not report a snapshot that covers no entry.
+            // openraft does not report a snapshot without entries, so `None` counts as index 0.
             while metrics.borrow_watched().snapshot.map_or(0, |last| last.index) < index {
                 if metrics.changed().await.is_err() {
                     return;
@@ -190,64 +192,69 @@ impl LogRetention {
         Ok(index)
     }
 
-    /// Whether a snapshot should be taken now. It is due if the log after the last snapshot has
-    /// entries in an outdated data format, too many bytes or too many entries; if too many value
-    /// files are kept only for the last snapshot; or if it would free enough space on a nearly full
-    /// disk. Value files hold the "cold" values, which are not kept in memory.
+    /// Whether a snapshot should be taken now. It is due in any of these cases:
+    /// - The log after the last snapshot has entries in an outdated data format.
+    /// - That log has too many bytes or too many entries.
+    /// - Too many value files are kept only for the last snapshot. These files hold the "cold"
+    ///   values, which are not kept in memory.
+    /// - The disk is nearly full, and a snapshot would free enough space.
     fn is_snapshot_due(&self) -> bool {
         let NodeHandle { store, storage, .. } = &self.task.node;
         // A standby that is still receiving its first copy of the data cannot take one.
         if store.read(|store| store.fill_progress().is_some()) {
             return false;
         }
-        let covered = storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
+        let snapshot_index =
+            storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
         let state_bytes = store.read(own_snapshot_bytes);
-        let unused_bytes = self.unused_bytes(covered, state_bytes);
-        let freed_bytes = storage.bytes_since(covered) + unused_bytes;
-        let saved_before = self.saved_before_snapshot.load(Ordering::Relaxed);
+        let reclaimable_bytes = self.reclaimable_file_bytes(snapshot_index, state_bytes);
+        let freed_bytes = storage.bytes_since(snapshot_index) + reclaimable_bytes;
+        let saved_before = self.compression_savings_at_snapshot.load(Ordering::Relaxed);
         // Adds back what compression has saved since the last snapshot, because the time to replay
         // the log at a restart depends on its uncompressed size.
         let uncompressed_bytes = freed_bytes + store.saved_log_bytes().saturating_sub(saved_before);
         let cold_bytes = store.read(Store::cold_value_bytes);
         let bytes_max = storage.log_bytes_between_snapshots(state_bytes, cold_bytes);
-        let entries = storage.last().map_or(0, |last| last.index.saturating_sub(covered));
+        let entries = storage.last().map_or(0, |last| last.index.saturating_sub(snapshot_index));
         // Replaying the entries should take no longer than loading the store's key versions.
         let entries_max = ENTRIES_MIN.max(store.read(Store::version_count));
-        let state_bytes_before = self.snapshot_state_bytes.load(Ordering::Relaxed);
-        // Voters compare hashes of their stores. While those that could confirm this node's hash do
-        // not respond, the limits are raised to put the snapshot off: a snapshot of a corrupt store
-        // would survive a restart, and be sent to other nodes.
+        let state_bytes_before = self.state_bytes_at_snapshot.load(Ordering::Relaxed);
+        // Voters detect corruption by comparing hashes of their stores. While no voter that could
+        // confirm this node's hash responds, the limits are raised to postpone the snapshot. A
+        // snapshot of a corrupt store would survive a restart, and be sent to other nodes.
         let factor = if store.agreement().awaits_confirmation() { UNCONFIRMED_FACTOR } else { 1 };
-        covered < store.old_format_upto()
+        snapshot_index < store.old_format_upto()
             || uncompressed_bytes / factor > bytes_max
             || entries / factor > entries_max
-            || (unused_bytes > 0 && storage.unused_value_files() >= UNUSED_FILES_MAX)
+            || (reclaimable_bytes > 0 && storage.unused_value_files() >= UNUSED_FILES_MAX)
             || (self.task.disk_space.is_nearly_full()
                 && frees_enough(freed_bytes, state_bytes_before, state_bytes))
     }
 
     /// The bytes that a new snapshot of size `state_bytes` would free, not counting the log.
-    /// `covered` is the last log index of the current snapshot.
+    /// `snapshot_index` is the last log index of the current snapshot.
     ///
     /// Values can move out of memory into value files ("cold" values), and a snapshot then only
     /// refers to them. So a new snapshot frees the value files that only the current one still
     /// needs. It may also be much smaller than the current one, if values have moved out since.
-    fn unused_bytes(&self, covered: u64, state_bytes: u64) -> u64 {
+    fn reclaimable_file_bytes(&self, snapshot_index: u64, state_bytes: u64) -> u64 {
         let NodeHandle { store, storage, .. } = &self.task.node;
         // The current snapshot came from a leader and is not installed yet. A snapshot taken now
         // would be older, and could not replace it.
-        if self.task.node.applied_index() < covered {
+        if self.task.node.applied_index() < snapshot_index {
             return 0;
         }
-        let has_cold = store.read(|store| store.cold_value_bytes() > 0);
-        let last_bytes = storage.snapshot().filter(|_| has_cold).map_or(0, |info| info.bytes);
-        // The current snapshot counts only with what it has beyond twice the size of the new one.
-        storage.unused_value_bytes() + last_bytes.saturating_sub(state_bytes.saturating_mul(2))
+        let has_cold_values = store.read(|store| store.cold_value_bytes() > 0);
+        let current_bytes =
+            storage.snapshot().filter(|_| has_cold_values).map_or(0, |info| info.bytes);
+        // Only the part of the current snapshot that exceeds twice the new size counts as freed.
+        let excess_bytes = current_bytes.saturating_sub(state_bytes.saturating_mul(2));
+        storage.unused_value_bytes() + excess_bytes
     }
 
     /// The last entry that every responding member has, or will have once the snapshot in flight to
     /// it is installed; `None` if there is no such member.
-    pub(crate) fn needed(&self) -> Option<u64> {
+    pub(crate) fn matched_by_responding_members(&self) -> Option<u64> {
         let metrics = self.task.node.raft.data_metrics();
         let metrics = metrics.borrow_watched();
         let matched = metrics.replication.iter().flatten().filter_map(|(id, matched)| {
@@ -257,50 +264,66 @@ impl LogRetention {
         matched.chain(self.task.node.peers.links.snapshots_in_flight()).min()
     }
 
-    /// The index up to which the log is purged even if the archive lacks it, because keeping more
-    /// would exceed the byte limit. That limit is lower while the disk is nearly full.
-    fn longest_for_archive(&self) -> u64 {
-        let kept = self.task.archive_floor.bytes_max();
-        let kept =
-            if self.task.disk_space.is_nearly_full() { kept.min(SHORT_BYTES_MIN) } else { kept };
-        self.task.node.storage.index_at_bytes_from_end(kept).unwrap_or(0)
+    /// The index up to which the log may be purged even if the archive in the object store lacks
+    /// those entries. Only a limited number of log bytes is kept for the archive, and that limit is
+    /// lower while the disk is nearly full.
+    fn min_purge_index_for_archive(&self) -> u64 {
+        let bytes_max = self.task.archive_floor.bytes_max();
+        let bytes_max = if self.task.disk_space.is_nearly_full() {
+            bytes_max.min(LOW_DISK_BYTES)
+        } else {
+            bytes_max
+        };
+        self.task.node.storage.index_at_bytes_from_end(bytes_max).unwrap_or(0)
     }
 
-    /// Purges old entries that the newest snapshot covers. A tail of the log is kept for followers
-    /// that were away briefly. More is kept, up to a bound, for members that lag, and for the
-    /// archive in the object store if it does not have those entries yet. With `keeps_nothing`, no
-    /// entries are kept for members, so that one that lags gets a snapshot.
-    async fn purge(&self, keeps_nothing: bool) {
+    /// Purges old entries that the newest snapshot covers, but keeps:
+    /// - a tail of the log, for followers that were away briefly;
+    /// - entries that a lagging member still needs, up to a limit;
+    /// - entries that the archive in the object store does not have yet, up to a limit.
+    ///
+    /// With `ignores_members`, only the last applies, so that a lagging member gets a snapshot.
+    async fn purge(&self, ignores_members: bool) {
         let RetentionTask { node, disk_space, archive_floor, log_bytes_min, .. } = &self.task;
         let mut tail_bytes = 0;
         let mut bytes_for_lagging = 0;
         // A nearly full disk keeps no tail, and only a little for members that lag.
-        if !keeps_nothing && disk_space.is_nearly_full() {
-            bytes_for_lagging = SHORT_BYTES_MIN;
-        } else if !keeps_nothing {
+        if !ignores_members && disk_space.is_nearly_full() {
+            bytes_for_lagging = LOW_DISK_BYTES;
+        } else if !ignores_members {
             tail_bytes = (node.store.read(own_snapshot_bytes) / 2).max(*log_bytes_min);
             // The alternative to keeping log is to send the member the whole store, including the
             // values that are kept in files. So the larger the store, the more log is worth
             // keeping.
-            let sent_bytes = node.store.read(|store| store.space().bytes);
-            bytes_for_lagging = tail_bytes.max(sent_bytes / 2).saturating_mul(KEPT_FOR_PEERS);
+            let store_bytes = node.store.read(|store| store.space().bytes);
+            bytes_for_lagging =
+                tail_bytes.max(store_bytes / 2).saturating_mul(LAGGING_MEMBER_FACTOR);
         }
-        let Some(covered) = node.storage.snapshot().and_then(|info| info.last) else { return };
-        // openraft ignores a snapshot from the leader if it already has those entries, although the
-        // file has become the newest snapshot on disk. It purges only up to a snapshot that it
-        // knows, so it is told of that file here.
-        if node.applied_index() >= covered.index && self.snapshot_known_to_raft() < covered.index {
+        let Some(snapshot_last) = node.storage.snapshot().and_then(|info| info.last) else {
+            return;
+        };
+        // openraft purges only up to a snapshot that it knows. It may not know the newest file on
+        // disk, because it ignores a leader's snapshot whose entries it already has. Triggering a
+        // snapshot makes it adopt that file.
+        if node.applied_index() >= snapshot_last.index
+            && self.snapshot_known_to_raft() < snapshot_last.index
+        {
             let _ = node.raft.trigger().snapshot().await;
         }
-        let by_size = node.storage.index_at_bytes_from_end(tail_bytes).unwrap_or(0);
-        // Entries in an outdated data format are not kept in the tail: the next release cannot read
-        // them.
-        let upto = by_size.max(node.store.old_format_upto()).min(covered.index);
-        let mut bound = node.storage.index_at_bytes_from_end(bytes_for_lagging);
-        planted!(node.buggify, KeepLogForSlowMember, bound = None);
-        let upto = purge_upto(upto, self.needed(), bound.unwrap_or(0));
-        let upto = purge_upto(upto, archive_floor.archived(), self.longest_for_archive());
-        assert!(upto <= covered.index, "only entries that a snapshot covers are purged");
+        let before_tail = node.storage.index_at_bytes_from_end(tail_bytes).unwrap_or(0);
+        // Entries in an outdated data format are not kept in the tail, because the next version
+        // of the binary cannot read them.
+        let upto = before_tail.max(node.store.old_format_upto()).min(snapshot_last.index);
+        let mut min_for_lagging = node.storage.index_at_bytes_from_end(bytes_for_lagging);
+        planted!(node.buggify, KeepLogForSlowMember, min_for_lagging = None);
+        let upto = hold_back_purge(
+            upto,
+            self.matched_by_responding_members(),
+            min_for_lagging.unwrap_or(0),
+        );
+        let upto =
+            hold_back_purge(upto, archive_floor.archived(), self.min_purge_index_for_archive());
+        assert!(upto <= snapshot_last.index, "only entries that a snapshot covers are purged");
         self.purge_now(upto).await;
     }
 
@@ -329,17 +352,18 @@ impl LogRetention {
 
 /// Whether a snapshot is worth writing on a nearly full disk. It would free `log_bytes`, and as
 /// much as the state has shrunk from `before` to `state_bytes`. That must be at least
-/// [`SHORT_BYTES_MIN`], and a sixteenth of the state.
+/// [`LOW_DISK_BYTES`], and a sixteenth of the state.
 fn frees_enough(log_bytes: u64, before: u64, state_bytes: u64) -> bool {
     log_bytes.saturating_add(before.saturating_sub(state_bytes))
-        >= SHORT_BYTES_MIN.max(state_bytes / 16)
+        >= LOW_DISK_BYTES.max(state_bytes / 16)
 }
 
-/// Lowers `upto`, the last index to purge, for a member or archive that has the log only up to
-/// `needed`. It is not lowered below `longest`, which bounds how much is kept for them.
-fn purge_upto(upto: u64, needed: Option<u64>, longest: u64) -> u64 {
-    match needed {
-        Some(needed) if needed < upto => needed.max(longest.min(upto)),
+/// Lowers `upto`, the last index to purge, so that a member or the archive can still get the
+/// entries after `received`, the last one that it has. To limit how much log is kept for it, `upto`
+/// is not lowered below `upto_min`.
+fn hold_back_purge(upto: u64, received: Option<u64>, upto_min: u64) -> u64 {
+    match received {
+        Some(received) if received < upto => received.max(upto_min.min(upto)),
         Some(_) | None => upto,
     }
 }
@@ -359,7 +383,7 @@ mod tests {
 
     #[test]
     fn entries_that_a_slow_member_needs_are_kept_up_to_a_bound() {
-        for (needed, longest, purged) in [
+        for (needed, upto_min, purged) in [
             (None, 0, 100),
             (Some(150), 0, 100),
             (Some(100), 0, 100),
@@ -369,7 +393,7 @@ mod tests {
             (Some(60), 80, 80),
             (Some(60), 120, 100),
         ] {
-            assert_eq!(purge_upto(100, needed, longest), purged, "{needed:?}, {longest}");
+            assert_eq!(hold_back_purge(100, needed, upto_min), purged, "{needed:?}, {upto_min}");
         }
     }
 }

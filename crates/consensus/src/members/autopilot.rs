@@ -50,7 +50,7 @@ pub(crate) struct Autopilot {
     pub(crate) node: NodeHandle,
     pub(crate) detector: PeerMonitor,
     pub(crate) changes: MembershipChanger,
-    pub(crate) record: AutopilotHistory,
+    pub(crate) history: AutopilotHistory,
 }
 
 impl Autopilot {
@@ -68,9 +68,9 @@ impl Autopilot {
             if !seen.leads {
                 // The learners' readiness for promotion and the advice are valid only on a leader.
                 self.changes.readiness(|readiness, _now| readiness.clear());
-                self.record.set_advice(Vec::new());
+                self.history.set_advice(Vec::new());
                 led_term = None;
-                self.remind(seen);
+                self.send_downtimes_to_leader(seen);
                 if leadership.changed().await.is_err() {
                     return;
                 }
@@ -78,7 +78,7 @@ impl Autopilot {
             }
             if led_term != Some(seen.term) {
                 led_term = Some(seen.term);
-                self.take_over();
+                self.resume_downtimes();
             }
             self.check_learners();
             if Instant::now() >= next_advice {
@@ -107,25 +107,26 @@ impl Autopilot {
     /// recommends, and carries out the most urgent recommendation if autopilot is enabled.
     async fn make_next_change(&self, term: u64) {
         if self.node.membership().voter_sets().len() > 1 {
-            return self.complete(term).await;
+            return self.finish_joint_configuration(term).await;
         }
         // Every member responds and there is no learner, so all downtimes and recommendations are
         // cleared without pinging anyone.
         if !self.needs_check() {
-            self.note_silent(term, BTreeSet::new(), true);
-            return self.record.set_advice(Vec::new());
+            let has_quorum = true;
+            self.update_downtimes(term, BTreeSet::new(), has_quorum);
+            self.history.set_advice(Vec::new());
+            return;
         }
-        // Pings the members. With `false`, learners get no exemption from the usual time for which
-        // they must keep up before promotion.
-        let Ok(check) = self.changes.check(false).await else { return };
+        let skips_learner_wait = false;
+        let Ok(check) = self.changes.ping_members(skips_learner_wait).await else { return };
         let silent = check.view.members.iter().filter(|(_id, member)| !member.responds);
         let silent: BTreeSet<u64> = silent.map(|(id, _member)| *id).collect();
         let has_quorum = has_quorum(&check.view.voters, |id| !silent.contains(&id));
-        let downtimes = self.note_silent(term, silent, has_quorum);
+        let downtimes = self.update_downtimes(term, silent, has_quorum);
         let is_enabled = self.node.store.read(|store| store.settings().autopilot);
         let dead_after_ms = self.node.store.read(|store| store.settings().dead_after_ms);
         let advice = advise(&check.view, &downtimes, Duration::from_millis(dead_after_ms));
-        self.record.set_advice(advice.clone());
+        self.history.set_advice(advice.clone());
         // A member that an operator added as a voter starts as a learner. Promoting it completes
         // that request, so it is done even while autopilot is disabled.
         let is_requested = |advice: &Recommendation| {
@@ -148,34 +149,35 @@ impl Autopilot {
         let outcome = changed
             .as_ref()
             .map(|change| (change.failures_tolerated_before, change.failures_tolerated_after));
-        self.record.decided(term, most_urgent, outcome);
+        self.history.record_decision(term, most_urgent, outcome);
     }
 
     /// When this node last had a heartbeat from the member `id`, counted from its own start.
-    fn heard(&self, id: u64) -> Option<Duration> {
-        self.record.heard(&self.detector, id)
+    fn last_heard(&self, id: u64) -> Option<Duration> {
+        self.history.last_heard(&self.detector, id)
     }
 
     /// On a newly elected leader, continues to count the members' downtimes from what the previous
     /// leader reported.
-    fn take_over(&self) {
-        let heard = |id| {
+    fn resume_downtimes(&self) {
+        let last_heard = |id| {
+            // A deliberate bug that tests can switch on. It is never active in production.
             planted!(self.node.buggify, CountSilenceAnew, return Some(Duration::MAX));
-            self.heard(id)
+            self.last_heard(id)
         };
-        self.record.downtimes(|downtimes, now| downtimes.take_over(now, heard));
+        self.history.downtimes(|downtimes, now| downtimes.take_over(now, last_heard));
     }
 
     /// Tells the leader in `seen` for how long members had been silent under its predecessor, in
     /// the background and with retries. A leader that has just restarted would not know that
     /// otherwise.
-    fn remind(&self, seen: KnownLeader) {
+    fn send_downtimes_to_leader(&self, seen: KnownLeader) {
         let Some(link) = seen.leader.and_then(|leader| self.node.peers.links.find(leader)) else {
             return;
         };
-        let reminder = self
-            .record
-            .downtimes(|downtimes, now| downtimes.reminder(now, seen.term, |id| self.heard(id)));
+        let reminder = self.history.downtimes(|downtimes, now| {
+            downtimes.reminder(now, seen.term, |id| self.last_heard(id))
+        });
         let Some(reminder) = reminder else { return };
         #[expect(clippy::disallowed_methods, reason = "a task for one call")]
         world::spawn(async move {
@@ -189,16 +191,16 @@ impl Autopilot {
         });
     }
 
-    /// Records a check in which the `silent` members did not respond, and returns for how long each
-    /// has been silent. If a quorum responded, the downtimes are sent to the other members: while
-    /// there are any, and once more when they end.
-    fn note_silent(
+    /// Records a round of pings to which the `silent` members did not respond, and returns for how
+    /// long each has been silent. If a quorum responded, these downtimes are also sent to the other
+    /// members. An empty report is sent only once, when the last downtime has ended.
+    fn update_downtimes(
         &self,
         term: u64,
         mut silent: BTreeSet<u64>,
         has_quorum: bool,
     ) -> BTreeMap<u64, Duration> {
-        let (had_silent_members, report, durations) = self.record.downtimes(|downtimes, now| {
+        let (had_silent_members, report, durations) = self.history.downtimes(|downtimes, now| {
             let had_silent_members = !downtimes.durations().is_empty();
             planted!(
                 self.node.buggify,
@@ -240,7 +242,7 @@ impl Autopilot {
 
     /// Leaves the joint configuration of a change that a former leader did not finish, and records
     /// that as a decision of autopilot.
-    async fn complete(&self, term: u64) {
+    async fn finish_joint_configuration(&self, term: u64) {
         planted!(self.node.buggify, LeaveHalfDone, return);
         // If a change is in progress, its task completes it.
         let Some(guard) = self.changes.try_lock() else { return };
@@ -253,7 +255,7 @@ impl Autopilot {
             why: "a former leader left a change of voters half done".to_owned(),
         };
         // `(0, 0)` is a placeholder: the failures tolerated before and after are not computed here.
-        self.record.decided(term, advice, outcome.as_ref().map(|()| (0, 0)));
+        self.history.record_decision(term, advice, outcome.as_ref().map(|()| (0, 0)));
     }
 
     /// The ids of the members without a vote.
@@ -266,20 +268,21 @@ impl Autopilot {
     /// Samples how far each learner is behind this leader's log, which decides when it is ready for
     /// promotion.
     fn check_learners(&self) {
-        let end = self.node.last_entry().index;
+        let last_index = self.node.last_entry().index;
         let sample = |id| LearnerSample {
             id,
             matched: self.node.matched(id).unwrap_or(0),
+            // How long a new entry may take to reach a learner that keeps up.
             catch_up: self.node.peers.timeouts_with(id).catch_up(),
-            problem: self.problem(id),
+            problem: self.health_problem(id),
         };
         let samples = self.learners().into_iter().map(sample).collect();
-        self.changes.readiness(|readiness, now| readiness.check(now, end, samples));
+        self.changes.readiness(|readiness, now| readiness.check(now, last_index, samples));
     }
 
     /// Why the learner `id` must not be promoted even if its log is up to date, as a clause for a
     /// message; `None` if it is healthy.
-    fn problem(&self, id: u64) -> Option<String> {
+    fn health_problem(&self, id: u64) -> Option<String> {
         if self.detector.level(id) != Some(Level::Alive) {
             return Some("it is not heard".to_owned());
         }
@@ -287,6 +290,7 @@ impl Autopilot {
         let Some(peer_health) = peer_health else {
             return Some("it has not said how it is".to_owned());
         };
+        // `oldest_sync` is the age of the learner's oldest unfinished disk sync.
         let budget = self.node.stall_budget(self.node.peers.timeouts_with(id));
         (peer_health.oldest_sync >= budget).then(|| {
             let oldest = peer_health.oldest_sync.as_millis();

@@ -18,13 +18,13 @@ use crate::{
 };
 
 /// Kind of the records in the history.
-const KIND: &str = "autopilot";
+const RECORD_KIND: &str = "autopilot";
 
 /// The number of decisions that are kept.
-const KEPT: usize = 1_000;
+const DECISIONS_KEPT: usize = 1_000;
 
 /// The maximum size of a record in bytes.
-const RECORD_MAX: usize = 16 * 1024;
+const RECORD_BYTES_MAX: usize = 16 * 1024;
 
 /// Shared by autopilot and its readers.
 #[derive(Clone)]
@@ -52,10 +52,10 @@ impl AutopilotHistory {
     /// decisions.
     pub(crate) fn report(&self, enabled: bool, leader: u64, limit: usize) -> AutopilotState {
         let advice = self.state.lock().advice.clone();
-        let kept = self.history.newest(KIND, limit);
-        let decisions = kept
+        let records = self.history.newest(RECORD_KIND, limit);
+        let decisions = records
             .iter()
-            .filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_MAX).ok())
+            .filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX).ok())
             .collect();
         AutopilotState { enabled, leader, advice, decisions }
     }
@@ -71,21 +71,21 @@ impl AutopilotHistory {
     pub(crate) fn on_downtime_report(
         &self,
         report: &DowntimeReport,
-        seen: KnownLeader,
+        leadership: KnownLeader,
         detector: &PeerMonitor,
     ) {
-        let heard = |id| self.heard(detector, id);
+        let last_heard = |id| self.last_heard(detector, id);
         self.downtimes(|downtimes, now| {
-            if seen.leads && report.term < seen.term {
-                downtimes.on_reminder(now, report, heard);
-            } else if !seen.leads && report.term >= seen.term {
-                downtimes.on_report(now, report, heard);
+            if leadership.leads && report.term < leadership.term {
+                downtimes.on_reminder(now, report, last_heard);
+            } else if !leadership.leads && report.term >= leadership.term {
+                downtimes.on_report(now, report, last_heard);
             }
         });
     }
 
     /// When this node last had a heartbeat from the member `id`, counted from its own start.
-    pub(super) fn heard(&self, detector: &PeerMonitor, id: u64) -> Option<Duration> {
+    pub(super) fn last_heard(&self, detector: &PeerMonitor, id: u64) -> Option<Duration> {
         detector.peer_health(id).map(|peer_health| peer_health.at.since(self.origin))
     }
 
@@ -100,10 +100,10 @@ impl AutopilotHistory {
         self.state.lock().advice = advice;
     }
 
-    /// Logs and stores that autopilot has acted on `advice`. On success, `outcome` has the numbers
-    /// of failures tolerated before and after. A failure that repeats the previous one is not
-    /// stored again.
-    pub(super) fn decided(
+    /// Logs and stores that autopilot has acted on `advice`, and counts the action if it succeeded.
+    /// `outcome` then says how many voter failures the cluster tolerates before and after the
+    /// change. An error that repeats the previous one is neither logged nor stored again.
+    pub(super) fn record_decision(
         &self,
         term: u64,
         advice: Recommendation,
@@ -119,16 +119,16 @@ impl AutopilotHistory {
                 && last.advice.action == advice.action
                 && last.outcome == outcome
         });
-        let is_new = outcome.is_ok() || !repeats_last;
+        let is_repeated_failure = outcome.is_err() && repeats_last;
         let decision = AutopilotDecision { wall_ms: world::wall_clock_ms(), term, advice, outcome };
-        if is_new {
+        if !is_repeated_failure {
             let Recommendation { action, name, why, .. } = &decision.advice;
             match &decision.outcome {
                 Ok(_tolerated) => info!(what = action.as_str(), name, why, "autopilot"),
                 Err(error) => warn!(what = action.as_str(), name, error, "autopilot did nothing"),
             }
             if let Ok(bytes) = mainstay_codec::encode(&decision) {
-                self.history.append(KIND, Bytes::from(bytes), KEPT);
+                self.history.append(RECORD_KIND, Bytes::from(bytes), DECISIONS_KEPT);
             }
         }
         state.last = Some(decision);
@@ -152,9 +152,9 @@ mod tests {
     fn decisions_are_kept_and_a_repeated_failure_is_kept_once() {
         let history = Arc::new(MemoryHistory::default());
         let record = AutopilotHistory::new(history.clone());
-        record.decided(3, promotion(), Err(&MembershipError::Busy));
-        record.decided(3, promotion(), Err(&MembershipError::Busy));
-        record.decided(3, promotion(), Ok((0, 1)));
+        record.record_decision(3, promotion(), Err(&MembershipError::Busy));
+        record.record_decision(3, promotion(), Err(&MembershipError::Busy));
+        record.record_decision(3, promotion(), Ok((0, 1)));
         let state = AutopilotHistory::new(history).report(true, 1, 10);
         let outcomes: Vec<_> =
             state.decisions.iter().map(|decision| decision.outcome.is_ok()).collect();

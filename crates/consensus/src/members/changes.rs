@@ -119,9 +119,11 @@ impl MembershipChanger {
     }
 
     /// Why the learner `id` cannot be promoted yet, as a clause for a message; `None` if it can. It
-    /// must have kept up for the configured time; with `at_once`, having caught up is enough.
-    fn not_ready_reason(&self, id: u64, at_once: bool) -> Option<String> {
-        let stable_ms = if at_once { 0 } else { self.node().store.settings().learner_stable_ms };
+    /// must have kept up with the log for the configured time. With `skips_learner_wait`, having
+    /// caught up is enough.
+    fn not_ready_reason(&self, id: u64, skips_learner_wait: bool) -> Option<String> {
+        let stable_ms =
+            if skips_learner_wait { 0 } else { self.node().store.settings().learner_stable_ms };
         let stable = Duration::from_millis(stable_ms);
         planted!(self.node().buggify, PromoteUnready, return None);
         self.readiness(|readiness, now| readiness.not_ready_reason(id, now, stable))
@@ -138,21 +140,22 @@ impl MembershipChanger {
         deadline: Instant,
     ) -> Result<MemberChange, MembershipError> {
         let started = Instant::now();
-        // This may wait for another node, so it runs before the lock is taken. Anybody who reaches
-        // the peer port can ask for a member id that is reserved for a new node (a `Claim`), and a
-        // bogus request must not block other changes.
+        // Resolving may wait for another node, so it is done before the lock is taken. Some
+        // requests are not authenticated, and a bogus one must not block other changes.
         let requested = self.resolve(&request.operation).await?;
         let guard = self.try_lock().ok_or(MembershipError::Busy)?;
         // This operation promotes a learner as soon as it has caught up, without the usual wait.
-        let at_once = matches!(request.operation, MemberOperation::PromoteCaughtUp { .. });
-        let mut check = self.check(at_once).await?;
-        // `Describe` updates a member's record. Its new address may be one that another member has
-        // left but is still recorded with. `directory_id` is the member's node id.
+        let skips_learner_wait =
+            matches!(request.operation, MemberOperation::PromoteCaughtUp { .. });
+        let mut check = self.ping_members(skips_learner_wait).await?;
+        // `Describe` updates the record of the member with the id `directory_id`. That member may
+        // be moving to an address that another member has left, but still has in its own record.
         if let ChangeRequest::Describe(record) = &requested {
-            self.release_former_addresses(&mut check.view, record.directory_id);
+            self.apply_moved_addresses(&mut check.view, record.directory_id);
         }
         let buggify = &self.node().buggify;
         let mut force = request.force;
+        // Two deliberate bugs that tests can switch on. They are never active in production.
         planted!(buggify, AlwaysForce, force = true);
         planted!(
             buggify,
@@ -166,7 +169,7 @@ impl MembershipChanger {
         let decision = decide(&check.view, &requested, force)?;
         // `after` is the number of failures that the cluster tolerates after the change.
         assert!(decision.after >= 0, "{decision:?} leaves no quorum");
-        let mut change = self.describe(&check.view, &requested, &decision);
+        let mut change = self.response_for(&check.view, &requested, &decision);
         change.dry_run = request.dry_run;
         if !request.dry_run {
             self.execute(&guard, &check, &decision.plan, deadline).await?;
@@ -185,7 +188,7 @@ impl MembershipChanger {
     /// Updates `view` so that members other than `except` appear at the addresses to which an
     /// operator has moved them. Otherwise, of two members that have swapped addresses, each would
     /// find its new address taken by the other.
-    fn release_former_addresses(&self, view: &mut ClusterView, except: u64) {
+    fn apply_moved_addresses(&self, view: &mut ClusterView, except: u64) {
         let moved = &self.0.context.local_identity.moved;
         let others = view.members.iter_mut().filter(|(id, _member)| **id != except);
         for (id, MemberView { record, .. }) in others {
@@ -230,9 +233,10 @@ impl MembershipChanger {
     }
 
     /// If a member's `updated` record has a new peer address, checks that the member responds
-    /// there. If a wrong address were recorded, a node that restarts would have no way to reach the
-    /// member. The check is skipped for the only member of a cluster, and for an address that an
-    /// operator has written to this node's data directory when moving the members.
+    /// there. With a wrong address on record, a node that restarts could not reach the member.
+    ///
+    /// The check is skipped for an unknown member and for the only member of a cluster. It is also
+    /// skipped if an operator has supplied the address, with `mainstay recover --new-addresses`.
     async fn check_new_address(&self, updated: &MemberRecord) -> Result<(), MembershipError> {
         let MembershipChangeContext { node, local_identity, .. } = &self.0.context;
         let MemberRecord { directory_id: id, peer_address: address, .. } = updated;
@@ -272,8 +276,9 @@ impl MembershipChanger {
             let id = world::random_u64().max(1);
             return ChangeRequest::Reserve(reserved(id, address, urls, is_learner));
         };
-        // The node keeps its own id. It is recorded as a reservation that it has already claimed,
-        // because `is_learner` in there decides whether it is promoted as soon as it has caught up.
+        // The node keeps its own id, and needs no reserved one. It still gets a `Reservation`,
+        // marked as claimed, because that is where `is_learner` is stored. Unless `is_learner` is
+        // set, the node is promoted as soon as it has caught up.
         let claimed_by = Some(node.record.directory_id);
         node.record.reservation = Some(Reservation { is_learner, claimed_by });
         if node.record.peer_address == address {
@@ -283,16 +288,17 @@ impl MembershipChanger {
     }
 
     /// Identifies a new node that asks for ("claims") the member id which an operator has reserved
-    /// for `address`. `directory` is the random id of that node's data directory. The request is
-    /// not authenticated, so it counts only if the node that responds at `address` has that
-    /// directory, gives that address as its own, and is in no cluster.
+    /// for `address`. `directory_id` is the random id of that node's data directory.
+    ///
+    /// The request is not authenticated, so the node at `address` is asked. It must have that
+    /// `directory_id`, advertise `address` as its own, and be in no cluster.
     async fn identify_claimant(
         &self,
         address: &str,
-        directory: u64,
+        directory_id: u64,
     ) -> Result<JoiningNode, MembershipError> {
-        self.check_claim(address, directory)?;
-        let node = self.identify(address, Some(directory)).await?;
+        self.check_claim(address, directory_id)?;
+        let node = self.identify(address, Some(directory_id)).await?;
         if node.record.peer_address != address || node.cluster_id != 0 {
             return Err(MembershipError::NoReservation { address: address.to_owned() });
         }
@@ -300,15 +306,15 @@ impl MembershipChanger {
     }
 
     /// Checks that a member id is reserved for `address`, and that the new node which asks for it
-    /// may take it. `directory` is the random id of that node's data directory. This check comes
+    /// may take it. `directory_id` is the random id of that node's data directory. This check comes
     /// before dialling, so that such a request cannot make the leader connect to an arbitrary
     /// address.
-    fn check_claim(&self, address: &str, directory: u64) -> Result<(), MembershipError> {
+    fn check_claim(&self, address: &str, directory_id: u64) -> Result<(), MembershipError> {
         let membership = self.node().membership();
         let mut records: Vec<_> =
             membership.records().map(|(_id, record)| record.clone()).collect();
         planted!(self.node().buggify, ClaimTwice, planted_bugs::forget_claims(records.iter_mut()));
-        claimable(records.iter(), |id| membership.is_voter(id), address, directory).map(drop)
+        claimable(records.iter(), |id| membership.is_voter(id), address, directory_id).map(drop)
     }
 
     /// The identity of the node at `address`, which must have the id `wanted` if that is given.
@@ -317,24 +323,25 @@ impl MembershipChanger {
         address: &str,
         wanted: Option<u64>,
     ) -> Result<JoiningNode, MembershipError> {
-        let found = match self.itself_at(address) {
+        let found = match self.own_identity_if_at(address) {
             Some(itself) => itself,
             None => self.query_node(address).await?,
         };
         let MemberRecord { directory_id, name, .. } = &found.record;
-        match wanted.filter(|wanted| wanted != directory_id) {
-            Some(wanted) => Err(MembershipError::OtherNode {
+        match wanted {
+            Some(wanted) if wanted != *directory_id => Err(MembershipError::OtherNode {
                 address: address.to_owned(),
                 wanted,
                 found: *directory_id,
                 name: name.clone(),
             }),
-            None => Ok(found),
+            Some(_) | None => Ok(found),
         }
     }
 
-    /// The identity of this node if `address` is its own, since it does not connect to itself.
-    fn itself_at(&self, address: &str) -> Option<JoiningNode> {
+    /// This node's identity if `address` is its own peer address, else `None`. Callers use it in
+    /// place of a query, because a node does not connect to itself.
+    fn own_identity_if_at(&self, address: &str) -> Option<JoiningNode> {
         let local_identity = &self.0.context.local_identity;
         let membership = self.node().membership();
         let record = membership.record(self.node().peers.node_id)?;
@@ -359,9 +366,14 @@ impl MembershipChanger {
     }
 
     /// Pings all members, and returns the view of the cluster on which a membership change is
-    /// decided. With `at_once`, a learner counts as ready as soon as it has caught up. Fails unless
-    /// this node leads and has applied an entry of its term.
-    pub(crate) async fn check(&self, at_once: bool) -> Result<MembershipPrecheck, MembershipError> {
+    /// decided. Fails unless this node leads and has applied an entry of its term.
+    ///
+    /// A learner is normally ready for promotion only after it has kept up for a while. That wait
+    /// is skipped with `skips_learner_wait`, and for one added as a voter through etcd's API.
+    pub(crate) async fn ping_members(
+        &self,
+        skips_learner_wait: bool,
+    ) -> Result<MembershipPrecheck, MembershipError> {
         let node = self.node();
         let leadership = *node.leadership.borrow();
         // The view includes the store's list of removed node ids, which may be incomplete until an
@@ -377,7 +389,7 @@ impl MembershipChanger {
             let not_ready_reason = if membership.is_voter(*id) {
                 None
             } else {
-                self.not_ready_reason(*id, at_once || record.is_added_as_voter())
+                self.not_ready_reason(*id, skips_learner_wait || record.is_added_as_voter())
             };
             members.insert(*id, MemberView { record: record.clone(), responds, not_ready_reason });
         }
@@ -405,7 +417,7 @@ impl MembershipChanger {
     /// The response to a request: which member the `decision` concerns, what kind of change it is,
     /// and how many failures are tolerated before and after. The caller fills in `dry_run` and
     /// `took`.
-    fn describe(
+    fn response_for(
         &self,
         view: &ClusterView,
         requested: &ChangeRequest,
@@ -534,7 +546,7 @@ impl MembershipChanger {
         change: ChangeMembers<u64, MemberRecord>,
     ) -> Result<(), MembershipError> {
         let node = self.node();
-        let before = membership.entry;
+        let initial_entry = membership.entry;
         let unchanged_since = |last_membership_log_id| {
             [Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id }]
         };
@@ -543,13 +555,22 @@ impl MembershipChanger {
         planted!(node.buggify, ChangeWithoutJoint, joint = None);
         // Runs on if the caller stops waiting, so that the leader completes the second step.
         let changing = world::spawn_critical_job("member-change", async move {
-            let mut last = Convert::from_message(before);
+            let mut expected_entry = Convert::from_message(initial_entry);
             if let Some(joint) = joint {
-                let first_step =
-                    raft.append_membership(joint, EntryPayload::Blank, unchanged_since(last));
-                last = Some(first_step.await?.log_id);
+                let first_step = raft.append_membership(
+                    joint,
+                    EntryPayload::Blank,
+                    unchanged_since(expected_entry),
+                );
+                expected_entry = Some(first_step.await?.log_id);
             }
-            raft.change_membership_if(change, false, unchanged_since(last)).await
+            let keeps_removed_as_learners = false;
+            raft.change_membership_if(
+                change,
+                keeps_removed_as_learners,
+                unchanged_since(expected_entry),
+            )
+            .await
         });
         planted!(node.buggify, AnswerBeforeChange, return Ok(()));
         let Ok(Ok(outcome)) = world::timeout(CHANGE_DEADLINE, changing).await else {
@@ -557,18 +578,19 @@ impl MembershipChanger {
         };
         let Err(error) = outcome else { return Ok(()) };
         warn!(%error, "a change of members failed");
-        // `NoLeader` and `Busy` invite a retry. They are returned if no membership entry has been
-        // added since `before`, or if another change came first. Otherwise this change may still
-        // take effect.
-        let is_untouched = node.peers.membership.borrow().entry == before;
+        // `NoLeader` and `Busy` invite a retry. They are returned if the membership is unchanged,
+        // or if another change came first. Otherwise this change may still take effect.
+        let is_membership_unchanged = node.peers.membership.borrow().entry == initial_entry;
         Err(match error {
-            RaftError::APIError(ClientWriteError::ForwardToLeader(_)) if is_untouched => {
+            RaftError::APIError(ClientWriteError::ForwardToLeader(_))
+                if is_membership_unchanged =>
+            {
                 MembershipError::NoLeader
             }
             RaftError::APIError(
                 ClientWriteError::ChangeMembershipError(_)
                 | ClientWriteError::PreconditionFailed(_),
-            ) if is_untouched => MembershipError::Busy,
+            ) if is_membership_unchanged => MembershipError::Busy,
             RaftError::APIError(ClientWriteError::PreconditionFailed(_)) => MembershipError::Busy,
             _ => MembershipError::OutcomeUnknown,
         })

@@ -26,13 +26,13 @@ const STEP_MAX: Duration = Duration::from_secs(5);
 
 /// The maximum age of a report from which a new leader continues: longer than most elections take,
 /// and too short for a member to return, be heard by others, and fail again.
-const KNOWN_FOR: Duration = Duration::from_secs(60);
+const REPORT_AGE_MAX: Duration = Duration::from_secs(60);
 
 /// For how long a new leader without a report accepts reminders.
-const REMINDED_FOR: Duration = Duration::from_secs(10);
+const REMINDER_WINDOW: Duration = Duration::from_secs(10);
 
 /// A member that this node heard within this time is not silent, whatever a leader reports.
-const HEARD_LATELY: Duration = Duration::from_secs(1);
+const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The silent members, as far as this node knows.
 #[derive(Debug, Default)]
@@ -40,9 +40,9 @@ pub(crate) struct MemberDowntimes {
     durations: BTreeMap<u64, Duration>,
     last_update: Option<Update>,
     /// The last check at which a quorum responded, by this leader or the one that it continues from.
-    checked: Option<Duration>,
+    last_quorum_check: Option<Duration>,
     /// Until when this leader accepts reminders.
-    reminded_until: Duration,
+    accepts_reminders_until: Duration,
 }
 
 /// When the downtimes were updated, and in the term of which leader.
@@ -53,72 +53,80 @@ struct Update {
 }
 
 impl MemberDowntimes {
-    /// Decides where a newly elected leader starts counting the downtimes of silent members. If it
-    /// has recent figures from an earlier leader, it continues from those, except for members that
-    /// it has heard since. Otherwise it starts from zero, and for a while lets followers send it
-    /// the figures that they have ("reminders"). `heard` says when this node last heard a member.
-    pub(crate) fn take_over(&mut self, now: Duration, heard: impl Fn(u64) -> Option<Duration>) {
+    /// Decides where a newly elected leader starts counting the downtimes of silent members.
+    ///
+    /// If it has recent figures from an earlier leader, it continues from those, except for members
+    /// that it has heard since. Otherwise it starts from zero, and for a while accepts the figures
+    /// that followers send it ("reminders"). `last_heard` says when this node last heard a member.
+    pub(crate) fn take_over(
+        &mut self,
+        now: Duration,
+        last_heard: impl Fn(u64) -> Option<Duration>,
+    ) {
         match self.last_update {
-            Some(Update { at, .. }) if now.saturating_sub(at) <= KNOWN_FOR => {
-                self.durations.retain(|id, _downtime| is_unheard_since(at, heard(*id)));
+            Some(Update { at, .. }) if now.saturating_sub(at) <= REPORT_AGE_MAX => {
+                self.durations.retain(|id, _downtime| is_unheard_since(at, last_heard(*id)));
                 // The next check counts from the time of those figures, and no reminders are
                 // needed.
-                self.checked = Some(at);
-                self.reminded_until = Duration::ZERO;
+                self.last_quorum_check = Some(at);
+                self.accepts_reminders_until = Duration::ZERO;
             }
             _ => {
                 self.forget();
-                self.reminded_until = now + REMINDED_FOR;
+                self.accepts_reminders_until = now + REMINDER_WINDOW;
             }
         }
     }
 
-    /// On a new leader that started counting downtimes from zero, adopts a reminder: the previous
-    /// leader's last `report`, passed on by a follower. It is ignored if it arrives too long after
-    /// the election, or is itself too old. Members that have responded since the report are left
-    /// out. `heard` says when this node last heard a member.
+    /// Adopts the downtimes in a reminder: the previous leader's last `report`, which a follower
+    /// has passed on to this new leader. Only a leader that started counting from zero accepts
+    /// reminders, and only shortly after its election. A report that is too old is ignored.
+    ///
+    /// Members that have responded since the report are left out. `last_heard` says when this node
+    /// last heard a member.
     pub(crate) fn on_reminder(
         &mut self,
         now: Duration,
         report: &DowntimeReport,
-        heard: impl Fn(u64) -> Option<Duration>,
+        last_heard: impl Fn(u64) -> Option<Duration>,
     ) {
         let age = Duration::from_millis(report.age_ms);
-        if now > self.reminded_until || age > KNOWN_FOR {
+        if now > self.accepts_reminders_until || age > REPORT_AGE_MAX {
             return;
         }
         let reported_at = now.saturating_sub(age);
         for (id, downtime_ms) in &report.members {
             // Once this leader has pinged the members itself, those without a downtime have
             // responded.
-            let has_responded = self.checked.is_some() && !self.durations.contains_key(id);
-            if !has_responded && is_unheard_since(reported_at, heard(*id)) {
+            let has_responded =
+                self.last_quorum_check.is_some() && !self.durations.contains_key(id);
+            if !has_responded && is_unheard_since(reported_at, last_heard(*id)) {
                 let downtime = self.durations.entry(*id).or_default();
                 *downtime = Duration::from_millis(*downtime_ms).max(*downtime);
             }
         }
     }
 
-    /// What this follower tells the new leader of `term`: the last report of an earlier leader,
-    /// without the members that it has `heard` since. `None` if that report is too old, or no
-    /// member is left.
+    /// The last downtime report of an earlier leader, for this follower to pass on to the new
+    /// leader of `term`. Members that this node has heard since that report are left out. `None` if
+    /// there is no such report, if it is too old, or if no member is left.
     pub(crate) fn reminder(
         &self,
         now: Duration,
         term: u64,
-        heard: impl Fn(u64) -> Option<Duration>,
+        last_heard: impl Fn(u64) -> Option<Duration>,
     ) -> Option<DowntimeReport> {
         let update = self.last_update.filter(|update| update.term < term)?;
         let age = now.saturating_sub(update.at);
         let mut report = self.report(update.term);
         report.age_ms = whole_ms(age);
-        report.members.retain(|(id, _downtime_ms)| is_unheard_since(update.at, heard(*id)));
-        (age <= KNOWN_FOR && !report.members.is_empty()).then_some(report)
+        report.members.retain(|(id, _downtime_ms)| is_unheard_since(update.at, last_heard(*id)));
+        (age <= REPORT_AGE_MAX && !report.members.is_empty()).then_some(report)
     }
 
-    /// Records a check by the leader of `term`. Members that responded are cleared. If a quorum
-    /// responded, the time since the previous check, at most [`STEP_MAX`], is added to the downtime
-    /// of each `silent` member.
+    /// Records a round of pings (a "check") by the leader of `term`. The downtimes of members that
+    /// responded are cleared. If a quorum responded, the downtime of each `silent` member grows by
+    /// the time since the previous check, at most [`STEP_MAX`].
     pub(crate) fn check(
         &mut self,
         now: Duration,
@@ -131,48 +139,50 @@ impl MemberDowntimes {
             return;
         }
         self.durations.retain(|id, _downtime| silent.contains(id));
-        let before = self.checked.take();
-        // This leader may be the one that is cut off, so no downtime is added. `checked` stays
-        // cleared, so that the next check does not count this gap either.
+        let previous_check = self.last_quorum_check.take();
+        // Without a quorum, this leader may be the one that is cut off, so no downtime is added.
+        // `last_quorum_check` stays cleared, so that the next check does not count this gap either.
         if !has_quorum {
             return;
         }
-        let step = before.map_or(Duration::ZERO, |before| now.saturating_sub(before).min(STEP_MAX));
+        let step = previous_check.map_or(Duration::ZERO, |previous_check| {
+            now.saturating_sub(previous_check).min(STEP_MAX)
+        });
         for id in silent {
             // A member that is silent for the first time starts at zero: it responded to the
             // previous check.
             self.durations.entry(*id).and_modify(|downtime| *downtime += step).or_default();
         }
-        self.checked = Some(now);
+        self.last_quorum_check = Some(now);
         self.last_update = Some(Update { term, at: now });
     }
 
-    /// On a follower, replaces the downtimes with those in a leader's `report`, unless one of a
-    /// later term is known. Members that this node has just heard are left out; `heard` says when
-    /// it last heard a member.
+    /// On a follower, replaces the downtimes with those in a leader's `report`, unless they already
+    /// come from a later term. Members that this node has just heard are left out. `last_heard`
+    /// says when this node last heard a member.
     pub(crate) fn on_report(
         &mut self,
         now: Duration,
         report: &DowntimeReport,
-        heard: impl Fn(u64) -> Option<Duration>,
+        last_heard: impl Fn(u64) -> Option<Duration>,
     ) {
         if self.last_update.is_some_and(|update| report.term < update.term) {
             return;
         }
         let is_silent =
-            |id: u64| heard(id).is_none_or(|heard| now.saturating_sub(heard) >= HEARD_LATELY);
+            |id: u64| last_heard(id).is_none_or(|at| now.saturating_sub(at) >= SILENCE_MIN);
         let members = report.members.iter().filter(|(id, _downtime_ms)| is_silent(*id));
         self.durations =
             members.map(|(id, downtime_ms)| (*id, Duration::from_millis(*downtime_ms))).collect();
         self.last_update = Some(Update { term: report.term, at: now });
-        self.checked = None;
+        self.last_quorum_check = None;
     }
 
     /// Forgets everything.
     pub(crate) fn forget(&mut self) {
         self.durations.clear();
         self.last_update = None;
-        self.checked = None;
+        self.last_quorum_check = None;
     }
 
     /// The silent members, and for how long each has not responded.

@@ -10,7 +10,7 @@ use std::{
 };
 
 /// How far a learner may be behind the leader, unless its link or a disk takes longer.
-const BEHIND_MAX: Duration = Duration::from_secs(1);
+const LAG_MAX: Duration = Duration::from_secs(1);
 
 /// The number of checks that are kept; there are four per second.
 const SAMPLES_MAX: usize = 64;
@@ -32,7 +32,7 @@ pub(crate) struct LearnerSample {
 #[derive(Debug, Default)]
 pub(crate) struct LearnerReadiness {
     /// The ends of the leader's log at past times, oldest first.
-    ends: VecDeque<(Duration, u64)>,
+    log_ends: VecDeque<(Duration, u64)>,
     learners: BTreeMap<u64, LearnerProgress>,
 }
 
@@ -45,23 +45,25 @@ struct LearnerProgress {
 
 impl LearnerReadiness {
     /// Records that the leader's log ends at the index `end`, and updates since when each of the
-    /// `learners` has kept up. A learner keeps up if it has no other problem, and has every entry
-    /// that the leader had [`BEHIND_MAX`] ago. If an entry needs longer than that to reach the
-    /// learner, that time, `catch_up`, is used instead.
+    /// `learners` has kept up.
+    ///
+    /// A learner keeps up if it has no `problem`, and has every entry that the leader had
+    /// [`LAG_MAX`] ago. On a slow link or disk it may lag by `catch_up` instead, the time that an
+    /// entry needs to reach it.
     pub(crate) fn check(&mut self, now: Duration, end: u64, learners: Vec<LearnerSample>) {
-        self.ends.push_back((now, end));
-        if self.ends.len() > SAMPLES_MAX {
-            self.ends.pop_front();
+        self.log_ends.push_back((now, end));
+        if self.log_ends.len() > SAMPLES_MAX {
+            self.log_ends.pop_front();
         }
-        let before = std::mem::take(&mut self.learners);
+        let previous = std::mem::take(&mut self.learners);
         for LearnerSample { id, matched, catch_up, problem } in learners {
-            let behind_max = BEHIND_MAX.max(catch_up);
+            let allowed_lag = LAG_MAX.max(catch_up);
             // The newest sample that is old enough. Until there is one, the learner does not count
             // as keeping up.
             let required =
-                self.ends.iter().rfind(|(at, _end)| now.saturating_sub(*at) >= behind_max);
+                self.log_ends.iter().rfind(|(at, _end)| now.saturating_sub(*at) >= allowed_lag);
             let keeps_up = problem.is_none() && required.is_some_and(|(_at, end)| matched >= *end);
-            let since = before.get(&id).and_then(|learner| learner.keeps_up_since);
+            let since = previous.get(&id).and_then(|learner| learner.keeps_up_since);
             let keeps_up_since = keeps_up.then(|| since.unwrap_or(now));
             let behind = end.saturating_sub(matched);
             self.learners.insert(id, LearnerProgress { keeps_up_since, behind, problem });
@@ -70,7 +72,7 @@ impl LearnerReadiness {
 
     /// Forgets everything: this node does not lead.
     pub(crate) fn clear(&mut self) {
-        self.ends.clear();
+        self.log_ends.clear();
         self.learners.clear();
     }
 

@@ -27,20 +27,24 @@ pub(crate) fn advise(
     let mut advice = Vec::new();
     for (id, member) in &view.members {
         if !view.is_voter(*id) {
-            advice.push(on_reservation(&member.record).unwrap_or_else(|| on_learner(view, *id)));
+            advice.push(
+                advice_for_reservation(&member.record)
+                    .unwrap_or_else(|| advice_for_learner(view, *id)),
+            );
         } else if !member.responds {
             let silence = silent.get(id).copied().unwrap_or_default();
-            advice.push(on_silent_voter(view, *id, silence, dead_after));
+            advice.push(advice_for_silent_voter(view, *id, silence, dead_after));
         }
     }
     advice.sort_by_key(|advice| (advice.action, advice.id));
     advice
 }
 
-/// The recommendation to wait, for a member that was added through etcd's API and that autopilot
-/// must not promote: no node has claimed its id yet, or it was added as a learner on purpose.
-/// `None` for any other member.
-fn on_reservation(record: &MemberRecord) -> Option<Recommendation> {
+/// Recommends waiting if autopilot must not promote this member; `None` otherwise.
+///
+/// etcd's API adds a member by reserving an id, which a node claims when it starts. Such a member
+/// is not promoted while its id is unclaimed, or if it was explicitly added as a learner.
+fn advice_for_reservation(record: &MemberRecord) -> Option<Recommendation> {
     let MemberRecord { name, peer_address, .. } = record;
     let why = if record.is_unclaimed() {
         format!(
@@ -67,7 +71,7 @@ fn on_reservation(record: &MemberRecord) -> Option<Recommendation> {
 /// Recommends promoting the learner `id` if [`decide`] allows that without `force`. The learner
 /// then replaces an unresponsive voter of the same name, if there is one. Otherwise the
 /// recommendation is to wait, with the reason why the promotion is not allowed.
-fn on_learner(view: &ClusterView, id: u64) -> Recommendation {
+fn advice_for_learner(view: &ClusterView, id: u64) -> Recommendation {
     let name = view.name(id);
     let decision = decide(view, &ChangeRequest::Promote(id), false);
     let MembershipDecision { plan, before, after } = match decision {
@@ -90,10 +94,12 @@ fn on_learner(view: &ClusterView, id: u64) -> Recommendation {
     Recommendation { action, id, name, replaces, why }
 }
 
-/// Recommends to remove the voter `id`, which has not responded for `silence`, if that has lasted
-/// for `dead_after` and the cluster would then tolerate more failures. Otherwise it recommends to
-/// wait, as it does when a member of the same name is about to replace the voter.
-fn on_silent_voter(
+/// The recommendation for the voter `id`, which has not responded for `silence`. It is to remove
+/// the voter if all of these hold, and otherwise to wait:
+/// - No other member has the same name. Such a member would replace the voter when promoted.
+/// - The cluster would tolerate more failures after the removal than before.
+/// - The silence has lasted for `dead_after`.
+fn advice_for_silent_voter(
     view: &ClusterView,
     id: u64,
     silence: Duration,
@@ -106,7 +112,7 @@ fn on_silent_voter(
         seconds => format!("it has not responded to the leader for {seconds} s"),
     };
     let wait = |why: String| (AutopilotAction::Wait, why);
-    let namesake = view.of_name(&name).find(|other| *other != id);
+    let namesake = view.ids_with_name(&name).find(|other| *other != id);
     let (action, why) = match (namesake, decide(view, &ChangeRequest::Remove(id), false)) {
         (Some(other), _) => {
             wait(format!("it does not answer; node {other} takes its place when it keeps up"))

@@ -44,9 +44,9 @@ pub(crate) enum RelocationRefusal {
     OriginalRuns { name: String, from: String },
 }
 
-/// Loads the new peer addresses that an operator has written to the data directory into `own`.
-/// Refuses the start if this node, at `own_address`, is not at its new address, or if a member
-/// still runs at its former one.
+/// Reads the new peer addresses that an operator has written to the data directory when moving the
+/// members, and stores them in `own.moved`. Fails if this node was started at an `own_address`
+/// other than its new one, or if a member still runs at its former address.
 pub(crate) async fn load(
     world: &World,
     own: &LocalIdentity,
@@ -95,8 +95,9 @@ async fn check_has_left(
     }
 }
 
-/// Drops each pending address change, in memory and on disk, once the applied membership no longer
-/// has the former address. The member can then return to that address later. Ends when no change is
+/// Forgets the address changes that an operator has written to the data directory, as the cluster
+/// stores them. A change is dropped, in memory and on disk, once the applied membership no longer
+/// has its former address. The member can then move back there later. Returns when no change is
 /// left.
 pub(crate) async fn forget_when_stored(
     moved: MovedMembers,
@@ -111,7 +112,8 @@ pub(crate) async fn forget_when_stored(
         let membership = Arc::clone(&peers.membership.borrow());
         // A membership that is not committed can still be replaced by the one before.
         let applied = *store.applied_index().borrow();
-        if membership.entry.is_none_or(|id| id.index > applied) {
+        let is_applied = membership.entry.is_some_and(|id| id.index <= applied);
+        if !is_applied {
             continue;
         }
         let before = changes.len();

@@ -128,17 +128,19 @@ pub(crate) fn decide(
     force: bool,
 ) -> Result<MembershipDecision, MembershipError> {
     let before = view.failures_tolerated();
-    if view.voters.len() > 1 {
+    let is_joint_configuration = view.voters.len() > 1;
+    if is_joint_configuration {
         return Err(MembershipError::Busy);
     }
-    if before < 0 {
+    let has_quorum = before >= 0;
+    if !has_quorum {
         return Err(MembershipError::NoQuorum);
     }
     let plan = match request {
         ChangeRequest::Add(candidate) => view.add(candidate)?,
         ChangeRequest::Promote(id) => view.promote(*id)?,
         ChangeRequest::Remove(id) => view.remove(*id)?,
-        ChangeRequest::Describe(record) => view.describe(record)?,
+        ChangeRequest::Describe(record) => view.update_record(record)?,
         ChangeRequest::Reserve(record) => view.reserve(record)?,
         ChangeRequest::Claim(node) => view.claim(node)?,
         ChangeRequest::SetPeerUrls { id, peer_address, peer_urls } => {
@@ -220,7 +222,7 @@ impl ClusterView {
         }
         self.check_compatible(candidate)?;
         if self.members.contains_key(&id) {
-            return self.describe(record);
+            return self.update_record(record);
         }
         // This node has taken a member id that was reserved for its address, and is about to run
         // under that id. Adding it under its present id would make it a member twice.
@@ -228,7 +230,7 @@ impl ClusterView {
             let address = record.peer_address.clone();
             return Err(MembershipError::AddressTaken { address, name: name() });
         }
-        let namesakes: Vec<u64> = self.of_name(&record.name).collect();
+        let namesakes: Vec<u64> = self.ids_with_name(&record.name).collect();
         if let Some(id) = namesakes.iter().copied().find(|id| self.responds(*id)) {
             return Err(MembershipError::NameTaken { name: name(), id });
         }
@@ -253,7 +255,7 @@ impl ClusterView {
         if !member.responds || member.record.is_unclaimed() {
             return Err(MembershipError::Silent { name: name() });
         }
-        let others = self.of_name(&member.record.name).filter(|other| *other != id);
+        let others = self.ids_with_name(&member.record.name).filter(|other| *other != id);
         let replaces: Vec<u64> = others.filter(|other| self.is_voter(*other)).collect();
         if let Some(id) = replaces.iter().copied().find(|other| self.responds(*other)) {
             return Err(MembershipError::NameTaken { name: name(), id });
@@ -276,7 +278,7 @@ impl ClusterView {
 
     /// Plans to update a member's record with what the member says about itself, such as its
     /// addresses. Its name cannot change.
-    fn describe(&self, record: &MemberRecord) -> Result<MembershipPlan, MembershipError> {
+    fn update_record(&self, record: &MemberRecord) -> Result<MembershipPlan, MembershipError> {
         let id = record.directory_id;
         let known = &self.member(id)?.record;
         if known.name != record.name {
@@ -286,7 +288,7 @@ impl ClusterView {
         if *known == record {
             return Ok(MembershipPlan::Nothing);
         }
-        let same_name: Vec<u64> = self.of_name(&record.name).collect();
+        let same_name: Vec<u64> = self.ids_with_name(&record.name).collect();
         self.check_address(&record, &same_name)?;
         Ok(MembershipPlan::Describe(record))
     }
@@ -330,6 +332,7 @@ impl ClusterView {
         let after = failures_tolerated(std::slice::from_ref(voters), responds);
         if after < 0 {
             let quorum = quorum(voters.len());
+            // `after` is the number of responding voters minus the quorum.
             let healthy = signed(quorum) + after;
             return Err(MembershipError::BreaksQuorum {
                 name: self.name(changed),
@@ -342,6 +345,7 @@ impl ClusterView {
 
     /// The voters after `plan`.
     pub(crate) fn voters_after(&self, plan: &MembershipPlan) -> BTreeSet<u64> {
+        // `self.voters` has one set, or the old and the new one in a joint configuration.
         let mut voters = self.voters.last().cloned().unwrap_or_default();
         match plan {
             MembershipPlan::Promote { id, replaces } => {
@@ -359,7 +363,7 @@ impl ClusterView {
     }
 
     /// The ids of the members with this name. There are two while one replaces the other.
-    pub(crate) fn of_name<'a>(&'a self, name: &'a str) -> impl Iterator<Item = u64> + 'a {
+    pub(crate) fn ids_with_name<'a>(&'a self, name: &'a str) -> impl Iterator<Item = u64> + 'a {
         let named = self.members.iter().filter(move |(_id, member)| member.record.name == name);
         named.map(|(id, _member)| *id)
     }

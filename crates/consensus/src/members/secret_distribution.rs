@@ -26,7 +26,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 
 /// The pause after an attempt that a member did not take part in, for example because its disk is
 /// full.
-const AFTER_FAILURE: Duration = Duration::from_secs(1);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 pub(crate) struct SecretDistributor {
     pub(crate) node: NodeHandle,
@@ -47,6 +47,7 @@ impl SecretDistributor {
         let mut term = 0;
         let mut changes = ClusterChanges::of(&self.node);
         loop {
+            // With nothing left to do, waits for the next change in the cluster.
             if self.is_settled(term, &informed) {
                 changes.next().await;
             }
@@ -68,20 +69,21 @@ impl SecretDistributor {
                         self.inform(id, &mut informed).await;
                     }
                 }
-            } else if let Some(others) = self.able_others() {
-                if self.agree(term, &others).await {
+            } else if let Some(others) = self.others_if_all_ready() {
+                let is_in_force = self.agree(term, &others).await;
+                if is_in_force {
                     info!("the members of the cluster prove from now on that they know its secret");
                 } else {
-                    world::sleep(AFTER_FAILURE).await;
+                    world::sleep(PAUSE_AFTER_FAILURE).await;
                 }
             }
         }
     }
 
-    /// Whether the distribution of the cluster secret has nothing left to do: this node enforces
-    /// the secret, and has not had to reject a peer for lack of it since the last check. A leader
-    /// must also have told all members to enforce it; `informed` are those that it has told in
-    /// `term`.
+    /// Whether the distribution of the cluster secret has nothing left to do. That requires:
+    /// - This node demands the secret from callers.
+    /// - If it leads, it has told all members to demand it. `informed` are those told in `term`.
+    /// - No peer has failed to prove that it knows the secret since the last check.
     fn is_settled(&self, term: u64, informed: &BTreeSet<u64>) -> bool {
         let leadership = *self.node.leadership.borrow();
         let has_informed_all = || term == leadership.term && self.others().is_subset(informed);
@@ -99,18 +101,19 @@ impl SecretDistributor {
 
     /// The ids of the other members, if all of them respond and run a version that authenticates
     /// with a secret.
-    fn able_others(&self) -> Option<BTreeSet<u64>> {
+    fn others_if_all_ready(&self) -> Option<BTreeSet<u64>> {
         let others = self.others();
         let links = &self.node.peers.links;
-        let can_prove =
+        let is_ready =
             |id: &u64| links.is_healthy(*id) && links.peer_versions().speaks(*id, PROOFS_SINCE);
-        others.iter().all(can_prove).then_some(others)
+        others.iter().all(is_ready).then_some(others)
     }
 
     /// Has this node and all `others` choose a secret, in one round of Paxos with `term` as its
     /// ballot and every member as its quorum. A secret that any member has accepted before is
     /// reused. Returns whether the secret is now in force on this node.
     async fn agree(&self, term: u64, others: &BTreeSet<u64>) -> bool {
+        // The secrets that members have accepted before, ordered by term.
         let mut accepted = BTreeSet::new();
         for response in self.query_all(others, &ClusterSecretRequest::Prepare { term }).await {
             let Some(ClusterSecretResponse::Promised(known)) = response else { return false };
@@ -124,8 +127,9 @@ impl SecretDistributor {
         });
         let responses =
             self.query_all(others, &ClusterSecretRequest::Accept { term, secret }).await;
+        let have_all_accepted = responses.iter().all(is_accepted);
         // A member that was added meanwhile does not have the secret yet.
-        if responses.iter().any(|response| !is_accepted(response)) || self.others() != *others {
+        if !have_all_accepted || self.others() != *others {
             return false;
         }
         let Some(fingerprint) = self.secret.fingerprint() else { return false };
@@ -133,15 +137,17 @@ impl SecretDistributor {
             == ClusterSecretResponse::Accepted(true)
     }
 
-    /// Sends the cluster secret to each voter whose call this node has rejected for lack of it.
-    /// Followers do this too, because the node that has lost the secret may be the leader itself. A
-    /// rejected learner is only removed from `informed`, the members that are known to have the
-    /// secret, so that the leader sends it again.
+    /// Sends the cluster secret to each voter whose call this node has rejected because the voter
+    /// did not know the secret. Followers do this too, because that voter may be the leader itself.
+    ///
+    /// `informed` are the members that are known to have the secret. A rejected learner is only
+    /// removed from that set, so that the leader sends it the secret again.
     ///
     /// The secret goes to the member's recorded address, not to the caller, who may be an impostor.
     async fn inform_refused_voters(&self, informed: &mut BTreeSet<u64>) {
         for link in self.node.peers.links.all() {
             let id = link.node_id;
+            // `take_failed_proof` reads and clears the note that a call of this peer was rejected.
             if link.is_healthy() && link.take_failed_proof() {
                 informed.remove(&id);
                 let is_voter = self.node.peers.membership.borrow().is_voter(id);

@@ -16,7 +16,7 @@ pub(crate) struct FollowerLog {
     /// The last entry that the follower has acknowledged.
     last: Option<Acknowledgement>,
     /// How often the log has gone back.
-    reversions: u64,
+    detected_losses: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +39,7 @@ impl Acknowledged {
     pub(crate) fn note(&self, follower: u64, before: FollowerLog, term: u64, index: u64) {
         let mut all = self.0.lock();
         let log = all.entry(follower).or_default();
-        if log.reversions == before.reversions {
+        if log.detected_losses == before.detected_losses {
             log.last = log.last.max(Some(Acknowledgement { term, index }));
         }
     }
@@ -55,13 +55,15 @@ impl Acknowledged {
         term: u64,
         index: u64,
     ) -> Option<u64> {
-        let had = before.last.filter(|last| last.term == term && index <= last.index)?.index;
+        let acknowledged_index =
+            before.last.filter(|last| last.term == term && index <= last.index)?.index;
         let mut all = self.0.lock();
-        // `reversions` counts the detected losses. If it has changed since the request was sent,
-        // another response has reported this loss.
-        let log = all.get_mut(&follower).filter(|log| log.reversions == before.reversions)?;
-        *log = FollowerLog { last: None, reversions: log.reversions + 1 };
-        Some(had)
+        // If the count has changed since the request was sent, another response has already
+        // reported this loss.
+        let log =
+            all.get_mut(&follower).filter(|log| log.detected_losses == before.detected_losses)?;
+        *log = FollowerLog { last: None, detected_losses: log.detected_losses + 1 };
+        Some(acknowledged_index)
     }
 }
 

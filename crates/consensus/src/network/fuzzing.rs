@@ -17,10 +17,11 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::raft::append_encoding::{put_append, take_append, take_append_outcome};
 
-/// Reads frames up to the first invalid one; returns how many held a valid message.
+/// For fuzzing: reads frames up to the first invalid one, and returns how many held a valid
+/// message. A frame of any other kind than those listed is decoded as a handshake message.
 ///
-/// The bodies of requests, responses and greetings are expected without their prefixes of fixed
-/// size.
+/// On a real connection, requests, responses and handshake messages start with a prefix of fixed
+/// size. Here the body must be the encoded message alone.
 ///
 /// # Panics
 /// If a message that was decoded cannot be encoded and decoded again.
@@ -35,6 +36,7 @@ pub async fn decode_frames(stream: Stream) -> usize {
             APPEND_RESPONSE => take_append_outcome(body).is_ok(),
             SNAPSHOT_BEGIN => round_trip::<SnapshotBegin>(&body),
             SNAPSHOT_RESPONSE => round_trip::<SnapshotReply>(&body),
+            // `|` does not short-circuit, so that both decoders run.
             _ => round_trip::<Hello>(&body) | round_trip::<HelloResponse>(&body),
         });
     }

@@ -109,9 +109,8 @@ where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
     let mut outgoing = Box::pin(with_pings(requests, current_link(), Arc::clone(links)));
-    // openraft applies its backoff by delaying the first request, so the connection is dialled only
-    // after that wait. Otherwise a refused connection would be retried without a pause. If
-    // `outgoing` ends here, it must not be polled again.
+    // openraft backs off after a failure by delaying the first request. So that request is awaited
+    // before dialling; otherwise a refused connection would be retried without a pause.
     let Some(first) = outgoing.next().await else { return Ok(stream::empty().left_stream()) };
     let outgoing = stream::iter([first]).chain(outgoing);
     let link = current_link();
@@ -127,8 +126,8 @@ where
     // A notice is an append that only advances the commit index, and gets no response.
     let takes_notices = speaks(COMMIT_NOTICES_SINCE);
     let reports_progress = speaks(PROGRESS_SINCE);
-    // Pings are dropped for a peer that is too old to answer them. `with_pings` checks that too,
-    // but the peer may have been downgraded before this connection was made.
+    // Pings are answered with progress reports, so they are dropped for an older peer that sends
+    // none. `with_pings` checks that too, but the peer may have been downgraded since.
     let outgoing = outgoing.filter(move |next| {
         std::future::ready(reports_progress || matches!(next, Outgoing::Append(_)))
     });
@@ -143,9 +142,8 @@ where
         link,
         reports_progress,
         force_purge: links.forced_purges(),
-        // The stream fails when entries after `matched` are to be purged. An append that only
-        // advances the commit index may refer to an entry that was purged earlier; starting at
-        // `purged` keeps that earlier purge from failing the stream.
+        // The stream fails when entries after `matched` are to be purged. Starting at `purged`
+        // keeps a purge from before this stream from failing it.
         matched: purged,
         has_ended: false,
     };
@@ -165,10 +163,12 @@ where
         let next = loop {
             tokio::select! {
                 biased;
+                // The `?` ends the stream when `requests` ends.
                 request = requests.next() => break Outgoing::Append(request?),
                 () = world::sleep_aligned(pause) => {}
             }
-            if links.peer_versions().speaks(peer, PROGRESS_SINCE) {
+            let answers_pings = links.peer_versions().speaks(peer, PROGRESS_SINCE);
+            if answers_pings {
                 break Outgoing::Ping;
             }
         };
@@ -198,8 +198,11 @@ impl LogStreamState<'_> {
                 Ok(_response) => self.link.replication_failures.responded(),
                 Err(error) => record_failure(&self.link, error),
             }
-            if let Some(outcome) = response.transpose() {
-                break outcome;
+            match response {
+                // The response to a ping.
+                Ok(None) => {}
+                Ok(Some(outcome)) => break Ok(outcome),
+                Err(error) => break Err(error),
             }
         };
         // After a conflict or a higher vote the other end closes the connection too.
@@ -221,9 +224,9 @@ impl LogStreamState<'_> {
         let matched = self.matched;
         let times = self.link.times();
         // An older follower does not report progress, so it gets time for the whole transfer.
-        let transfer =
+        let transfer_time =
             if self.reports_progress { Duration::ZERO } else { unreported_transfer(bytes) };
-        let silence = times.append_timeout() + transfer;
+        let silence = times.append_timeout() + transfer_time;
         loop {
             let frame = tokio::select! {
                 biased;
@@ -235,6 +238,7 @@ impl LogStreamState<'_> {
                 }
                 frame = world::timeout(silence, self.reader.next()) => frame,
             };
+            // A timeout lengthens the next append timeout, and a frame in time resets it.
             times.record_append(frame.is_ok());
             let frame = frame.map_err(|_elapsed| LogStreamError::Timeout { silence, bytes })?;
             let frame = frame.map_err(|error| LogStreamError::Broken(with_causes(&error)))?;
@@ -288,6 +292,7 @@ async fn write(
     // where the follower's log ends.
     let mut is_first = true;
     while let Some(next) = outgoing.next().await {
+        // The index of the entry that an append follows; `None` for a ping.
         let previous = match next {
             // No ping is needed while a response is outstanding: that response tests the
             // connection.
@@ -309,6 +314,7 @@ async fn write(
                 Some(previous)
             }
         };
+        // The size of the frame, which is buffered and not yet flushed.
         let bytes = writer.waiting();
         // A frame that is larger than the window takes all of it, or it could never be sent.
         let kib = u32::try_from(bytes / 1024 + 1).unwrap_or(u32::MAX).min(WINDOW_KIB);

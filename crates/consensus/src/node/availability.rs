@@ -60,8 +60,10 @@ impl NodeState {
         self.running().map_or(Duration::ZERO, |running| running.peers.timeouts().commit())
     }
 
-    /// See [`Log::wait_for_format`](crate::Log::wait_for_format).
+    /// Waits until the cluster has raised its replicated data format to at least `format`. Gives up
+    /// silently after `patience` plus the time of two commits, so the caller must check the format.
     pub(super) async fn wait_for_format(&self, format: u64, patience: Duration) {
+        // A log entry raises the format, so it is checked whenever entries have been applied.
         let mut applied = self.store.position();
         let is_raised = |_applied: &_| self.store.format().now() >= format;
         let raised = async { drop(applied.wait_for(is_raised).await) };
@@ -69,10 +71,11 @@ impl NodeState {
     }
 }
 
-/// Whether this node knows of a leader that a quorum has acknowledged within the leader lease, the
-/// time for which voters refuse to replace a leader that they have heard from. A follower judges by
-/// the leader's last heartbeat response (`pong`), whose `quorum_age_ms` is the age of that
-/// acknowledgement.
+/// Whether this node knows of a leader that a quorum has acknowledged within the leader lease. The
+/// lease is the time for which voters refuse to replace a leader that they have heard from.
+///
+/// A `pong` is a node's heartbeat response, and its `quorum_age_ms` is the time since that
+/// acknowledgement. A leader judges by its own `pong`, and a follower by the leader's last one.
 pub(super) fn has_quorum(leadership: KnownLeader, running: &RaftNode) -> bool {
     let timeouts = running.peers.timeouts();
     let is_within = |age_ms, lease| Duration::from_millis(age_ms) <= lease;
@@ -84,19 +87,20 @@ pub(super) fn has_quorum(leadership: KnownLeader, running: &RaftNode) -> bool {
     }
     let Some(leader) = responsive_leader(leadership, Some(running)) else { return false };
     let pong = running.peers.links.find(leader).and_then(|link| link.last_heartbeat().pong);
-    // The lease grows with the measured round-trip times, and the leader's links may be slower than
-    // this node's. So the longest possible lease is assumed if the leader reports that fewer than
-    // half of the voters are unresponsive (`unheard`).
+    // `unheard` is the number of voters that the leader reports as unresponsive.
     let voters = running.peers.membership.borrow().voter_ids().count() as u64;
     let health = running.detector.peer_health(leader);
-    let hears_quorum = health.is_some_and(|health| 2 * health.faults.unheard < voters);
-    let lease = if hears_quorum { timeouts.lease_max() } else { timeouts.lease() };
+    let leader_hears_quorum = health.is_some_and(|health| 2 * health.faults.unheard < voters);
+    // The lease grows with the round-trip times, and the leader's links may be slower than this
+    // node's. So a leader that hears a quorum is allowed the longest possible lease.
+    let lease = if leader_hears_quorum { timeouts.lease_max() } else { timeouts.lease() };
     // A leader that was just elected has not contacted a quorum yet.
     pong.is_some_and(|pong| pong.quorum_age_ms.is_none_or(|age| is_within(age, lease)))
 }
 
-/// The leader, if it is this node or responds. openraft reports the last leader until there is
-/// another one, and after a restart the one that this node voted for.
+/// The known leader, if it is this node, or if it has responded recently without denying that it
+/// leads. `leadership.leader` alone may be outdated: openraft keeps naming the last leader until
+/// there is a new one, even after a restart.
 pub(super) fn responsive_leader(
     leadership: KnownLeader,
     running: Option<&RaftNode>,
@@ -109,10 +113,10 @@ pub(super) fn responsive_leader(
 }
 
 /// Whether an election is probably under way, in which case a missing leader does not make the node
-/// read-only yet. A node that does not lead assumes so for one leader lease after a leadership
-/// change. If the voters that respond to this node are a quorum, it assumes so for a whole election
-/// timeout after that change or its last contact with the leader, because an election takes longer
-/// with slow links or disks.
+/// read-only yet. That is assumed in two cases:
+/// - This node does not lead, and the leader changed or was lost within the last leader lease.
+/// - This node hears a quorum of voters, and the leader changed or was last heard within one
+///   election timeout. This longer limit allows for slow links and disks.
 fn is_electing(leadership: KnownLeader, running: &RaftNode) -> bool {
     let peers = &running.peers;
     let timeouts = peers.timeouts();
@@ -123,8 +127,8 @@ fn is_electing(leadership: KnownLeader, running: &RaftNode) -> bool {
         responded_at.map(|at| running.detector.last_append().map_or(at, |last| last.max(at)));
     let has_just_lost_leader = leadership.changed_within(timeouts.election())
         || heard_at.is_some_and(|at| at.elapsed() <= timeouts.election());
-    let is_within_lease = !leadership.leads && leadership.changed_within(timeouts.lease());
-    is_within_lease || (has_just_lost_leader && peers.hears_quorum())
+    let follower_saw_change = !leadership.leads && leadership.changed_within(timeouts.lease());
+    follower_saw_change || (has_just_lost_leader && peers.hears_quorum())
 }
 
 /// Whether the leader, which may be this node, refuses requests that need disk space.

@@ -29,9 +29,9 @@ use crate::{
 /// The interval at which peers are asked during the creation of a cluster.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-/// The number of checks that find an existing cluster before this node reports that it is not a
+/// The number of polls that find an existing cluster before this node reports that it is not a
 /// member.
-const CHECKS_BEFORE_REPORT: u32 = 20;
+const POLLS_BEFORE_REPORT: u32 = 20;
 
 /// Founders that start within this time of each other are not reported as missing.
 const WAIT_BEFORE_REPORT: Duration = Duration::from_secs(1);
@@ -65,21 +65,26 @@ pub(crate) async fn check_cluster(
 /// nodes in `list`, which are configured to form a new cluster together. The first of them creates
 /// it once all others respond and agree on the list and the data format. Meanwhile each founder
 /// reports in its status what it is waiting for.
+///
+/// If the cluster exists without this node, the node asks to join it if its options allow that.
+/// Otherwise it reports that its data directory is new.
 pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     let is_first_founder = list.first().is_some_and(|first| first.name == core.options().name);
     let others = channels(&core, &list);
     let started = world::Instant::now();
-    let mut checks = 0;
+    let mut polls_as_outsider = 0;
     while !core.is_initialised().await {
         let responses = query_all(&others).await;
         // Another founder is in a cluster that this node is not in. Either the cluster is just
         // being created, or it exists without this node, whose directory may have been lost.
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
-            checks += 1;
+            polls_as_outsider += 1;
+            // A deliberate bug that only tests switch on, to prove that they detect it.
             planted!(core.world().buggify, ReuseWipedId, drop(enter(&core, member).await));
+            let has_waited_for_id = polls_as_outsider >= POLLS_BEFORE_REPORT;
             if matches!(core.options().bootstrap, BootstrapMode::BootstrapOrJoin(..)) {
                 request_join(&core, &responses);
-            } else if is_first_founder || (checks >= CHECKS_BEFORE_REPORT && member.initialised) {
+            } else if is_first_founder || (has_waited_for_id && member.initialised) {
                 // The first founder stores the cluster id before anybody else, so it can report
                 // this immediately. The others first rule out that the id is still on its way.
                 report_new_directory(&core, member);
@@ -118,8 +123,9 @@ fn belongs_elsewhere(core: &NodeState, peer: &BootstrapState) -> bool {
 /// Waiting would not help: a cluster is initialised only after all its founders have stored its id.
 /// So this node's directory was lost, or the bootstrap list is that of another cluster.
 fn request_join(core: &NodeState, responses: &[BootstrapState]) {
-    let runs = |state: &&BootstrapState| belongs_elsewhere(core, state) && state.initialised;
-    let members: Vec<_> = responses.iter().filter(runs).collect();
+    let runs_without_this_node =
+        |state: &&BootstrapState| belongs_elsewhere(core, state) && state.initialised;
+    let members: Vec<_> = responses.iter().filter(runs_without_this_node).collect();
     if !members.is_empty() {
         let urls = members.iter().flat_map(|member| member.record.client_urls.first());
         core.signals.excluded_from_bootstrap.send_replace(Some(urls.cloned().collect()));
@@ -141,8 +147,7 @@ fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[Bootstr
         *name == core.options().name || responses.iter().any(|state| state.record.name == *name)
     };
     let missing: Vec<_> = list.iter().filter(|peer| !responds(&peer.name)).cloned().collect();
-    // This node has entered the cluster, which cleared the report. One that was set now would never
-    // be cleared.
+    // The start of Raft clears the report. If Raft runs already, nothing would clear a new one.
     if core.running().is_some() {
         return;
     }
@@ -154,8 +159,9 @@ fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[Bootstr
             missing,
         );
     } else {
-        let is_outdated = |trouble: &mut Trouble| !trouble.missing_founders.is_empty();
-        core.signals.trouble.send_if_modified(|reason| reason.take_if(is_outdated).is_some());
+        // Clear the report only if it is about missing founders.
+        let lists_missing = |trouble: &mut Trouble| !trouble.missing_founders.is_empty();
+        core.signals.trouble.send_if_modified(|report| report.take_if(lists_missing).is_some());
     }
 }
 
@@ -174,6 +180,7 @@ fn same_list(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapSta
 /// Whether all founders support the same oldest format, with which a new cluster starts. A difference
 /// is reported. Once the cluster exists, the formats of its members may differ.
 fn same_oldest_format(core: &NodeState, responses: &[BootstrapState]) -> bool {
+    // `formats` is the pair of the oldest and the newest data format that a node supports.
     let ours = core.options().versions.formats;
     let other = responses.iter().find(|state| state.formats.0 != ours.0);
     if let Some(BootstrapState { record, formats, .. }) = other {

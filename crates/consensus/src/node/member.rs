@@ -84,14 +84,15 @@ impl ClusterMember {
         Box::pin(self.running.reads.catch_up(None))
     }
 
-    /// Records that data of this node is damaged. A store that is marked as damaged returns no
-    /// outcomes for the entries in flight. So a leader first pauses new proposals and waits a
-    /// limited time for those in flight; otherwise clients of healthy nodes would not learn whether
-    /// their writes took effect.
+    /// Records that data of this node is damaged.
+    ///
+    /// If the damage affects the store, a leader first pauses new proposals and waits a limited
+    /// time for those in flight. A store that is marked as damaged returns no outcomes, so their
+    /// clients would not learn whether the writes took effect.
     pub fn report_damage(&self, damage: Damage) -> BoxFuture<'static, ()> {
         let running = Arc::clone(&self.running);
         Box::pin(async move {
-            let _held = if damage.affects_store() {
+            let _proposals_paused = if damage.affects_store() {
                 let limit = running.peers.timeouts().catch_up();
                 world::timeout(limit, running.proposals.hold()).await.ok()
             } else {
@@ -108,7 +109,7 @@ impl ClusterMember {
 
     /// The log index from which on a member still needs entries, if one does.
     pub fn index_needed_by_members(&self) -> Option<u64> {
-        self.running.retention.needed()
+        self.running.retention.matched_by_responding_members()
     }
 
     /// Purges the log up to `index`, whoever needs it.

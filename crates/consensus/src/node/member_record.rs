@@ -14,20 +14,21 @@ use tracing::{info, warn};
 use crate::node::cluster::Cluster;
 
 /// The time limit of one attempt.
-const DEADLINE: Duration = Duration::from_secs(5);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause after a failed attempt, which grows from the first value to the second.
 const PAUSE: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Asks the leader to update this node's member record whenever it differs from the node's options.
-/// Returns when the node stops.
+/// An address that an operator has recorded takes precedence over the former one in the options;
+/// that only causes a warning. Returns when the node stops.
 pub(crate) async fn keep_current(cluster: Cluster) {
     let peer_urls = &cluster.core.options().peer_urls;
     let mut membership = cluster.core.signals.membership.subscribe();
     let mut stopping = cluster.core.signals.stopping.subscribe();
     let mut pause = PAUSE;
-    let mut was_overridden = false;
+    let mut has_warned = false;
     loop {
         let members = Arc::clone(&membership.borrow_and_update());
         // Read in every round, because the node's id changes when it adopts a member id that was
@@ -39,10 +40,13 @@ pub(crate) async fn keep_current(cluster: Cluster) {
             record.peer_urls.clone_from(peer_urls);
         }
         let awaits_format = record.peer_urls != *peer_urls;
+        // `directory_id` is this node's id.
         let recorded = members.record(record.directory_id);
         // An operator has recorded a new address, and this node still advertises the former one.
         let overriding = recorded.filter(|recorded| recorded.former_address == record.peer_address);
-        if let Some(recorded) = overriding.filter(|_recorded| !was_overridden) {
+        if let Some(recorded) = overriding
+            && !has_warned
+        {
             warn!(
                 "the options of this node advertise the peer address {}, but the cluster has \
                  recorded {} for it; if the node is to move, restart it with that address, and \
@@ -50,7 +54,7 @@ pub(crate) async fn keep_current(cluster: Cluster) {
                 record.peer_address, recorded.peer_address
             );
         }
-        was_overridden = overriding.is_some();
+        has_warned = overriding.is_some();
         // A node that is not in the membership has no record to update.
         let is_current = recorded.is_none_or(|recorded| *recorded == recorded.updated_by(&record));
         if is_current {
@@ -58,7 +62,7 @@ pub(crate) async fn keep_current(cluster: Cluster) {
         } else {
             let operation = MemberOperation::Describe(record.clone());
             let request = MemberRequest { operation, force: false, dry_run: false };
-            match cluster.change_members(&request, Instant::now() + DEADLINE).await {
+            match cluster.change_members(&request, Instant::now() + ATTEMPT_TIMEOUT).await {
                 Ok(_changed) => {
                     info!(
                         peer_address = record.peer_address,

@@ -37,9 +37,12 @@ pub struct OpenedNode {
 
 impl OpenedNode {
     /// Reads the data directory, or creates the record of the node's identity in a new one. If the
-    /// node is in a cluster, this also checks that the configured peers are not in another one,
-    /// loads the peer addresses that an operator has changed, and opens the storage. Call inside
-    /// the node's [`world::Scope`].
+    /// node is in a cluster, this also:
+    /// - checks that the configured peers are not in another cluster,
+    /// - loads the peer addresses that an operator has changed,
+    /// - opens the storage.
+    ///
+    /// Call it inside the node's [`world::Scope`].
     ///
     /// # Errors
     /// [`StartError`]: the directory is another node's or damaged, or its disk fails.
@@ -96,12 +99,14 @@ impl OpenedNode {
             {
                 // If closing the storage hangs, that disk failure is reported instead of `error`.
                 let closed = world::timeout(CLOSE_DEADLINE, storage.close()).await;
-                let hangs =
-                    |_elapsed| StartError::DirectoryWrite(std::io::ErrorKind::TimedOut.into());
-                return Err(closed.map_or_else(hangs, |()| error));
+                if closed.is_err() {
+                    return Err(StartError::DirectoryWrite(std::io::ErrorKind::TimedOut.into()));
+                }
+                return Err(error);
             }
             let served = Arc::clone(&core);
             world::spawn_critical("peer-listener", async move {
+                // `accept` never returns, so its result has no variants.
                 match peer_server::accept(&served, peer_listener.as_mut()).await {}
             });
             let Options { bootstrap: mode, name, .. } = core.options();

@@ -75,7 +75,8 @@ impl Options {
         }
     }
 
-    /// The member record of the node with this id, in the layout that every version reads.
+    /// The record that describes this node in the membership, given its `node_id`. Newer fields,
+    /// such as the peer URLs, stay empty, so that members of every version can decode it.
     pub fn member_record(&self, node_id: u64) -> MemberRecord {
         MemberRecord {
             name: self.name.clone(),

@@ -72,6 +72,8 @@ impl PeerHandler for NodeState {
         }
     }
 
+    /// Why a connection from the node `caller` is rejected: this node's storage has failed, or the
+    /// caller was removed from the cluster. `None` if neither applies.
     fn refusal(&self, caller: u64) -> Option<HandshakeRefusal> {
         if self.is_storage_failed() {
             return Some(HandshakeRefusal::StorageFailed);
@@ -154,7 +156,7 @@ async fn serve_log(
     let Some(running) = core.running() else { return Ok(()) };
     let peer = caller.node_id;
     // Only leaders with a recent protocol version understand `PROGRESS` frames.
-    let takes_progress = caller.speaks(PROGRESS_SINCE, core.options().versions);
+    let understands_progress = caller.speaks(PROGRESS_SINCE, core.options().versions);
     // The channel's capacity bounds the memory of appends that wait for openraft.
     let appends_max = core.store.memory_limit().received_entry_bytes() / REPLICATION_BYTES_MAX;
     let (requests, appends) = mpsc::channel::<AppendEntriesRequest<TypeConfig>>(appends_max);
@@ -164,13 +166,13 @@ async fn serve_log(
     let responses = running.raft.stream_append(Box::pin(input));
     let mut responses = std::pin::pin!(responses);
     // For each request that openraft has not completed, whether the leader waits for its response.
-    let mut is_awaited = VecDeque::new();
+    let mut expects_response = VecDeque::new();
     loop {
         tokio::select! {
             biased;
             response = responses.next() => {
                 let Some(Ok(outcome)) = response else { return Ok(()) };
-                if is_awaited.pop_front() == Some(true) {
+                if expects_response.pop_front() == Some(true) {
                     writer.push(APPEND_RESPONSE, |buffer| put_append_outcome(&outcome, buffer))?;
                     writer.flush().await?;
                 }
@@ -181,9 +183,10 @@ async fn serve_log(
             arrival = next_arrival(&mut reader), if requests.capacity() > 0 => {
                 let frame = match arrival? {
                     Arrival::Frame(frame) if frame.kind != LOG_PING => frame,
-                    // After a ping or a part of a large frame, tell the leader that bytes arrive.
+                    // A ping, or only a part of a large frame, has arrived. `PROGRESS` tells the
+                    // leader that the connection is alive.
                     _ping_or_part => {
-                        if takes_progress {
+                        if understands_progress {
                             writer.push(PROGRESS, |_empty| ())?;
                             writer.flush().await?;
                         }
@@ -196,7 +199,7 @@ async fn serve_log(
                 }
                 // A commit notice is an append without entries, to which the leader expects no
                 // response.
-                is_awaited.push_back(frame.kind == APPEND);
+                expects_response.push_back(frame.kind == APPEND);
                 let request = take_append(frame.body).map_err(FrameError::from)?;
                 // An append is rejected if the disk has no room for its entries, or if the leader's
                 // log contradicts what this node has committed.

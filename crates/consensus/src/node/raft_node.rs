@@ -212,7 +212,8 @@ impl<'a> TaskSpawner<'a> {
             signals.storage_failure.clone(),
         );
         Box::pin(machine.replay()).await?;
-        // The tasks of the value cache start only once openraft runs, which takes over `machine`.
+        // openraft takes ownership of `machine` below. So get the closure that starts the tasks of
+        // the value cache now, and call it once openraft runs.
         let start_value_tasks = machine.value_tasks();
         let config = Arc::new(raft_config(&options.settings)?);
         let log =
@@ -233,14 +234,14 @@ impl<'a> TaskSpawner<'a> {
             Arc::clone(&links),
             detector.clone(),
         );
-        let ended = raft.clone();
+        let observed_raft = raft.clone();
         let failure = signals.storage_failure.clone();
         let stopping = signals.stopping.subscribe();
         world::spawn_critical_job("raft-observer", async move {
             following.await;
             // openraft has ended. Outside a shutdown, its error is reported as this node's failure.
             if !*stopping.borrow() {
-                raft_observer::note_end(&ended, &failure);
+                raft_observer::note_end(&observed_raft, &failure);
             }
         });
         let peers = Peers { node_id, links, membership: signals.membership.subscribe() };
@@ -345,7 +346,7 @@ impl<'a> TaskSpawner<'a> {
             node: self.node.clone(),
             detector: self.detector.clone(),
             changes: changes.clone(),
-            record: record.clone(),
+            history: record.clone(),
         };
         world::spawn_critical("autopilot", task.run());
         record
@@ -370,7 +371,8 @@ impl<'a> TaskSpawner<'a> {
         campaigns
     }
 
-    /// Starts the task that sends heartbeats, and returns the samples of the commit index that it takes.
+    /// Starts the task that sends heartbeats. That task also samples the commit index into the
+    /// returned [`ApplyLag`], which shows how far the local store is behind the committed log.
     fn start_heartbeats(&self, log_health: &LogHealth) -> ApplyLag {
         let apply_lag = ApplyLag::default();
         let task = HeartbeatTask {
@@ -402,17 +404,17 @@ impl<'a> TaskSpawner<'a> {
     /// Starts the task that raises the replicated format, the version of the log entries and the
     /// store that all members use. Returns the status that shows what blocks an upgrade.
     fn start_format_upgrade(&self, proposals: &ProposalQueue) -> FormatUpgradeStatus {
-        let record = FormatUpgradeStatus::default();
+        let status = FormatUpgradeStatus::default();
         let options = self.known_options.clone();
         let task = FormatUpgradeTask {
             node: self.node.clone(),
             own: self.options.versions,
             voter_options: Box::new(move || options.of_voters()),
             proposals: proposals.clone(),
-            record: record.clone(),
+            status: status.clone(),
         };
         world::spawn_critical("format", task.run());
-        record
+        status
     }
 
     /// Starts the task by which the members agree on the secret of the cluster.
@@ -429,8 +431,8 @@ fn raft_config(settings: &Settings) -> Result<Config, StartError> {
     let config = Config {
         cluster_name: "mainstay".to_owned(),
         heartbeat_interval: settings.heartbeat_ms,
-        // A recent append has renewed the lease already. Skipping the heartbeat after it makes the
-        // longest gap between two renewals 1.2 periods.
+        // openraft skips a heartbeat if an append has renewed the leader lease within this time.
+        // Two renewals are therefore at most 1.2 heartbeat intervals apart.
         heartbeat_min_interval: Some(settings.heartbeat_ms / 5),
         election_timeout_min: settings.election_timeout_ms_min,
         election_timeout_max: settings.election_timeout_ms_max,

@@ -28,15 +28,16 @@ const NO_CANDIDATE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Hands leadership over, if this node leads, and accepts none from now on.
+/// Makes this node decline leadership from now on. If it leads and is not the only voter, it
+/// transfers leadership. A failed transfer is retried for a limited time.
 pub(crate) async fn step_down(core: &NodeState) {
     core.signals.leaving.send_replace(true);
     let Some(running) = core.running() else { return };
     let started = Instant::now();
     let mut leadership = core.signals.leadership.subscribe();
     loop {
-        let now = *leadership.borrow_and_update();
-        if !now.leads || now.alone {
+        let seen = *leadership.borrow_and_update();
+        if !seen.leads || seen.alone {
             return;
         }
         let error = match running.transfer.run(None, ElectionCause::Shutdown).await {
@@ -58,8 +59,8 @@ pub(crate) async fn step_down(core: &NodeState) {
     }
 }
 
-/// Before a shutdown, waits until the peers know the next leader and so forward nothing more to
-/// this node, and then until their running calls are answered. Both waits have a time limit.
+/// Before a shutdown, waits until the peers know the next leader, so that they forward nothing more
+/// to this node. Then waits until their running calls are answered. Both waits have a time limit.
 pub(crate) async fn drain_peers(core: &NodeState, running: &RaftNode) {
     let leadership = *core.signals.leadership.borrow();
     let timeouts = running.peers.timeouts();
@@ -71,17 +72,15 @@ pub(crate) async fn drain_peers(core: &NodeState, running: &RaftNode) {
     if !leadership.alone && world::timeout(2 * timeouts.silence(), informed).await.is_err() {
         info!("a peer has not heard of the next leader yet");
     }
-    if world::timeout(timeouts.confirmation().max(timeouts.catch_up()), core.in_flight.idle())
-        .await
-        .is_err()
-    {
+    // Long enough for a forwarded read (`confirmation`) or write (`catch_up`) to finish.
+    let call_limit = timeouts.confirmation().max(timeouts.catch_up());
+    if world::timeout(call_limit, core.in_flight.idle()).await.is_err() {
         warn!("forwarded requests are not answered yet; their outcome is unknown to the peers");
     }
 }
 
-/// Whether this node does not lead, and every healthy peer has reported at least the term of
-/// `leadership` in its last heartbeat response. No such peer takes this node for the leader of an
-/// earlier term any more.
+/// Whether the healthy peers have stopped treating this node as the leader. That is so if this node
+/// does not lead, and the last heartbeat response of each shows at least the term of `leadership`.
 fn all_know_next_leader(running: &RaftNode, leadership: KnownLeader) -> bool {
     !leadership.leads
         && running.peers.links.all().iter().filter(|link| link.is_healthy()).all(|link| {

@@ -64,8 +64,9 @@ impl NodeWatchSenders {
     }
 }
 
-/// Waits for a change of leadership, or for a short pause; `false` if the deadline is reached.
-pub(super) async fn wait_for_change(
+/// Waits until leadership changes, but at most for a short pause. Returns whether the caller may
+/// try again: `false` if `deadline` had already passed, or if the channel is closed.
+pub(super) async fn pause_before_retry(
     leadership: &mut watch::Receiver<KnownLeader>,
     deadline: Instant,
 ) -> bool {

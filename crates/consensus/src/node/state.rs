@@ -149,7 +149,7 @@ impl NodeState {
             if let Some(running) = self.running() {
                 return running;
             }
-            // Also notified when consensus has started.
+            // The start of Raft also notifies this channel, by setting it to `None`.
             trouble.changed().await.expect("this state has the sender");
         }
     }
@@ -183,8 +183,10 @@ impl NodeState {
     /// Sets the reason why this node cannot take part, and logs it if it is new.
     pub(super) fn set_trouble(&self, text: &str, missing_founders: Vec<BootstrapPeer>) {
         let new = Some(Trouble { text: text.into(), missing_founders });
-        let changed = (self.signals.trouble)
-            .send_if_modified(|trouble| std::mem::replace(trouble, new.clone()) != new);
+        let changed = self.signals.trouble.send_if_modified(|trouble| {
+            let old = std::mem::replace(trouble, new.clone());
+            old != new
+        });
         // Two causes can alternate, so each is logged only once a minute. The node id 0 means that
         // the message concerns no particular peer.
         if changed && self.log_throttle.should_log(0, text.to_owned()) {
@@ -275,7 +277,8 @@ impl NodeState {
             return Ok(());
         }
         let opened = self.open_storage().await;
-        // The directory now records the cluster, so no further join will come here to retry.
+        // The directory now records the cluster, so the node will not try to join again. A task
+        // must therefore retry opening the storage.
         if is_new && opened.is_err() {
             world::spawn_critical_job("storage-retry", Arc::clone(self).retry_first_start());
         }
@@ -371,8 +374,8 @@ impl NodeState {
         )
         .await
         .map_err(|error| match self.signals.storage_failure.borrow().clone() {
-            // The state machine has reported what it cannot apply, which is the more useful error.
-            // A damaged snapshot keeps its own error, by which the caller knows what to repair.
+            // If the state machine has reported what it cannot apply, that reason is more useful
+            // than `error`. A snapshot error is kept, because it tells the caller what to repair.
             Some(why) if !matches!(error, StartError::Snapshot { .. }) => {
                 StartError::Unusable { why }
             }
@@ -418,8 +421,8 @@ impl NodeState {
         });
     }
 
-    /// If an operator has given this node new addresses for other members, starts the task that deletes
-    /// this local copy once the cluster's membership has them.
+    /// An operator can give this node new addresses of other members, which it keeps on its disk.
+    /// If there are any, this starts a task that deletes them once the membership contains them.
     fn watch_new_addresses(&self, running: &RaftNode) {
         let moved = self.local_identity().moved.clone();
         if !moved.all().is_empty() {

@@ -55,7 +55,8 @@ pub(super) struct InitialState {
 }
 
 impl InitialState {
-    /// Writes the files on `disk`, which has none. `on_written` is told of the store's bytes.
+    /// Writes the snapshot, log and vote of a new node to the empty directory on `disk`.
+    /// `on_written` reports progress: it gets the size of each written piece of `store`.
     pub(super) async fn write(
         self,
         disk: &Arc<dyn Disk>,
@@ -84,8 +85,8 @@ impl InitialState {
     }
 
     /// Writes `store` as the snapshot of an empty `storage`, lets the log begin after it, and saves
-    /// the vote and the commit index. `on_written` is told of the store's bytes as they are
-    /// written.
+    /// the vote and the commit index. `on_written` reports progress: it gets the size of each
+    /// written piece of `store`.
     pub(super) async fn write_to(
         self,
         storage: &Storage,
@@ -94,10 +95,10 @@ impl InitialState {
     ) -> Result<(), NewClusterError> {
         let Self { identity, last, term, members, voters, removed } = self;
         let failed = |what| move |source| NewClusterError::Write { what, source };
-        let members = Membership::new(vec![voters], members).map_err(io::Error::other);
-        let membership = members.map_err(failed("membership"))?;
-        let members = StoredMembership { entry: Some(last.into()), membership };
-        let header = SnapshotHeader::new(Some(last.into()), members, removed);
+        let membership = Membership::new(vec![voters], members).map_err(io::Error::other);
+        let membership = membership.map_err(failed("membership"))?;
+        let stored_membership = StoredMembership { entry: Some(last.into()), membership };
+        let header = SnapshotHeader::new(Some(last.into()), stored_membership, removed);
         let header = header.to_bytes().map_err(failed("snapshot"))?;
         let target = storage.snapshot_target();
         let written = Box::pin(write_store(&target, store, (Some(last), header), on_written));

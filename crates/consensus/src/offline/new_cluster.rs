@@ -55,8 +55,9 @@ pub struct NewCluster {
 
 impl NewCluster {
     /// Writes a new cluster with one member and the store of `seed` to the empty directory on
-    /// `disk`. It gets new ids, the next epoch, and a term and revision above all that the old
-    /// cluster can have used. `on_written` is told of the store's bytes as they are written.
+    /// `disk`. The cluster gets new ids and the next epoch. Its term and revision are above all
+    /// that the old cluster can have used. `on_written` reports progress: it gets the size of each
+    /// written piece of the store.
     ///
     /// Starts tasks in the caller's scope, which have ended on return.
     ///
@@ -70,12 +71,12 @@ impl NewCluster {
         on_written: &'a (dyn Fn(u64) + Sync),
     ) -> BoxFuture<'a, Result<Self, NewClusterError>> {
         Box::pin(async move {
-            let ClusterSeed { mut store, last, term, reached, epoch, member } = seed;
+            let ClusterSeed { mut store, last, term, reached: highest_used, epoch, member } = seed;
             // Revisions jump above all that the old cluster can have issued, so that none is used
             // twice. `planted!` lets the simulator skip this, to prove that it detects the bug.
             'jump: {
                 planted!(buggify, RestoreWithoutJump, break 'jump);
-                store.begin_epoch(reached);
+                store.begin_epoch(highest_used);
                 store.restart_wall_clock(world::wall_clock_ms());
             }
             let identity = Identity {
@@ -104,14 +105,14 @@ impl NewCluster {
             };
             state.write(disk, &mut store, options, buggify, on_written).await?;
             // The node record is written last, so that no node starts on an incomplete directory.
-            let directory = NodeRecord {
+            let node_record = NodeRecord {
                 node_id: identity.node_id,
                 cluster_id: identity.cluster_id,
                 epoch: identity.epoch,
                 name: new.name.clone(),
                 removed: false,
             };
-            let saved = directory.save(disk).await;
+            let saved = node_record.save(disk).await;
             saved.map_err(|source| NewClusterError::Write { what: "directory record", source })?;
             Ok(new)
         })

@@ -32,7 +32,7 @@ use mainstay_storage::{LogEntry, LogPosition, OfflineReader, ReadError, Snapshot
 use mainstay_world::BoxFuture;
 
 /// The bytes of cold values that are verified at a time.
-const VERIFIED_BYTES: usize = 4 * 1024 * 1024;
+const VALUE_BATCH_BYTES: usize = 4 * 1024 * 1024;
 
 /// The store of a stopped node after its last entry, and the cluster as the node knew it.
 #[derive(Debug)]
@@ -149,7 +149,7 @@ impl OfflineState {
     }
 
     /// The state in the directory's snapshot, before any entry is applied; an empty store if there
-    /// is no snapshot.
+    /// is no snapshot. Fails if the directory has neither a snapshot nor log entries.
     async fn of_snapshot(reading: &OfflineReader) -> Result<Self, OfflineStateError> {
         let last = reading.last().ok_or(OfflineStateError::Nothing)?;
         let mut state = Self {
@@ -172,9 +172,9 @@ impl OfflineState {
 
     /// Applies every entry after the snapshot, committed or not. Fails if one is missing.
     async fn apply_log(&mut self, reading: &OfflineReader) -> Result<(), OfflineStateError> {
-        // A log begins at index 0 with the membership of the founders.
-        let covered = reading.snapshot().and_then(|snapshot| snapshot.last);
-        let mut next = covered.map_or(0, |covered| covered.index + 1);
+        // Without a snapshot, the log begins at index 0 with the initial membership.
+        let snapshot_end = reading.snapshot().and_then(|snapshot| snapshot.last);
+        let mut next = snapshot_end.map_or(0, |end| end.index + 1);
         while reading.last().is_some_and(|last| next <= last.index) {
             let entries = reading.entries(next).await.map_err(OfflineStateError::Log)?;
             if entries.is_empty() {
@@ -211,8 +211,9 @@ impl OfflineState {
             return None;
         }
         batch.clear();
-        // Each call scans a bounded part of the store, and returns whether to call again.
-        while self.store.collect_cold(batch, VERIFIED_BYTES, |_value| true) {}
+        // `collect_cold` scans a bounded part of the store into `batch`, and returns whether to
+        // call it again.
+        while self.store.collect_cold(batch, VALUE_BATCH_BYTES, |_value| true) {}
         Some(batch.values().filter_map(StoredValue::as_cold).collect())
     }
 
@@ -243,7 +244,7 @@ impl OfflineState {
                 let envelope = Envelope::from_bytes(&encoded)
                     .map_err(|source| OfflineStateError::Entry { index, source })?;
                 // A command may switch to a replicated format that this binary does not support.
-                // Settings do so only as the first command of an empty store.
+                // A settings command selects a format only if the store is still empty.
                 let is_empty = || self.store.sequence() == 0;
                 Versions::default()
                     .check_command(&envelope.proposal.command, is_empty)

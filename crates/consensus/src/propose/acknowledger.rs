@@ -54,9 +54,10 @@ impl PendingBatchAcks {
         Self { gate, term, damage, buggify, held: Vec::new() }
     }
 
-    /// Sends the outcome of a proposal to its caller. A write that has to reach the archive before
-    /// it is acknowledged is held instead, until [`Self::finish`] sends it. Through `queue_share`,
-    /// it still counts against the size of the proposal queue meanwhile.
+    /// Sends the outcome of a proposal to its caller, with two exceptions:
+    /// - If the store is damaged, the caller is told that the outcome is unknown.
+    /// - A write that has to reach the archive first is held until [`Self::finish`] sends it. It
+    ///   keeps `queue_share`, so it still counts against the size of the proposal queue.
     pub(crate) fn offer(
         &mut self,
         reply: OutcomeSender,
@@ -76,10 +77,11 @@ impl PendingBatchAcks {
         }
     }
 
-    /// Sends the outcomes that were held back because their entries were not in the archive yet. It
-    /// asks the archiver to upload them immediately, and sends each outcome as soon as it may be
-    /// acknowledged. The rest fail as unarchived after [`HOLD_MAX`], or when this site's epoch, its
-    /// time as the primary, has ended.
+    /// Sends the outcomes that were held back because their entries were not in the archive yet.
+    /// Asks the archiver to upload those entries now, and sends each outcome as soon as it may.
+    ///
+    /// The wait ends after [`HOLD_MAX`], or when this site's epoch (its time as the primary) ends.
+    /// Outcomes that are still held then fail as unarchived.
     pub(crate) async fn finish(mut self) {
         let Some(newest) = self.held.iter().map(|held| held.applied.sequence).max() else { return };
         let OpenGate { gate, epoch } = self.gate.clone().expect("only an open gate holds outcomes");
@@ -95,10 +97,11 @@ impl PendingBatchAcks {
                 self.offer(held.reply, Ok(held.applied), held.queue_share);
             }
             let time_left = deadline.since(Instant::now());
-            if self.held.is_empty()
-                || has_epoch_ended
-                || world::timeout(time_left, gate_changes.changed()).await.is_err()
-            {
+            if self.held.is_empty() || has_epoch_ended {
+                break;
+            }
+            let has_timed_out = world::timeout(time_left, gate_changes.changed()).await.is_err();
+            if has_timed_out {
                 break;
             }
         }
@@ -107,12 +110,12 @@ impl PendingBatchAcks {
         }
     }
 
-    /// Whether the caller may be told of `applied` now. The write gate decides that: it holds the
-    /// rules that protect acknowledged writes in a failover to a standby site, and the facts about
-    /// how far the archive has got. The rules may demand that the entry is archived first.
+    /// Whether the caller may be told of `applied` now, or the entry has to reach the archive
+    /// first so that it survives a failover to the standby site. The write gate has the rules for
+    /// this decision, and the facts about the archive's progress.
     fn may_acknowledge(&self, applied: &Applied) -> bool {
-        // The site accepted no writes when this batch was proposed. So the batch has only internal
-        // commands, which need not wait for the archive.
+        // Without an open gate, the site accepted no writes when this batch was proposed. The batch
+        // then has only internal commands, which need not wait for the archive.
         let Some(OpenGate { gate, epoch }) = &self.gate else {
             let is_write = matches!(
                 applied.result,

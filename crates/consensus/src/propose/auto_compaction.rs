@@ -19,7 +19,7 @@ use tracing::{debug, info};
 use crate::{node_handle::NodeHandle, propose::batcher::ProposalQueue};
 
 /// How often the task checks.
-const INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The number of revision records kept: one for each tenth of the age, plus a margin.
 const NOTES_MAX: usize = 16;
@@ -36,12 +36,12 @@ pub(crate) struct AutoCompaction {
 
 impl AutoCompaction {
     /// Records the newest revision once a second until the node stops. On the leader, it also
-    /// proposes a compaction when the settings keep fewer or younger revisions than the store has.
+    /// proposes a compaction when the store's history exceeds the configured length or age.
     pub(crate) async fn run(self) {
         let mut ages = RevisionsByTime::default();
         let mut pace = Pace::default();
         loop {
-            world::sleep_aligned(INTERVAL).await;
+            world::sleep_aligned(CHECK_INTERVAL).await;
             let (mut settings, revision, compacted, is_importing) = self.node.store.read(|store| {
                 let is_importing = store.import_source().is_some();
                 (store.settings().clone(), store.revision(), store.compact_revision(), is_importing)
@@ -59,8 +59,8 @@ impl AutoCompaction {
             if !self.node.leadership.borrow().leads || settings.read_only || is_importing {
                 continue;
             }
-            let aged = ages.older_than(now, age_max);
-            if let Some(target) = target(&settings, revision, compacted, aged) {
+            let newest_expired = ages.older_than(now, age_max);
+            if let Some(target) = target(&settings, revision, compacted, newest_expired) {
                 self.compact(target).await;
             }
         }
@@ -83,13 +83,20 @@ impl AutoCompaction {
 
 /// The revision to compact to: the higher of what the limit by number and the limit by age ask for.
 /// `None` if neither is above `compacted`, the last compaction. `revision` is the newest revision,
-/// and `aged` the newest one that has reached the maximum age.
-fn target(settings: &Settings, revision: u64, compacted: u64, aged: Option<u64>) -> Option<u64> {
+/// and `newest_expired` the newest one that has reached the maximum age.
+fn target(
+    settings: &Settings,
+    revision: u64,
+    compacted: u64,
+    newest_expired: Option<u64>,
+) -> Option<u64> {
     let kept = settings.compaction_revisions;
+    // A setting of 0 means that the number of revisions is not limited.
     let by_number = if kept > 0 { revision.saturating_sub(kept) } else { 0 };
-    // It must free a tenth of what is kept, or every write would cause a compaction.
+    // A compaction by number must free a tenth of `kept`, or every write would cause one.
     let is_worthwhile = by_number >= compacted.saturating_add(kept.div_ceil(10));
-    is_worthwhile.then_some(by_number).max(aged).filter(|target| *target > compacted)
+    let by_number = is_worthwhile.then_some(by_number);
+    by_number.max(newest_expired).filter(|target| *target > compacted)
 }
 
 /// Picks one check in each interval. It counts checks, so that an early wake-up skips none.
@@ -99,10 +106,10 @@ struct Pace {
 }
 
 impl Pace {
-    /// Counts one periodic check. Returns `true` once for each `interval` that the checks add up
-    /// to.
+    /// Called once per [`CHECK_INTERVAL`]. Returns whether `interval` has passed since it last
+    /// returned `true`. Time is measured by counting the calls.
     fn is_due(&mut self, interval: Duration) -> bool {
-        self.waited += INTERVAL;
+        self.waited += CHECK_INTERVAL;
         let is_due = self.waited >= interval;
         if is_due {
             self.waited = Duration::ZERO;
@@ -119,17 +126,18 @@ struct RevisionsByTime {
 }
 
 impl RevisionsByTime {
-    /// Records the newest revision, about ten times per `age`; an age of 0 needs no records.
-    fn note(&mut self, now: Instant, revision: u64, age: Duration) {
-        if age.is_zero() {
+    /// Records that `revision` is the newest at `now`, at most ten times per `age_max`, the age at
+    /// which revisions are compacted. An `age_max` of 0 means no limit, which needs no records.
+    fn note(&mut self, now: Instant, revision: u64, age_max: Duration) {
+        if age_max.is_zero() {
             self.notes.clear();
             return;
         }
-        if self.notes.back().is_some_and(|(last, _revision)| now.since(*last) < age / 10) {
+        if self.notes.back().is_some_and(|(last, _revision)| now.since(*last) < age_max / 10) {
             return;
         }
         if self.notes.len() == NOTES_MAX {
-            // Reached after the age was shortened: the oldest record is not needed any more.
+            // Losing the oldest record is safe: at worst, a compaction comes later.
             self.notes.pop_front();
         }
         self.notes.push_back((now, revision));

@@ -59,7 +59,7 @@ const BATCH_ENTRIES_MAX: usize = 2048;
 const BATCH_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Batches in flight on a fast network.
-const BATCHES_USUAL: u32 = 2;
+const USUAL_BATCHES_IN_FLIGHT: u32 = 2;
 
 /// How long a batch waits for the one before it. With short round trips fewer and larger batches
 /// cost less; with long ones nobody should wait for two of them.
@@ -209,7 +209,8 @@ impl BatchingTask {
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
         let delay = QueueDelay::new();
-        let window = BatchWindow::new(BATCHES_USUAL, self.node.peers.links.quorum_timeouts.clone());
+        let timeouts = self.node.peers.links.quorum_timeouts.clone();
+        let window = BatchWindow::new(USUAL_BATCHES_IN_FLIGHT, timeouts);
         let state = Batcher {
             task: self,
             waiting: PriorityLanes { urgent: urgent_waiting, ordinary: waiting },
@@ -279,8 +280,8 @@ impl Batcher {
                 }
                 was_applied = tick_done => {
                     self.tick_in_flight = None;
-                    // One tick may not expire everything that is due. A failed tick is not repeated
-                    // at once: if openraft has stopped, every one fails.
+                    // More may be due than one tick expires, so another may follow. A failed tick
+                    // is not retried immediately: if openraft has stopped, this would spin.
                     if was_applied {
                         self.tick_if_due().await;
                     } else {
@@ -306,6 +307,7 @@ impl Batcher {
     /// settings are then taken out of the batch, merged with the current settings, and proposed one
     /// by one after it.
     async fn propose_batch(&mut self, first: PendingProposal) {
+        // Earlier batches get up to `GATHERING_MAX` to finish, so that more proposals gather.
         let permit = self.window.admit_after_earlier(GATHERING_MAX, self.previous_bytes).await;
         let may_wait = |proposal: &PendingProposal| proposal.handling.may_linger(&proposal.body);
         // Under load, waits briefly for more proposals, so that the batch is larger.
@@ -330,14 +332,16 @@ impl Batcher {
     /// with the current ones. If this node cannot propose, the change is rejected and `None` is
     /// returned.
     async fn merge_settings(&mut self, mut change: PendingProposal) -> Option<PendingProposal> {
-        let merged = self.ready_to_stamp().await.then(|| {
+        let merged = if self.ready_to_stamp().await {
             self.task.node.store.read(|store| {
                 let is_new = store.sequence() == 0;
                 let current = if is_new { &self.task.first_settings } else { store.settings() };
                 settings_change::merge(current, &change.body)
             })
-        });
-        let Some(body) = merged.flatten() else {
+        } else {
+            None
+        };
+        let Some(body) = merged else {
             change.reject(ProposalFailure::NotLeader);
             return None;
         };
@@ -350,14 +354,15 @@ impl Batcher {
     /// accept writes. Proposals whose callers have given up are left out.
     async fn propose(&mut self, mut batch: Vec<PendingProposal>, permit: OwnedSemaphorePermit) {
         if !self.ready_to_stamp().await {
-            return batch
-                .into_iter()
-                .for_each(|proposal| proposal.reject(ProposalFailure::NotLeader));
+            for proposal in batch {
+                proposal.reject(ProposalFailure::NotLeader);
+            }
+            return;
         }
-        let open_epoch = self.open_epoch();
+        let writable_epoch = self.epoch_if_writable();
         // A site that accepts no writes, such as a standby, still takes the internal commands by
         // which it is set up, follows the primary, or takes over.
-        if open_epoch.is_none() {
+        if writable_epoch.is_none() {
             for write in batch.extract_if(.., |proposal| !passes_closed_gate(&proposal.body)) {
                 write.reject(ProposalFailure::SiteClosed);
             }
@@ -373,12 +378,12 @@ impl Batcher {
         {
             batch.insert(0, settings);
         }
-        self.stamp_and_send(batch, permit, open_epoch);
+        self.stamp_and_send(batch, permit, writable_epoch);
     }
 
     /// The epoch of this site if it accepts writes. `None` if its write gate is closed, as on a
     /// standby site.
-    fn open_epoch(&self) -> Option<u64> {
+    fn epoch_if_writable(&self) -> Option<u64> {
         let BatchingTask { gate, node: NodeHandle { store, buggify, .. }, .. } = &self.task;
         let site = store.site();
         let mut is_open = gate.is_open(&site, store.format().now());
@@ -391,18 +396,23 @@ impl Batcher {
     /// waited.
     fn fill_batch(&mut self, mut batch: Vec<PendingProposal>) -> Vec<PendingProposal> {
         let PriorityLanes { urgent, ordinary } = &mut self.waiting;
-        let first_bytes: usize = batch.iter().map(|proposal| proposal.body.len()).sum();
-        let mut fill_from = |lane: &mut mpsc::Receiver<PendingProposal>, mut bytes, divisor| {
-            while batch.len() < BATCH_ENTRIES_MAX / divisor && bytes < BATCH_BYTES_MAX / divisor {
+        let initial_bytes: usize = batch.iter().map(|proposal| proposal.body.len()).sum();
+        // Takes proposals from `lane` up to the limits, and returns `bytes` plus their size.
+        let mut fill_from = |lane: &mut mpsc::Receiver<PendingProposal>,
+                             mut bytes: usize,
+                             entries_max,
+                             bytes_max| {
+            while batch.len() < entries_max && bytes < bytes_max {
                 let Ok(next) = lane.try_recv() else { break };
                 bytes += next.body.len();
                 batch.push(next);
             }
             bytes
         };
-        // The first proposals do not count yet: a large one must not keep urgent ones out.
-        let urgent_bytes = fill_from(urgent, 0, 2);
-        self.previous_bytes = fill_from(ordinary, urgent_bytes + first_bytes, 1);
+        // `initial_bytes` is left out here, so that a large proposal cannot keep urgent ones out.
+        let urgent_bytes = fill_from(urgent, 0, BATCH_ENTRIES_MAX / 2, BATCH_BYTES_MAX / 2);
+        self.previous_bytes =
+            fill_from(ordinary, urgent_bytes + initial_bytes, BATCH_ENTRIES_MAX, BATCH_BYTES_MAX);
         if let Some(newest) = batch.iter().rfind(|proposal| !proposal.handling.is_urgent) {
             self.delay.note(newest.queued, ordinary.is_empty());
         }
@@ -423,16 +433,17 @@ impl Batcher {
 
     /// Stamps each proposal with the replicated clock, by which leases expire, and with the wall
     /// time. Then spawns the task that appends the batch and responds to its callers. The batch
-    /// counts as in flight while `permit` lives. `open_epoch` is the result of
-    /// [`Self::open_epoch`]; with it, that task checks whether an outcome has to wait for the
-    /// archive.
+    /// counts as in flight while `permit` lives.
+    ///
+    /// `writable_epoch` is this site's epoch, or `None` if the site accepts no writes. The task
+    /// needs it to check whether an outcome has to wait for the archive.
     fn stamp_and_send(
         &self,
         batch: Vec<PendingProposal>,
         permit: OwnedSemaphorePermit,
-        open_epoch: Option<u64>,
+        writable_epoch: Option<u64>,
     ) {
-        let BatchingTask { node, epoch, gate, counters, .. } = &self.task;
+        let BatchingTask { node, epoch: cluster_epoch, gate, counters, .. } = &self.task;
         let clock = self.clock.as_ref().expect("a leader that is ready to stamp has a clock");
         let stamp = ClockStamp { term: clock.term(), time_ms: clock.time_ms() };
         // The wall time may go backwards. If it were kept monotonic, one reading far in the future
@@ -441,13 +452,13 @@ impl Batcher {
         let (envelopes, callers): (Vec<_>, Vec<_>) = batch
             .into_iter()
             .map(|PendingProposal { body, reply, handling, queue_share, .. }| {
-                let envelope = Envelope::stamp_bytes(*epoch, stamp, wall_ms, &body);
+                let envelope = Envelope::stamp_bytes(*cluster_epoch, stamp, wall_ms, &body);
                 handling.lap(WriteStage::Queue);
                 (EncodedCommand(envelope), WaitingCaller { reply, handling, queue_share })
             })
             .unzip();
         counters.record(envelopes.len());
-        let gate = open_epoch.map(|epoch| OpenGate { gate: gate.clone(), epoch });
+        let gate = writable_epoch.map(|epoch| OpenGate { gate: gate.clone(), epoch });
         let damage = node.store.damage().clone();
         let acknowledger = PendingBatchAcks::new(gate, stamp.term, damage, node.buggify.clone());
         let writing = write(node.raft.clone(), envelopes, callers, permit, acknowledger);
@@ -458,8 +469,11 @@ impl Batcher {
     /// moves the store's clock forward. It is due if something in the store has expired, or if
     /// leases exist and the store's clock is [`CLOCK_LAG_MAX`] behind. In a new cluster, the
     /// initial settings are proposed instead.
+    ///
+    /// Only one tick is in flight at a time. A site that accepts no writes proposes no ticks.
     async fn tick_if_due(&mut self) {
-        if !self.advance_clock() || self.tick_in_flight.is_some() {
+        let may_stamp = self.try_advance_clock();
+        if !may_stamp || self.tick_in_flight.is_some() {
             return;
         }
         let Some(clock) = &self.clock else { return };
@@ -471,7 +485,7 @@ impl Batcher {
         });
         let command = match self.take_first_settings() {
             Some(settings) => settings,
-            None if is_tick_due && self.open_epoch().is_some() => Command::Tick,
+            None if is_tick_due && self.epoch_if_writable().is_some() => Command::Tick,
             None => return,
         };
         let Some((proposal, outcome)) = internal_proposal(command).await else { return };
@@ -486,7 +500,8 @@ impl Batcher {
         let mut applied = self.task.node.store.applied_index();
         let give_up = Instant::now() + self.task.node.peers.timeouts().lease();
         loop {
-            if self.advance_clock() {
+            let may_stamp = self.try_advance_clock();
+            if may_stamp {
                 return true;
             }
             let leadership = *self.task.node.leadership.borrow_and_update();
@@ -506,11 +521,11 @@ impl Batcher {
     ///
     /// Returns `false` if this node may not stamp entries: it does not lead, its store is damaged
     /// or disputed by other members, or it has not applied an entry of its term yet.
-    fn advance_clock(&mut self) -> bool {
+    fn try_advance_clock(&mut self) -> bool {
         let NodeHandle { store, raft, peers, leadership, buggify, .. } = &self.task.node;
         let leadership = *leadership.borrow();
-        // The reading is dropped, and later restarts from the store's clock. So no lease expires
-        // because of the time in between, in which clients cannot renew it through this node.
+        // Clients cannot renew their leases through this node now, so this time must not count.
+        // The reading is dropped, and later restarts from the store's clock.
         if !leadership.leads || !store.is_trusted() {
             self.clock = None;
             return false;
@@ -520,7 +535,7 @@ impl Batcher {
             return false;
         }
         let now = Instant::now();
-        let is_site_open = self.open_epoch().is_some();
+        let is_site_writable = self.epoch_if_writable().is_some();
         // On a standby site, the primary's entries move the store's clock, so the reading restarts
         // from there each time.
         if !store.site().is_primary() {
@@ -539,7 +554,7 @@ impl Batcher {
         let quorum_acked = raft.data_metrics().borrow_watched().last_quorum_acked;
         let quorum_acked = if leadership.alone { Some(now) } else { quorum_acked.map(|at| at.0) };
         // The clock stands still while keep-alives are refused, so that no lease expires meanwhile.
-        let accepts_keep_alives = is_site_open
+        let accepts_keep_alives = is_site_writable
             && matches!(
                 *self.write_policy.borrow(),
                 LowDiskWritePolicy::All | LowDiskWritePolicy::FreeingOnly

@@ -76,10 +76,9 @@ impl FormatUpgradeStatus {
     /// blocked. `None` if nothing blocks it, or if this node does not lead.
     pub(crate) fn held_up(&self) -> Option<BlockedFormatUpgrade> {
         let state = self.0.lock();
-        Some(BlockedFormatUpgrade {
-            since: state.blocked_since?.elapsed(),
-            ..state.blocked.clone()?
-        })
+        let since = state.blocked_since?.elapsed();
+        let blocked = state.blocked.clone()?;
+        Some(BlockedFormatUpgrade { since, ..blocked })
     }
 
     /// Records which formats the standby site has been found to support.
@@ -91,9 +90,10 @@ impl FormatUpgradeStatus {
     fn set(&self, blocked: Option<BlockedFormatUpgrade>) {
         let mut state = self.0.lock();
         let since = state.blocked_since.unwrap_or_else(Instant::now);
-        // The formats of the standby site are looked up only while the upgrade waits for nothing
-        // else. `by` lists the members that block it. An earlier result would go stale otherwise.
-        if blocked.as_ref().is_none_or(|blocked| !blocked.by.is_empty()) {
+        // The standby's formats are looked up only while no member blocks a pending upgrade. At
+        // other times the last result would go stale, so it is forgotten.
+        let waits_only_for_standby = blocked.as_ref().is_some_and(|blocked| blocked.by.is_empty());
+        if !waits_only_for_standby {
             state.other_site = OtherSiteFormat::Unchecked;
         }
         state.blocked_since = blocked.is_some().then_some(since);
@@ -108,8 +108,8 @@ pub(crate) struct CommonFormat {
 }
 
 /// The highest format up to `newest` that all other members support. A member that does not respond
-/// counts as supporting only `present`, the format in force.
-pub(crate) fn format_of_members(peers: &Peers, newest: u64, present: u64) -> CommonFormat {
+/// counts as supporting only `current`, the format in force.
+pub(crate) fn format_of_members(peers: &Peers, newest: u64, current: u64) -> CommonFormat {
     let announced = peers.links.peer_versions().all();
     let membership = peers.membership.borrow();
     let members = membership.records().map(|(id, _record)| *id);
@@ -117,7 +117,7 @@ pub(crate) fn format_of_members(peers: &Peers, newest: u64, present: u64) -> Com
         let responds = peers.links.is_healthy(id);
         (id, announced.get(&id).copied().filter(|_versions| responds))
     });
-    common_format(newest, present, others)
+    common_format(newest, current, others)
 }
 
 pub(crate) struct FormatUpgradeTask {
@@ -125,7 +125,7 @@ pub(crate) struct FormatUpgradeTask {
     pub(crate) own: Versions,
     pub(crate) voter_options: Box<dyn Fn() -> VoterOptions + Send + Sync>,
     pub(crate) proposals: ProposalQueue,
-    pub(crate) record: FormatUpgradeStatus,
+    pub(crate) status: FormatUpgradeStatus,
 }
 
 impl FormatUpgradeTask {
@@ -139,11 +139,11 @@ impl FormatUpgradeTask {
         let mut warned_at = Instant::now();
         let mut changes = ClusterChanges::of(&self.node);
         loop {
-            let is_new_cluster = self.present() == 0;
-            // Nothing to do until the leader, the members or the store change. The time until the
-            // first warning counts from then.
+            let is_new_cluster = self.current_format() == 0;
+            // Waits until the leader, the members or the store change. This time does not count
+            // towards the warning about a blocked upgrade.
             if !self.may_raise() {
-                self.record.set(None);
+                self.status.set(None);
                 changes.next().await;
                 warned_at = Instant::now();
             }
@@ -161,25 +161,26 @@ impl FormatUpgradeTask {
     fn may_raise(&self) -> bool {
         let leadership = *self.node.leadership.borrow();
         // The format in force is known for certain once an entry of this term is applied.
-        let is_known = self.node.store.applied_term() == leadership.term && self.present() > 0;
-        let has_newer = self.present() < self.newest();
+        let is_known =
+            self.node.store.applied_term() == leadership.term && self.current_format() > 0;
+        let has_newer = self.current_format() < self.newest_format();
         leadership.leads && is_known && has_newer && self.node.store.site().is_primary()
     }
 
     /// The newest format that this node supports.
-    fn newest(&self) -> u64 {
+    fn newest_format(&self) -> u64 {
         let (_oldest, newest) = self.own.formats;
         newest
     }
 
     /// The format in force; 0 while the store is empty.
-    fn present(&self) -> u64 {
+    fn current_format(&self) -> u64 {
         self.node.store.format().now()
     }
 
     /// Proposes the entry that puts `format` in force, and logs its outcome.
     async fn raise(&self, format: u64) {
-        let from = self.present();
+        let from = self.current_format();
         let proposal = Proposal::by_system(Command::RaiseFormat { format });
         let Ok(body) = proposal.to_bytes() else { return };
         let Ok(submitted) = self.proposals.submit(body) else { return };
@@ -196,44 +197,48 @@ impl FormatUpgradeTask {
     /// and records what keeps it below the newest. Logs the members that block it at most once per
     /// [`WARNING_INTERVAL`]; `warned_at` is when that interval began.
     async fn raise_as_far_as_possible(&self, warned_at: &mut Instant) {
-        let newest = self.newest();
-        let CommonFormat { format: members_limit, blocked_by: by } = self.allowed_by_members();
-        let other_site = self.may_have_standby().then(|| self.record.0.lock().other_site.clone());
+        let newest = self.newest_format();
+        let CommonFormat { format: members_limit, blocked_by } = self.allowed_by_members();
+        let other_site = self.may_have_standby().then(|| self.status.0.lock().other_site.clone());
         let site_limit = match other_site {
             None | Some(OtherSiteFormat::Absent) => newest,
             Some(OtherSiteFormat::Supports(limit)) => limit,
             // A standby stops following at a format that it does not know, so the format stays
             // until the standby's limit is known.
-            Some(OtherSiteFormat::Unchecked | OtherSiteFormat::Unknown(_)) => self.present(),
+            Some(OtherSiteFormat::Unchecked | OtherSiteFormat::Unknown(_)) => self.current_format(),
         };
-        if warned_at.elapsed() >= WARNING_INTERVAL && !by.is_empty() {
+        if warned_at.elapsed() >= WARNING_INTERVAL && !blocked_by.is_empty() {
             *warned_at = Instant::now();
-            self.warn(&by);
+            self.warn(&blocked_by);
         }
         let allowed = members_limit.min(site_limit);
         assert!(allowed <= newest, "a leader proposes no format that it cannot apply");
         // The standby site is reported as the obstacle only if no member is one.
-        let other_site = other_site.filter(|_format| site_limit < newest && by.is_empty());
+        let other_site = other_site.filter(|_format| site_limit < newest && blocked_by.is_empty());
         // `since` is a placeholder, which `held_up` fills in when the status is read.
-        let blocked =
-            BlockedFormatUpgrade { format: newest, since: Duration::ZERO, by, other_site };
-        self.record.set((allowed < newest).then_some(blocked));
-        if allowed > self.present() {
+        let blocked = BlockedFormatUpgrade {
+            format: newest,
+            since: Duration::ZERO,
+            by: blocked_by,
+            other_site,
+        };
+        self.status.set((allowed < newest).then_some(blocked));
+        if allowed > self.current_format() {
             self.raise(allowed).await;
         }
     }
 
     /// The highest format that every member supports, and for which every voter has the memory.
     fn allowed_by_members(&self) -> CommonFormat {
-        let present = self.present();
-        let mut common = format_of_members(&self.node.peers, self.newest(), present);
+        let current = self.current_format();
+        let mut common = format_of_members(&self.node.peers, self.newest_format(), current);
         planted!(
             self.node.buggify,
             RaiseFormatEarly,
-            common = CommonFormat { format: self.newest(), blocked_by: BTreeSet::new() }
+            common = CommonFormat { format: self.newest_format(), blocked_by: BTreeSet::new() }
         );
         for (voter, memory) in self.memory_of_voters() {
-            if let Some(limit) = memory.format_limit(present) {
+            if let Some(limit) = memory.format_limit(current) {
                 common.format = common.format.min(limit);
                 common.blocked_by.insert(voter);
             }
@@ -244,7 +249,7 @@ impl FormatUpgradeTask {
     /// For each voter, whether the store fits into the memory limit that comes with
     /// [`COLD_FORMAT`], the format that moves values to files. Empty once that format is in force.
     fn memory_of_voters(&self) -> Vec<(u64, VoterMemory)> {
-        if self.present() >= COLD_FORMAT {
+        if self.current_format() >= COLD_FORMAT {
             return Vec::new();
         }
         let needed = self.node.store.read(mainstay_kv::Store::fixed_memory_bytes_once_movable);
@@ -253,28 +258,30 @@ impl FormatUpgradeTask {
             Some(options) if options.fixed_memory_bytes_max.is_some_and(|max| needed > max) => {
                 (*id, VoterMemory::TooLittle)
             }
-            // The voter's protocol version reports options, but they have not arrived yet.
+            // The voter is new enough to report its options, but they have not arrived yet.
             None if self.node.peers.links.peer_versions().speaks(*id, OPTIONS_SINCE) => {
                 (*id, VoterMemory::Unknown)
             }
-            // The store fits, or the voter has no limit, or it is not known to report options.
+            // The store fits, or the voter has no limit, or it may be too old to report one.
             _ => (*id, VoterMemory::Enough),
         });
         memory.collect()
     }
 
-    /// Whether a standby site may be following this cluster through the archive: the format
-    /// supports sites, and the cluster has been archived or a voter may have an archive configured.
+    /// Whether a standby site may be following this cluster through the archive. That needs a
+    /// format that supports sites. It also needs an archive: one that was written already, or one
+    /// that a voter may have configured.
     fn may_have_standby(&self) -> bool {
         let voters = (self.voter_options)();
-        // A voter whose options have not arrived yet may have an archive, if its protocol version
-        // reports options at all.
+        // If a voter is new enough to report its options but they have not arrived yet, it is
+        // assumed to have an archive.
         let has_archive = voters.0.iter().any(|(id, options)| match options {
             Some(options) => options.pair.archive.is_some(),
             None => self.node.peers.links.peer_versions().speaks(*id, OPTIONS_SINCE),
         });
         // The chain is the cluster's history in the archive. Its id is 0 while there is none.
-        self.present() >= SITE_FORMAT && (has_archive || self.node.store.site().chain.id != 0)
+        self.current_format() >= SITE_FORMAT
+            && (has_archive || self.node.store.site().chain.id != 0)
     }
 
     /// Logs the names of the members that keep a newer format from coming into force.
@@ -285,8 +292,8 @@ impl FormatUpgradeTask {
         };
         let names: Vec<String> = held_up_by.iter().map(name).collect();
         warn!(
-            newest = self.newest(),
-            in_force = self.present(),
+            newest = self.newest_format(),
+            in_force = self.current_format(),
             held_up_by = names.join(", "),
             "a newer format cannot come into force: start these members with the version that \
              this node runs and with enough memory for the store, or remove them"
@@ -306,29 +313,30 @@ enum VoterMemory {
 impl VoterMemory {
     /// The highest replicated format that a voter with this memory allows; `None` for no limit. A
     /// voter with too little memory blocks [`COLD_FORMAT`], which brings a memory limit for the
-    /// store. `present` is the current format.
-    const fn format_limit(self, present: u64) -> Option<u64> {
+    /// store. `current` is the format in force.
+    const fn format_limit(self, current: u64) -> Option<u64> {
         match self {
             Self::Enough => None,
             Self::TooLittle => Some(COLD_FORMAT - 1),
             // No upgrade until the voter's memory is known, not even to `COLD_FORMAT - 1`. A new
-            // cluster must not pause at such a format: authentication could be enabled there, and a
-            // write that is retried across that change would run twice.
-            Self::Unknown => Some(present),
+            // cluster must not pause at that format. If authentication were enabled during the
+            // pause, a write that is retried across that moment would run twice.
+            Self::Unknown => Some(current),
         }
     }
 }
 
 /// The highest format up to `newest` that all `others` support. A member whose versions are unknown
-/// counts as supporting only `present`.
+/// counts as supporting only `current`.
 fn common_format(
     newest: u64,
-    present: u64,
+    current: u64,
     others: impl Iterator<Item = (u64, Option<PeerVersions>)>,
 ) -> CommonFormat {
     let mut common = CommonFormat { format: newest, blocked_by: BTreeSet::new() };
     for (id, versions) in others {
-        let their_newest = versions.map_or(present, |versions| versions.formats.1);
+        // `formats` is the pair of the oldest and the newest supported format.
+        let their_newest = versions.map_or(current, |versions| versions.formats.1);
         if their_newest < newest {
             common.blocked_by.insert(id);
         }

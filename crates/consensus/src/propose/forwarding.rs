@@ -48,7 +48,7 @@ const BATCH_PROPOSALS_MAX: usize = 1024;
 const BATCH_BYTES_MAX: usize = 1024 * 1024;
 
 /// Batches of a lane in flight to the present leader on a fast network.
-const BATCHES_USUAL: u32 = 2;
+const USUAL_BATCHES_IN_FLIGHT: u32 = 2;
 
 /// A proposal that waits to be sent to the leader.
 struct PendingForward {
@@ -118,7 +118,8 @@ impl ForwardingTask {
         mut lane: mpsc::Receiver<PendingForward>,
         delay: Option<QueueDelay>,
     ) {
-        let window = BatchWindow::new(BATCHES_USUAL, self.node.peers.links.quorum_timeouts.clone());
+        let timeouts = self.node.peers.links.quorum_timeouts.clone();
+        let window = BatchWindow::new(USUAL_BATCHES_IN_FLIGHT, timeouts);
         let mut linger = BatchLinger::default();
         let mut previous_bytes = 0;
         while let Some(first) = lane.recv().await {
@@ -154,8 +155,8 @@ impl ForwardingTask {
     }
 
     /// Sends a batch of encoded proposals to the leader, in a form that its version understands,
-    /// and returns its response. `permit` is released as soon as that leader is known to be
-    /// deposed, so that a batch for the next leader can leave.
+    /// and returns its response. The batch counts as in flight while `permit` lives. `permit` is
+    /// dropped early if that leader is deposed, so that a batch for the next leader can leave.
     async fn send_to_leader(
         &self,
         mut bodies: Vec<Bytes>,
@@ -183,7 +184,7 @@ impl ForwardingTask {
         };
         let response = link.forward.call(&call);
         let called = CalledLeader { node: link.node_id, seen, leadership: leadership.clone() };
-        let release_permit = || {
+        let when_deposed = || {
             planted!(
                 buggify,
                 WaitForDeposedLeader,
@@ -191,20 +192,26 @@ impl ForwardingTask {
             );
             drop(permit);
         };
-        // The call is not abandoned as soon as the leader changes, because a leader that has
-        // transferred leadership still reports the outcome.
-        called.response(response, link.times().timeouts().lease(), release_permit).await
+        // A deposed leader gets some more time to respond, because one that has transferred
+        // leadership still reports the outcome.
+        let deposed_grace = link.times().timeouts().lease();
+        called.response(response, deposed_grace, when_deposed).await
     }
 }
 
 /// What the leader is told about a batch: whether all of it is urgent, and the position and span of
 /// each proposal that is traced.
 fn forward_options(batch: &[PendingForward]) -> ForwardOptions {
-    let spans = batch.iter().map(|proposal| proposal.handling.stopwatch.as_ref()?.span());
-    ForwardOptions {
-        is_urgent: batch.iter().all(|proposal| proposal.handling.is_urgent),
-        traced: (0..).zip(spans).filter_map(|(position, span)| Some((position, span?))).collect(),
+    let mut traced = Vec::new();
+    for (position, proposal) in (0..).zip(batch) {
+        if let Some(stopwatch) = &proposal.handling.stopwatch
+            && let Some(span) = stopwatch.span()
+        {
+            traced.push((position, span));
+        }
     }
+    let is_urgent = batch.iter().all(|proposal| proposal.handling.is_urgent);
+    ForwardOptions { is_urgent, traced }
 }
 
 /// Gives each proposal of a forwarded batch its outcome from the leader's `response`. After a

@@ -22,15 +22,15 @@ pub(crate) struct ReplicatedClock {
     /// Time that was covered since.
     covered: Duration,
     /// The time up to which the clock has been evaluated, whether that time counted or not.
-    seen_until: Instant,
+    evaluated_until: Instant,
     /// The end of the time that the acknowledgements seen so far cover.
-    covered_until: Instant,
+    known_lease_end: Instant,
 }
 
 impl ReplicatedClock {
     /// The clock of a leader of `term` that takes over at `base_ms`.
     pub(crate) const fn take_over(term: u64, base_ms: u64, now: Instant) -> Self {
-        Self { term, base_ms, covered: Duration::ZERO, seen_until: now, covered_until: now }
+        Self { term, base_ms, covered: Duration::ZERO, evaluated_until: now, known_lease_end: now }
     }
 
     /// The term the clock is valid for.
@@ -39,30 +39,31 @@ impl ReplicatedClock {
     }
 
     /// Advances the clock by the time up to `now` during which a quorum followed this leader.
-    /// `quorum_acked` is when the newest message that a quorum acknowledged was sent. The time from
-    /// then until one leader `lease` later counts. Time outside all such spans is skipped, so that
-    /// an outage expires no client's lease.
     ///
-    /// Must be called several times per `lease`, because each call sees only the newest
+    /// `quorum_acked` is the send time of the newest message that a quorum has acknowledged. The
+    /// quorum follows this leader from then on for one `leader_lease`. Time outside such spans is
+    /// skipped, so that an outage expires no client's lease.
+    ///
+    /// Must be called several times per `leader_lease`, because each call sees only the newest
     /// acknowledgement.
-    pub(crate) fn observe(&mut self, now: Instant, quorum_acked: Instant, lease: Duration) {
-        let lease_end = quorum_acked + lease;
-        // Counts the rest of the span of earlier acknowledgements, which ends at `covered_until`,
-        // and then the span of this one. `seen_until` keeps any time from being counted twice.
-        self.count(self.seen_until, self.covered_until.min(now));
-        self.count(quorum_acked.max(self.seen_until), lease_end.min(now));
-        self.covered_until = self.covered_until.max(lease_end);
+    pub(crate) fn observe(&mut self, now: Instant, quorum_acked: Instant, leader_lease: Duration) {
+        let lease_end = quorum_acked + leader_lease;
+        // First the rest of the lease that earlier acknowledgements gave, then the new lease.
+        // `count` moves `evaluated_until` forward, so that no time is counted twice.
+        self.count(self.evaluated_until, self.known_lease_end.min(now));
+        self.count(quorum_acked.max(self.evaluated_until), lease_end.min(now));
+        self.known_lease_end = self.known_lease_end.max(lease_end);
         // A gap before this acknowledgement is skipped for good. Entries have been stamped without
         // it, so it must not be counted later.
-        self.seen_until = self.seen_until.max(quorum_acked.min(now));
+        self.evaluated_until = self.evaluated_until.max(quorum_acked.min(now));
     }
 
     /// Adds the time between `from` and `until` to the clock, if there is any.
     fn count(&mut self, from: Instant, until: Instant) {
-        assert!(from >= self.seen_until, "no time is counted twice");
+        assert!(from >= self.evaluated_until, "no time is counted twice");
         if until > from {
             self.covered += until.since(from);
-            self.seen_until = until;
+            self.evaluated_until = until;
         }
     }
 

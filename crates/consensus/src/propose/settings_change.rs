@@ -9,7 +9,7 @@ use mainstay_kv::{Command, PAIR_FORMAT, Proposal, SettingValues, Settings, SiteC
 use mainstay_replica::shared_store::SharedStore;
 
 /// No change of settings is longer, so larger proposals are not decoded.
-const BYTES_MAX: usize = 16 * 1024;
+const SETTINGS_CHANGE_BYTES_MAX: usize = 16 * 1024;
 
 /// Whether the encoded proposal changes single settings while the cluster's format has no entry for
 /// that. It must then be merged with the current settings before it is appended.
@@ -27,7 +27,8 @@ pub(super) fn merge(current: &Settings, body: &[u8]) -> Option<Bytes> {
 /// Decodes a proposal that changes single settings, with the values that it sets; `None` for any
 /// other proposal.
 fn decode(body: &[u8]) -> Option<(Proposal, SettingValues)> {
-    if body.len() > BYTES_MAX {
+    // Spares the decoding of large writes, which cannot be changes of settings.
+    if body.len() > SETTINGS_CHANGE_BYTES_MAX {
         return None;
     }
     let proposal = Proposal::from_bytes(body).ok()?;

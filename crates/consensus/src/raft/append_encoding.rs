@@ -23,8 +23,8 @@ use crate::raft::{
     type_config::{AppendOutcome, LogId, TypeConfig, Vote, log_id, position},
 };
 
-/// Encodes an append request at the end of `buffer`, in the layout that this module's comment
-/// shows.
+/// Encodes an append request at the end of `buffer`: the vote, the previous log id, the commit id,
+/// the number of entries and the first index, then the term, length and payload of each entry.
 pub(crate) fn put_append(
     request: AppendEntriesRequest<TypeConfig>,
     buffer: &mut Vec<u8>,
@@ -70,7 +70,8 @@ pub(crate) fn take_append(mut body: Bytes) -> io::Result<AppendEntriesRequest<Ty
 }
 
 /// Encodes the response to an append at the end of `buffer`. Its first byte is 0 for a success, 1
-/// for a conflict, and 2 for a higher vote.
+/// for a conflict, and 2 for a higher vote. A conflict may be followed by a hint: some of the
+/// follower's log ids, which help the leader to find where the two logs diverge.
 pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) {
     match outcome {
         Ok(last) => {
@@ -115,9 +116,9 @@ pub(crate) fn take_append_outcome(mut body: Bytes) -> io::Result<AppendOutcome> 
 /// two logs diverge.
 fn take_hint(body: &mut Bytes) -> io::Result<ConflictHint<TypeConfig>> {
     let count = take_bytes(body, 1)?.get_u8();
-    // openraft adds one to an index, which must not overflow.
-    let take = |_number| take_log_id(body)?.filter(|id| id.index < u64::MAX).ok_or_else(malformed);
-    Ok(ConflictHint::new((0..count).map(take).collect::<io::Result<_>>()?))
+    // `u64::MAX` is rejected as an index, because openraft adds one to it.
+    let take_id = |_| take_log_id(body)?.filter(|id| id.index < u64::MAX).ok_or_else(malformed);
+    Ok(ConflictHint::new((0..count).map(take_id).collect::<io::Result<_>>()?))
 }
 
 /// Encodes an optional log id in 17 bytes: whether it is present, its term, and its index.

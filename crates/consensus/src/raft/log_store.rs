@@ -103,8 +103,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     ) -> Result<Vec<Entry>, io::Error> {
         let (start, end) = bounds(&range);
         // Purged entries may be missing at the beginning.
-        let purged = self.storage.purged().map_or(0, |purged| purged.index.saturating_add(1));
-        self.read_all(start.max(purged), end).await
+        let first_kept = self.storage.purged().map_or(0, |purged| purged.index.saturating_add(1));
+        self.read_all(start.max(first_kept), end).await
     }
 
     /// Reads the entries for one replication request, up to [`REPLICATION_BYTES_MAX`]. Returns none
@@ -170,7 +170,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let vote = stored_vote(vote);
         if let Some(before) = self.storage.vote() {
-            // A committed vote follows the winner of the term, whoever this node voted for.
+            // A committed vote is no second vote: it records who won the term, which may differ
+            // from the candidate that this node voted for.
             let is_consistent = vote.node_id == before.node_id || vote.committed;
             assert!(
                 vote.term > before.term || (vote.term == before.term && is_consistent),

@@ -134,7 +134,8 @@ impl Convert for raft::AppendEntriesRequest<TypeConfig> {
     }
 }
 
-/// The response to an append on a control connection.
+/// Converts openraft's outcome of an append to the response that a follower sends on a control
+/// connection. That response carries no log id and no conflict hint.
 pub(crate) fn append_response(outcome: AppendOutcome) -> message::AppendResponse {
     match outcome {
         // openraft takes all entries of a request, or none.
@@ -183,19 +184,22 @@ pub(crate) fn vote_request(request: raft::VoteRequest<TypeConfig>) -> message::V
     }
 }
 
-/// Converts a candidate's `request` to openraft's form, on a voter whose current vote is `own`. A
-/// request that follows a leadership transfer overrides the leader lease, but only on voters that
-/// follow the leader of the term before. For all others it is an ordinary request.
+/// Converts a candidate's `request` to openraft's form, on a voter whose vote is `own_vote`.
+///
+/// A request that results from a leadership transfer overrides the leader lease, but only if this
+/// voter follows the leader of the term before the candidate's. Otherwise it counts as an ordinary
+/// request.
 pub(crate) fn for_voter(
     request: &message::VoteRequest,
-    own: Vote,
+    own_vote: Vote,
 ) -> raft::VoteRequest<TypeConfig> {
-    let follows_that_leader =
-        own.committed && request.vote.term.checked_sub(1) == Some(own.leader_id.term);
+    let follows_previous_leader =
+        own_vote.committed && request.vote.term.checked_sub(1) == Some(own_vote.leader_id.term);
+    let overrides_lease = request.is_transfer && follows_previous_leader;
     raft::VoteRequest {
         vote: Convert::from_message(request.vote),
         last_log_id: Convert::from_message(request.last_log_id),
-        leadership_transfer_from: (request.is_transfer && follows_that_leader).then_some(own),
+        leadership_transfer_from: overrides_lease.then_some(own_vote),
     }
 }
 

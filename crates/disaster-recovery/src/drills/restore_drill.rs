@@ -90,7 +90,7 @@ impl RestoreDrills {
             let lag_ms = self.standby_lag_ms();
             let started_ms = wall_clock_ms();
             let drill = Drill { started_ms, point: point.to_string(), ..Drill::default() };
-            let drill = match self.sites.fork().or_else(|| self.resource_shortage()) {
+            let drill = match self.sites.fork_error().or_else(|| self.resource_shortage()) {
                 Some(why) => Drill { error: Some(why), ..drill },
                 None => self.restore(drill, revision).await,
             };

@@ -57,7 +57,8 @@ impl<'a> CheckedOrder<'a> {
                     return Err(RoleChangeError::no_quorum());
                 }
                 // After any other error, the change may still take effect.
-                stored => stored.is_ok(),
+                Err(_in_doubt) => false,
+                Ok(_) => true,
             };
             match order {
                 Order::Cancel | Order::ForcedCancel if is_stored => {}
@@ -126,8 +127,9 @@ impl Sites {
         stored: &Change,
     ) -> Result<(), RoleChangeError> {
         let deadline = Instant::now() + COMPLETION_MAX;
-        // After a switchover, the other site should be taking writes by this time.
-        let opening_due =
+        // After a switchover, the other site should be taking writes by this time. The limit allows
+        // for the latency of 10 calls to the object store.
+        let successor_deadline =
             Instant::now() + self.with_store_calls(before.permit_ttl() + OPENING_LATE_AFTER, 10);
         while Instant::now() < deadline {
             world::sleep(POLL_INTERVAL).await;
@@ -141,7 +143,7 @@ impl Sites {
                 && view.phase == Phase::Standby
                 && view.site.next_segment == 1;
             if awaits_successor {
-                // This refreshes the observations, which keep the last response if it fails.
+                // The read updates `observations()`. If it fails, the previous response stays.
                 let read = self.read_witness(&view, view.chain.home);
                 let _observed = world::timeout(PROPOSAL_TIMEOUT, read).await;
             }
@@ -151,7 +153,9 @@ impl Sites {
                 Outcome::Pending => {
                     // No site holds the primary's lease at the witness (the permit), so the other
                     // site has not started as the primary.
-                    if awaits_successor && witness.permit.is_none() && Instant::now() > opening_due
+                    if awaits_successor
+                        && witness.permit.is_none()
+                        && Instant::now() > successor_deadline
                     {
                         return Err(RoleChangeError::Unfinished(SUCCESSOR_SILENT.to_owned()));
                     }
@@ -182,8 +186,9 @@ impl Sites {
         Err(self.unfinished())
     }
 
-    /// Whether a failover has happened between the views `before` and `now`. Either this site's history
-    /// records it, or a later primary reports a revision that has jumped, as only a failover makes it do.
+    /// Whether a failover has happened between the views `before` and `now`. There are two signs:
+    /// an event in this site's history, or a later primary whose revision is at least `EPOCH_JUMP`
+    /// above this site's. Only a failover makes the revision jump like that.
     fn has_failed_over(&self, before: &SiteView, now: &SiteView, witness: &WitnessState) -> bool {
         let is_in_history = now.site.history.iter().any(|event| {
             event.epoch > before.chain.epoch

@@ -54,11 +54,13 @@ impl ChangeDeadline {
         self.time_left_at(view, segments, sites.with_store_calls(STALL_MAX, 4))
     }
 
-    /// The time until the site's switchover or failover is overdue, by the earlier of two limits.
-    /// It stalls when neither the site's stored state nor `segments`, the count of archive segments
-    /// written or applied, has changed for `stall_max`. An operator's failover, or the switch back
-    /// of a drill, also expires after a fixed time; those two are called an order. Returns `None`
-    /// if neither limit applies, or this node does not lead.
+    /// The time until the site's switchover or failover is overdue. The earlier limit counts:
+    /// - It stalls after `stall_max` without progress. Progress is a change of the site's stored
+    ///   state or of `segments`, the count of archive segments written or applied.
+    /// - An order expires after a fixed time. An order is an operator's failover, or the switch
+    ///   back of a drill.
+    ///
+    /// Returns `None` if neither limit applies, or this node does not lead.
     fn time_left_at(
         &mut self,
         view: &SiteView,
@@ -78,9 +80,10 @@ impl ChangeDeadline {
             matches!(view.phase, Phase::TakingOver(_) | Phase::Draining(_) | Phase::HandingOver(_));
         let stalls_at = can_stall.then_some(progress.since + stall_max);
         self.order = self.order_under_way(view, now);
-        // An order that appears in a watched term counts as new, and gets its full time. A new
-        // leader that still replays its log may find an old order there, so it is not watching yet.
-        self.watched_term = (view.is_caught_up || self.order.is_some()).then_some(view.term);
+        // An order that first appears later in this term counts as new, and gets its full time.
+        // That must not apply while a new leader replays its log, where it may find an old order.
+        let is_order_state_known = view.is_caught_up || self.order.is_some();
+        self.watched_term = is_order_state_known.then_some(view.term);
         let expires_at = self.order.map(|order| order.expires);
         let overdue_at = stalls_at.into_iter().chain(expires_at).min()?;
         Some(overdue_at.since(now))
@@ -96,22 +99,23 @@ impl ChangeDeadline {
             _ => return None,
         };
         let event = view.site.history.iter().rfind(|event| event.kind == kind);
-        let wall_ms = event.map(|event| event.wall_ms);
-        // This node has checked for an order earlier in this term. It has therefore either seen
-        // this one, which its event's time identifies, or the order has only just arrived.
-        let was_watching = self.watched_term == Some(view.term);
-        if was_watching && self.order.is_some_and(|seen| seen.wall_ms == wall_ms) {
+        // The time of its event identifies an order.
+        let ordered_at_ms = event.map(|event| event.wall_ms);
+        let has_checked_in_term = self.watched_term == Some(view.term);
+        if has_checked_in_term && self.order.is_some_and(|seen| seen.wall_ms == ordered_at_ms) {
             return self.order;
         }
-        let age_ms = wall_ms.map(|wall_ms| wall_ms.abs_diff(world::wall_clock_ms()));
-        Some(SeenOrder { wall_ms, expires: now + validity(age_ms, was_watching) })
+        // If an earlier check in this term did not find this order, it has only just arrived.
+        let age_ms = ordered_at_ms.map(|at_ms| at_ms.abs_diff(world::wall_clock_ms()));
+        let expires = now + remaining_validity(age_ms, has_checked_in_term);
+        Some(SeenOrder { wall_ms: ordered_at_ms, expires })
     }
 }
 
 /// How much longer an operator's command may take effect, if it is `age_ms` old by the wall clock.
 /// A command of unknown age gets the full time. So does one that `has_just_arrived` at this leader,
 /// if clock skew between the nodes can explain its age.
-fn validity(age_ms: Option<u64>, has_just_arrived: bool) -> Duration {
+fn remaining_validity(age_ms: Option<u64>, has_just_arrived: bool) -> Duration {
     match age_ms {
         None => ORDER_VALID_FOR,
         Some(age_ms) if has_just_arrived && age_ms <= WALL_SKEW_MS_MAX => ORDER_VALID_FOR,
@@ -176,7 +180,8 @@ mod tests {
             (Some(DAY_MS), true, 0),
             (None, false, 30),
         ] {
-            assert_eq!(validity(age_ms, has_just_arrived).as_secs(), left_s, "{age_ms:?}");
+            let left = remaining_validity(age_ms, has_just_arrived);
+            assert_eq!(left.as_secs(), left_s, "{age_ms:?}");
         }
     }
 }

@@ -42,8 +42,8 @@ pub(super) struct Decision<'a> {
 }
 
 impl Sites {
-    /// Collects the inputs of the state machine for role changes that this node has without calling
-    /// the witness or the archive. The results of such calls are added to `read` later.
+    /// Collects what this node already knows, as input for the state machine for role changes.
+    /// Facts that need a call to the witness or the archive are added to the field `read` later.
     pub(super) fn facts(&self, view: &SiteView) -> SiteFacts {
         let replica = self.replica();
         let site = &view.site;
@@ -69,8 +69,8 @@ impl Sites {
             // Only the leader's task tracks deadlines, and it overwrites this.
             is_overdue: false,
             is_witness_lost: seen.is_witness_lost(),
-            // This says that it is unknown whether the END marker, which completes a switchover,
-            // was sent to the archive. The leader's task overwrites it with what it knows.
+            // `Inherited` means that an END marker, which completes a switchover, may have been
+            // sent to the archive. The leader's task overwrites this with what it knows.
             end_put: EndPut::Inherited,
             read: Readings::default(),
         }
@@ -176,10 +176,12 @@ impl<'a> Decision<'a> {
         }
     }
 
-    /// Remembers the newest segment of the archive for the later steps of this decision. Returns a
-    /// summary for the state machine: whether the segment is an END marker, which names the next
-    /// primary, and whether it ends with the log entry by which this site stopped taking writes.
-    /// `found` is `None` if the segment `number` is missing or damaged.
+    /// Remembers the newest archive segment for the later steps of this decision. `found` is `None`
+    /// if the segment `number` is missing or damaged.
+    ///
+    /// Returns a summary for the state machine. There, `end` is set if the segment is an END
+    /// marker, which names the next primary. `is_at_closing` says whether the segment ends with the
+    /// log entry by which this site stopped taking writes.
     pub(super) fn note_tail(&mut self, number: u64, found: Option<ChainTail>) -> Tail {
         let is_at_closing = match (&found, self.view.site.closing_entry()) {
             (Some(tail), Some(closing)) => tail.to.is_same_entry(&RestorePoint::from(closing)),
@@ -197,6 +199,7 @@ impl<'a> Decision<'a> {
         // Only the check of an operator's command runs without a replicator.
         let checks_order = self.replicator.is_none();
         let is_urgent = self.facts.is_overdue || checks_order;
+        // The limit allows for the latency of 4 calls to the object store.
         let time_limit = self.sites.with_store_calls(URGENT_TAIL_MAX, 4);
         let search = async {
             let Some(newest) = archive.read_newest().await? else {
@@ -217,14 +220,17 @@ impl<'a> Decision<'a> {
 
     /// The newest segment that this site has archived, as the node's archiver task knows it.
     ///
-    /// Unless that segment is an END marker, after which nothing can follow, this fails in two
-    /// cases: while the archiver reports an error, and while the archive lacks the log entry by
-    /// which the site resumed writes after an abandoned switchover.
+    /// It fails while the archiver reports an error. After an abandoned switchover, it also fails
+    /// until the log entry that resumed writes (`reopened_at`) is archived. Neither applies if the
+    /// segment is an END marker, because nothing can follow that.
     async fn archivers_tail(&mut self) -> Result<Tail, SiteStepError> {
         let archiver = self.sites.archiver();
         let reopened_at = self.view.site.reopened_at();
-        let known = archiver.shared.state.borrow().tail_of(self.view.chain.id).map(|tail| tail.to);
-        if reopened_at.is_some_and(|at| known.is_none_or(|known| known.position.index < at.index)) {
+        let archived_to =
+            archiver.shared.state.borrow().tail_of(self.view.chain.id).map(|tail| tail.to);
+        let may_lack_reopening = reopened_at
+            .is_some_and(|entry| archived_to.is_none_or(|to| to.position.index < entry.index));
+        if may_lack_reopening {
             // The archiver of a node that does not lead may not have seen the newest segment, so it
             // is asked to check the archive again.
             archiver.take_inventory().await;
@@ -236,7 +242,9 @@ impl<'a> Decision<'a> {
             if let Some(why) = &state.status.error {
                 return Err(SiteStepError::Blocked(why.clone()));
             }
-            if tail.zip(reopened_at).is_some_and(|(tail, at)| tail.to.position.index < at.index) {
+            if let (Some(tail), Some(reopening)) = (tail, reopened_at)
+                && tail.to.position.index < reopening.index
+            {
                 let why = "the archive still lacks the end of the last switchover";
                 return Err(SiteStepError::Blocked(why.to_owned()));
             }
@@ -263,10 +271,9 @@ impl<'a> Decision<'a> {
         Ok(has_caught_up)
     }
 
-    /// Makes a new cluster that may not take writes yet use the witness of the existing pair of
-    /// sites `home`. Such a cluster has no replicated settings (rules) of its own, so it reads
-    /// those that the pair has recorded in the archive. A primary of an earlier release records
-    /// none; this node's own options then stay in force.
+    /// Makes a new cluster use the witness of the existing pair of sites `home`. The cluster takes
+    /// no writes yet and has no replicated settings (rules), so it reads the pair's rules from the
+    /// archive. An earlier Mainstay version records none, and then this node's options still apply.
     async fn adopt_rules(&mut self, home: u64) -> Result<(), ArchiveError> {
         let recorded = RulesRecord::newest(&self.archive(), home).await?;
         self.sites.observations.send_modify(|seen| seen.note_recorded_rules(recorded));
@@ -282,11 +289,13 @@ impl<'a> Decision<'a> {
 }
 
 /// Finds out how this site can get from its `own` chain of archive segments to the chain `id` of a
-/// new primary: through the END marker that closes its own chain and names the next, only by
-/// loading a base backup of that primary, or not at all.
+/// new primary:
+/// - `AfterEnd`: by following the END marker that closes its own chain.
+/// - `WithoutEnd`: only by loading a base backup of the new primary.
+/// - `Missing`: not at all.
 async fn successor_chain(own: &Archive, id: u64) -> Result<SuccessorChain, ArchiveError> {
-    // The base backups are listed first. The old chain's marker is written before any of them, so
-    // in this order a takeover that happens meanwhile cannot look like a backup without a marker.
+    // A takeover writes the END marker before any base backup. Reading in the opposite order means
+    // that a concurrent takeover cannot look like a backup without a marker.
     let has_base = !own.sibling(id).bases().await?.is_empty();
     Ok(match (own.end().await?, has_base) {
         (Some(_end), _) => SuccessorChain::AfterEnd,

@@ -46,8 +46,9 @@ struct EndPlace {
 }
 
 impl Decision<'_> {
-    /// Commits a change of the site's phase, and returns the event that it adds to the history. A site
-    /// that opens after a failover also skips all revisions that the old primary may have used.
+    /// Commits a change of the site's phase, and returns the event that it adds to the history. If
+    /// a failover makes the site the primary, its revision also jumps above all that the old
+    /// primary may have used (`jump_above`).
     pub(super) async fn store_change(
         &self,
         change: &Change,
@@ -61,7 +62,9 @@ impl Decision<'_> {
         let event =
             event.map(|event| SiteEvent { epoch: event.epoch.max(change.chain.epoch), ..event });
         let jump_above = match change.event {
-            Some(Event::Opened(end)) if end.kind == ChainEndKind::Failover => self.numbers_used(),
+            Some(Event::Opened(end)) if end.kind == ChainEndKind::Failover => {
+                self.old_primary_upper_bound()
+            }
             _ => None,
         };
         let stored = SiteChange {
@@ -91,8 +94,9 @@ impl Decision<'_> {
         // This handle retries failed calls: the old primary is shut out already, so no site takes
         // writes until this succeeds.
         let archive = archiver.archive(id);
-        let archived = inheritance::findings(&archive, home).await?.used.reachable_now();
-        change.jump_above = change.jump_above.map(|own| own.max(archived));
+        // The highest numbers that any cluster in this object store can have used by now.
+        let highest_used = inheritance::findings(&archive, home).await?.used.reachable_now();
+        change.jump_above = change.jump_above.map(|own| own.max(highest_used));
         if let Some(record) = &self.sites.observations().recorded_rules {
             self.sites.put_in_force(record, Heir::Replacement);
         }
@@ -126,16 +130,19 @@ impl Decision<'_> {
     /// number is used twice. It is the highest that this site, the archive or the witness knows,
     /// plus all that could have been written since. `None` only with a bug that the simulator
     /// plants.
-    fn numbers_used(&self) -> Option<HighWaterMarks> {
+    fn old_primary_upper_bound(&self) -> Option<HighWaterMarks> {
         planted!(self.sites.options.buggify, FailoverWithoutJump, return None);
         let (own, last_write_ms) =
             self.sites.replica().read(|store| (store.high_water_marks(), store.wall_ms()));
-        let end = self.end_of_tail();
+        let archive_end = self.end_of_tail();
         // If the archive does not record the revision at its end, the sequence stands in for it.
-        let archived = end.state.map_or(end.sequence, |state| state.revision);
+        let archived = archive_end.state.map_or(archive_end.sequence, |state| state.revision);
         let reported = self.replaced_report().map_or(0, |report| report.revision);
-        let known = HighWaterMarks { sequence: end.sequence, revision: archived.max(reported) };
-        Some(reachable_in(own.max(known), elapsed_at_most(last_write_ms, world::wall_clock_ms())))
+        let old_primary =
+            HighWaterMarks { sequence: archive_end.sequence, revision: archived.max(reported) };
+        let highest_known = own.max(old_primary);
+        let elapsed_ms = elapsed_at_most(last_write_ms, world::wall_clock_ms());
+        Some(reachable_in(highest_known, elapsed_ms))
     }
 
     /// If `change` makes this site the primary: when the outage of writes began, in milliseconds
@@ -177,8 +184,8 @@ impl Decision<'_> {
             }
             Event::Opened(_) if phase == Phase::Replacing => {
                 let detail = "replaced the primary by force, with a state of its own".to_owned();
-                // The revision says up to where the old primary's writes were kept, and a cluster
-                // that replaces it with its own state guarantees none.
+                // The event's revision is the last one kept from the old primary. A cluster that
+                // brings its own state guarantees none of those writes, hence 0.
                 SiteEvent { revision: 0, ..sites.event(Kind::Failover, detail) }
             }
             Event::Opened(ChainEnd { kind: ChainEndKind::Failover, .. }) => {
@@ -263,13 +270,14 @@ impl Decision<'_> {
     /// taken the permit, and notes that in the decision's facts.
     pub(super) async fn claim(&mut self, claim: Claim) -> Result<bool, SiteStepError> {
         let Claim { version, report, permit } = claim;
-        // The state machine does not know these fields.
+        // The state machine has left these three fields of its report empty.
         let SiteReport { site, endpoint, term, .. } = self.sites.basic_report(&self.view);
         let report = SiteReport { site, endpoint, term, ..report };
         let witness = self.view.witness.as_ref().ok_or(Obstacle::NoWitness)?;
-        let is_made = witness.report_primary(self.view.chain.home, version, report, permit).await?;
+        let is_claimed =
+            witness.report_primary(self.view.chain.home, version, report, permit).await?;
         // `Keep` leaves the permit with its holder, to expire.
-        self.facts.read.has_permit = is_made && permit != PrimaryLeaseChange::Keep;
+        self.facts.read.has_permit = is_claimed && permit != PrimaryLeaseChange::Keep;
         Ok(self.facts.read.has_permit)
     }
 
@@ -296,7 +304,7 @@ impl Decision<'_> {
             }
             // A new cluster that replaces the primary ends the chain after its newest segment.
             (Phase::Replacing, _) => {
-                // By this record, others find the chain that this cluster is about to begin.
+                // This record lets other clusters find the chain that this one is about to begin.
                 let record = self.sites.archiver().shared.site_record(&view.site, view.identity);
                 record.write(&archive).await?;
                 EndPlace { previous: self.tail.clone(), at: self.end_of_tail() }
@@ -309,12 +317,13 @@ impl Decision<'_> {
         let end = ChainEnd { wall_ms: world::wall_clock_ms(), ..end };
         let mut marker = ChainTail::end(previous.as_ref(), written_by, at, end);
         if marker.number != number {
-            // The segment before it cannot be read, so the marker follows a gap.
+            // The marker was numbered to follow `previous`. If that segment could not be read, the
+            // number is wrong, and the marker follows a gap.
             marker.number = number;
             marker.unbroken_since = number;
         }
         let (_bytes, digest) = marker.to_bytes();
-        let own_tail = ChainTail::of(&marker, digest);
+        let marker_as_tail = ChainTail::of(&marker, digest);
         // This stays false except with a bug that the simulator plants.
         let mut skips_put = false;
         planted!(
@@ -323,8 +332,11 @@ impl Decision<'_> {
             skips_put = !view.site.is_closed()
         );
         let is_created = skips_put || self.put_end(marker, end_put).await?;
-        let found =
-            if is_created { Some(own_tail) } else { archive.readable_segment(number).await? };
+        let found = if is_created {
+            Some(marker_as_tail)
+        } else {
+            archive.readable_segment(number).await?
+        };
         let tail = self.note_tail(number, found);
         self.facts.read.tail = Fact::Known(tail);
         Ok(tail.end.is_some())
@@ -344,8 +356,8 @@ impl Decision<'_> {
         if before != EndPut::NotSent {
             return Ok(archive.create_segment(marker.into(), END_TIMEOUT).await?.is_some());
         }
-        // No marker was sent so far. With a single request, a definite error shows that this still
-        // holds.
+        // This is the first put that can arrive. It is sent as a single request (unhedged), so that
+        // a definite error proves that no marker exists.
         let time_limit = self.sites.with_store_calls(END_TIMEOUT, 4);
         match archive.create_segment_unhedged(&marker, time_limit).await {
             Ok(()) => Ok(true),
@@ -363,19 +375,21 @@ impl Decision<'_> {
         }
     }
 
-    /// Determines what a standby that fails over records in its END marker, the segment `number`
-    /// that closes the old primary's archive: the segment before the marker, and the state that the
-    /// standby has applied. Unless the failover is forced, this fails if the segment that the
-    /// standby applied last is gone from the archive, or holds more than was applied.
+    /// For a standby that fails over: prepares the END marker, which closes the old primary's
+    /// archive as the segment `number`. Returns the segment before the marker, and the state that
+    /// the standby has applied.
+    ///
+    /// Fails if the segment that the standby applied last is gone from the archive, or holds more
+    /// than was applied. A forced failover skips that check.
     async fn end_place_of_standby(&self, number: u64) -> Result<EndPlace, SiteStepError> {
         let archive = self.archive();
         let site = &self.view.site;
         let last_number = site.next_segment - 1;
         let last_applied = archive.readable_segment(last_number).await?;
         // The standby is at the end of that segment, or at its base backup if that is later.
-        let of_segment = last_applied.as_ref().map(|segment| segment.to.position);
-        let of_base = site.base.map(|base| LogPosition { index: base.index, term: base.term });
-        let position = of_segment.into_iter().chain(of_base).max_by_key(|position| position.index);
+        let segment_end = last_applied.as_ref().map(|segment| segment.to.position);
+        let base_end = site.base.map(|base| LogPosition { index: base.index, term: base.term });
+        let position = segment_end.into_iter().chain(base_end).max_by_key(|end| end.index);
         let at = self.sites.replica().read(|store| RestorePoint {
             position: position.unwrap_or(ORIGIN.position),
             sequence: store.sequence(),

@@ -22,7 +22,7 @@ use crate::{
 
 /// How long a cluster without a witness waits for its archive. It then takes writes, as it does in
 /// any outage of the archive, and is fenced later if it has to be.
-const UNCHECKED_MAX: Duration = Duration::from_secs(2);
+const ALLOW_WRITES_AFTER: Duration = Duration::from_secs(2);
 
 /// How old the last report of a standby must be before an empty cluster takes its place, by the wall
 /// clocks of both sites.
@@ -58,21 +58,23 @@ pub(super) async fn name_holder(
     sites: &Sites,
     view: &SiteView,
 ) -> Result<Option<u64>, SiteStepError> {
-    let may_open_unchecked = view.phase == Phase::Fenced
+    let may_write_unchecked = view.phase == Phase::Fenced
         && !view.pair.rules.is_paired()
         && sites.observations.borrow().fenced_by.is_none();
     // The wait counts from the first attempt of this check.
-    let mut since = Instant::now();
-    sites.observations.send_modify(|seen| since = *seen.name_checked_since.get_or_insert(since));
+    let mut first_attempt = Instant::now();
+    sites.observations.send_modify(|seen| {
+        first_attempt = *seen.name_checked_since.get_or_insert(first_attempt);
+    });
     // This never completes, so the check goes on after writes have been allowed.
-    let open_meanwhile = async {
-        world::sleep_until(since + UNCHECKED_MAX).await;
+    let allow_writes_if_slow = async {
+        world::sleep_until(first_attempt + ALLOW_WRITES_AFTER).await;
         sites.set_fenced(false);
         std::future::pending().await
     };
     let mut holder = tokio::select! {
         biased;
-        never = open_meanwhile, if may_open_unchecked => never,
+        never = allow_writes_if_slow, if may_write_unchecked => never,
         holder = pair_with_own_name(sites, view) => holder?,
     };
     planted!(sites.options.buggify, SecondPrimary, holder = None);
@@ -90,9 +92,11 @@ pub(super) async fn name_holder(
 }
 
 /// Searches the witness and the archive for a pair of sites in which another cluster has this new
-/// cluster's site name, and returns the id of that pair (its `home`). If the name is free, this
-/// also puts in force the settings (rules) that a restored cluster inherits from its source,
-/// because they must hold from its first write.
+/// cluster's site name. Returns the id of that pair (its `home`), or `None` if the name is free or
+/// this cluster has passed the check before.
+///
+/// If the name is free, a restored cluster also inherits the settings (rules) of its source here,
+/// because they must apply from its first write.
 async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64>, SiteStepError> {
     let own = sites.options.archiver.shared.site_record(&view.site, view.identity);
     // Rules are stored only after this check has passed.
@@ -105,7 +109,7 @@ async fn pair_with_own_name(sites: &Sites, view: &SiteView) -> Result<Option<u64
     let at_witness = name_holders_at_witness(sites, view, own, &survey).await;
     let mut holders = at_witness.clone().unwrap_or_default();
     // The archive's records are consulted only if this cluster has archived nothing. Otherwise it
-    // has passed this check before, or was created by a release without it.
+    // has passed this check before, or was created by a Mainstay version that had no such check.
     if archive.segments_after(0).await?.is_empty() {
         let in_archive = survey.histories().iter().filter(|history| {
             let has_name = history.sites.iter().any(|record| record.site == own.site);
@@ -182,7 +186,7 @@ pub(super) async fn newest_chain(
         // While a standby is failing over, the report that it replaces names the current chain.
         .map(|report| report.replaces.as_deref().unwrap_or(report));
     let id = match report {
-        // An early release reports no chain. The pair's first chain has the id of the pair.
+        // Early Mainstay versions report no chain. The pair's first chain has the id of the pair.
         Some(report) => report.chain.unwrap_or(home),
         None => newest_chain_in_archive(sites, home).await?,
     };
@@ -207,21 +211,28 @@ pub(super) async fn newest_chain(
     Ok(chain)
 }
 
-/// The id of the newest chain that the archive lists for the pair `home`. If it finds none, this is
-/// `home` itself, which is also the id of the pair's first chain.
+/// The id of the newest chain of segments that the archive lists for the pair of sites `home`. If
+/// it lists none, but exactly one chain in the archive has not ended, that chain is used. Otherwise
+/// this is `home` itself, which is also the id of the pair's first chain.
 async fn newest_chain_in_archive(sites: &Sites, home: u64) -> Result<u64, ArchiveError> {
     let survey = ArchiveSurvey::take(&sites.archive(home)).await?;
     if let Some(newest) = survey.history_of(home).and_then(|history| history.chains.last()) {
         return Ok(newest.id);
     }
-    // If an early release moved the archive after a failover, nothing links its chain to the pair.
-    Ok(if let [only] = survey.open_chains().await?[..] { only } else { home })
+    // If an early Mainstay version moved the archive after a failover, nothing links the chain to
+    // the pair.
+    match survey.open_chains().await?[..] {
+        [only_chain] => Ok(only_chain),
+        _ => Ok(home),
+    }
 }
 
-/// For a new cluster that takes no writes because the pair of sites `home` uses its site name: the
-/// id of the primary's chain of archive segments, if this cluster can follow it as the pair's new
-/// standby. `None` unless the cluster has no data, the pair lacks a standby, and the archive
-/// records a site of that pair with this cluster's name.
+/// Checks whether a new cluster can become the standby of the pair of sites `home`, which already
+/// uses its site name. If so, returns the id of the primary's chain of archive segments. Requires:
+/// - `facts` hold the witness's state and the pair's newest chain.
+/// - The cluster has no data.
+/// - The pair lacks a standby.
+/// - The archive records a site of that pair with this cluster's name.
 pub(super) async fn chain_to_follow(
     sites: &Sites,
     view: &SiteView,
@@ -254,8 +265,9 @@ fn lacks_standby(state: &WitnessState, name: &str, now_ms: u64) -> bool {
     is_working && primary.site != name && !has_standby
 }
 
-/// Whether this cluster has passed the check of its site name before a restart: the archive has its `own`
-/// record, or the witness has its report as a primary. Both are asked at once, and the first yes counts.
+/// Whether this cluster passed the check of its site name before it was restarted. That is so if
+/// the archive has the cluster's `own` record, or the witness has its report as a primary. Both are
+/// asked concurrently, and the first yes counts.
 async fn was_admitted_before(sites: &Sites, view: &SiteView, own: SiteRecord) -> bool {
     // For `select_ok`, yes is `Ok`, and both no and a failure are `Err`.
     let in_archive: BoxFuture<'_, Result<(), ()>> = Box::pin(async move {
@@ -275,10 +287,16 @@ fn may_hold_name(home: u64, state: &WitnessState, name: &str) -> bool {
     let Some(primary) = &state.primary else { return false };
     // The standby's last report stays at the witness after that site has become the primary.
     let standby = state.standby.as_ref().filter(|standby| standby.cluster_id != primary.cluster_id);
-    // `home` is the id of the first primary. If another cluster is the primary and no standby reports,
-    // a site was lost, and it may have any name.
+    // A pair's id (`home`) is the cluster id of its first primary.
     let has_failed_over = primary.cluster_id != home;
-    primary.site == name || standby.map_or(has_failed_over, |standby| standby.site == name)
+    if primary.site == name {
+        return true;
+    }
+    match standby {
+        Some(standby) => standby.site == name,
+        // After a failover, the lost site has no report left, so it may have any name.
+        None => has_failed_over,
+    }
 }
 
 #[cfg(test)]

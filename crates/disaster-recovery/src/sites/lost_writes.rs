@@ -10,11 +10,11 @@ use mainstay_kv::{ArchiveAck, Envelope};
 use crate::{
     archive::point::RestorePoint,
     sites::{SiteStepError, SiteView, Sites},
-    write_text::line,
+    write_text,
 };
 
 /// Bytes of entries for one object of the report.
-const PART_BYTES: usize = 4 * 1024 * 1024;
+const LOG_BYTES_PER_OBJECT: usize = 4 * 1024 * 1024;
 
 /// The summary of a report.
 #[derive(Debug, Default)]
@@ -31,9 +31,10 @@ pub(super) struct LostWrites {
 }
 
 impl LostWrites {
-    /// The time span from the first lost write to the last, both included, in milliseconds: the RPO of
-    /// the failover. `None` if the first ones were purged from the log, or if the writes still waited
-    /// for the archive, so that probably none was acknowledged.
+    /// The RPO of the failover: the time span from the first lost write to the last, both included,
+    /// in milliseconds. It is unknown (`None`) in two cases:
+    /// - Some of the lost entries were purged from the log.
+    /// - Writes had to be archived before they were acknowledged, so probably none of these was.
     pub(super) fn span_ms(&self) -> Option<u64> {
         match self {
             Self { purged: 1.., .. } => None,
@@ -67,8 +68,9 @@ impl fmt::Display for LostWrites {
     }
 }
 
-/// At a deposed primary: lists the writes in its Raft log after `end`, the last point that the new
-/// primary has kept, as text objects in the archive, and returns a summary. It is safe to retry.
+/// At a deposed primary: lists its lost writes as text objects in the archive, and returns a
+/// summary. They are the writes in its Raft log after `end`, the last point that the new primary
+/// has kept. It is safe to retry.
 pub(super) async fn report(
     sites: &Sites,
     view: &SiteView,
@@ -91,15 +93,15 @@ pub(super) async fn report(
         ..LostWrites::default()
     };
     loop {
-        let entries = sites.log().applied_entries(next..closed_at, PART_BYTES).await?;
+        let entries = sites.log().applied_entries(next..closed_at, LOG_BYTES_PER_OBJECT).await?;
         let Some(last) = entries.last() else { return Ok(lost) };
         let name = format!("{directory}{next:020}-{:020}.txt", last.index);
         next = last.index + 1;
         let mut text = String::new();
         for envelope in entries.iter().filter_map(|entry| Envelope::from_bytes(&entry.payload).ok())
         {
-            // Only a write has a line.
-            let Some(line) = line(&envelope) else { continue };
+            // Entries other than client writes are not listed.
+            let Some(line) = write_text::line(&envelope) else { continue };
             let _infallible = writeln!(text, "{line}");
             if lost.count == 0 {
                 lost.first_ms = envelope.wall_ms;

@@ -111,7 +111,8 @@ impl SiteObservations {
         failure.is_some_and(|failure| failure.since.elapsed() >= WITNESS_LOST_AFTER)
     }
 
-    /// The URLs and the cluster id of the witness that responded last; `None` if none has.
+    /// The URLs and the cluster id of the witness that responded last. `None` if none has
+    /// responded, which the cluster id 0 stands for.
     pub(crate) fn responding_witness(&self) -> Option<PairWitness> {
         let cluster_id = Some(self.witness.cluster_id).filter(|id| *id != 0)?;
         Some(PairWitness {
@@ -148,14 +149,15 @@ impl Sites {
         {
             return None;
         }
-        // The primary states the bound from its own report at the witness, if that report is
-        // current, and a standby has lately reported that it keeps up with the same archive.
+        // The primary takes the bound from its own report at the witness.
         if view.site.is_primary() {
-            let standby = seen.standby_within(STANDBY_SILENCE_MAX);
-            let is_followed = standby.is_some_and(|standby| !standby.lags)
+            let recent_standby = seen.standby_within(STANDBY_SILENCE_MAX);
+            let standby_keeps_up = recent_standby.is_some_and(|standby| !standby.lags);
+            // Both sites must also use the same archive, and the report must not be stale.
+            let bound_holds = standby_keeps_up
                 && seen.witness.shares_store() == Some(true)
                 && seen.witness.current_report(view.pair.witness_version).is_some();
-            return report.loss_ms_max.filter(|_| is_followed);
+            return if bound_holds { report.loss_ms_max } else { None };
         }
         // The standby derives the bound from the primary's report, if it keeps up without errors.
         let follows = matches!(view.phase, Phase::Standby | Phase::TakingOver(_))
@@ -181,7 +183,7 @@ impl Sites {
         view: &SiteView,
         home: u64,
     ) -> Result<WitnessState, WitnessError> {
-        let (Some(client), Some(named)) = (&view.witness, &view.pair.rules.witness) else {
+        let (Some(client), Some(configured)) = (&view.witness, &view.pair.rules.witness) else {
             return Err(WitnessError("the rules name none".to_owned()));
         };
         let mut result = client.read(home).await;
@@ -191,12 +193,14 @@ impl Sites {
                 // A new cluster also reads the state of another pair that uses its site name. That
                 // response is not stored.
                 if home == view.chain.home {
-                    seen.note_witness(&named.endpoints, state.clone());
+                    seen.note_witness(&configured.endpoints, state.clone());
+                    // `note_witness` has checked whether the witness was restored from a backup.
                     state.is_outdated = seen.witness.is_outdated;
                 }
             }
             Err(error) => {
-                let since = seen.read_failure.as_ref().map_or_else(Instant::now, |run| run.since);
+                let earlier_failure = seen.read_failure.as_ref();
+                let since = earlier_failure.map_or_else(Instant::now, |failure| failure.since);
                 seen.read_failure = Some(ReadFailure { since, last_error: error.clone() });
             }
         });

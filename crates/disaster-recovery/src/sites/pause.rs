@@ -54,8 +54,8 @@ impl Sites {
                 let Some(primary) = &state.primary else {
                     return Err(refused("the witness knows no primary of this pair"));
                 };
-                // A standby that is failing over carries the old primary's report in `replaces`. It
-                // is then too late to pause.
+                // During a failover, the standby has put its own report in the primary's place, and
+                // keeps the old one in `replaces`. It is then too late to pause.
                 let is_failing_over = primary.replaces.is_some();
                 if duration.is_some() && is_failing_over {
                     return Err(Obstacle::Busy.into());
@@ -65,14 +65,14 @@ impl Sites {
                         "the standby runs a release that knows no pause; upgrade it, or set the rule failover to observe",
                     ));
                 }
-                let unknown =
+                let outcome_unknown =
                     |error| RoleChangeError::Unfinished(format!("{error}; see mainstay dr status"));
-                if dry_run
+                let is_done = dry_run
                     || witness
                         .pause(view.chain.home, state.version, duration)
                         .await
-                        .map_err(unknown)?
-                {
+                        .map_err(outcome_unknown)?;
+                if is_done {
                     return Ok(vec![effect]);
                 }
             }
@@ -80,9 +80,10 @@ impl Sites {
         })
     }
 
-    /// On a leader: if the witness has lost a pause of automatic failover, because it was rebuilt or
-    /// restored, writes the pause again for the remaining time. The primary does this before its first
-    /// report there, and the standby does not take over without that report.
+    /// On a leader: writes a pause of automatic failover to the witness cluster again, for its
+    /// remaining time, if the witness has lost it in a rebuild or restore. A pause that has almost
+    /// ended is dropped. The primary calls this before its first status report to that witness.
+    /// That is early enough, because the standby does not take over without that report.
     pub(super) async fn restore_lost_pause(
         &self,
         view: &SiteView,
@@ -93,7 +94,8 @@ impl Sites {
         let Some(until_ms) = lost_until_ms.filter(|_| view.is_leader) else { return Ok(()) };
         let left = Duration::from_millis(until_ms.saturating_sub(wall_clock_ms())).min(PAUSE_MAX);
         if left >= PAUSE_MIN {
-            if !witness.pause(view.chain.home, state.version, Some(left)).await? {
+            let is_written = witness.pause(view.chain.home, state.version, Some(left)).await?;
+            if !is_written {
                 // The primary's report has changed meanwhile; the next step tries again.
                 return Ok(());
             }

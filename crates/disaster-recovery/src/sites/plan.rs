@@ -75,6 +75,7 @@ impl Decision<'_> {
             "this site becomes its standby".to_owned(),
         ];
         plan.loss_ms_max = Some(0);
+        // A drill is two switchovers. Each starts a new epoch, and the caller has counted one.
         if to.is_drill {
             plan.steps.push("the sites switch back in the same way".to_owned());
             plan.epoch += 1;
@@ -94,6 +95,7 @@ impl Decision<'_> {
             "it opens with a higher revision; watches end as compacted, leases begin anew",
         ];
         plan.steps = steps.map(str::to_owned).into();
+        // A failed safety check yields `Step::Wait`. Only a forced failover gets here with one.
         match checked_loss_ms(&self.facts) {
             Ok(bound) => plan.loss_ms_max = Some(bound),
             Err(Step::Wait(overridden)) => {
@@ -139,6 +141,7 @@ impl Decision<'_> {
         plan.duration += self.view.permit_ttl();
         // None of the old primary's writes is guaranteed to be kept.
         plan.kept_revision = 0;
+        // The epoch rises by more than one, to outrank a standby that takes over concurrently.
         plan.epoch = chain.epoch + REPLACEMENT_EPOCHS;
         Ok(())
     }
@@ -152,7 +155,9 @@ impl Decision<'_> {
     /// A warning for the plan of a forced replacement: up to which revision the archive has writes of the
     /// pair `home`, which would be lost. `None` if the archive has none, or cannot be read.
     async fn newer_state_of_pair(&self, home: u64) -> Option<String> {
-        let end = inheritance::findings(&self.sites.archive(home), home).await.ok()?.own?;
+        let findings = inheritance::findings(&self.sites.archive(home), home).await.ok()?;
+        // The newest point in the archive that this pair has written.
+        let end = findings.own?;
         let age_s = world::wall_clock_ms().saturating_sub(end.wall_ms) / 1_000;
         Some(format!(
             "the archive has the pair's writes up to revision {}, written {age_s} s ago; to keep them \
@@ -192,30 +197,32 @@ impl Decision<'_> {
     /// end of the archive and with the primary's last report. Fails if the archive cannot be read.
     async fn writes_given_up(&mut self) -> Result<String, Obstacle> {
         let chain = self.view.chain;
-        // `run` performs the reads that this closure asks for. That puts the newest archive segment
-        // in `self.tail`, unless the check of the operator's command has read it already.
-        let read_tail = |facts: &SiteFacts| {
-            facts.read.tail.require(Read::Tail(chain)).err().unwrap_or(Step::Idle)
+        // The tail is the newest segment of the archive. `run` reads it into `self.tail`, unless
+        // that has been done already, and returns `Step::Wait` if the read has failed.
+        let read_tail = |facts: &SiteFacts| match facts.read.tail.require(Read::Tail(chain)) {
+            Ok(_known) => Step::Idle,
+            Err(read_or_wait) => read_or_wait,
         };
         if let Step::Wait(obstacle) = self.run(read_tail).await {
             return Err(obstacle);
         }
-        let own = self.sites.replica().read(Store::revision);
-        let archived_state = self.tail.as_ref().and_then(|tail| tail.to.state);
-        let lost = match archived_state.map(|state| state.revision) {
-            Some(archived) if archived > own => format!(
-                "after revision {archived}, and those after revision {own} that it cannot read from the archive"
+        let applied = self.sites.replica().read(Store::revision);
+        let end_of_archive = self.tail.as_ref().map(|tail| tail.to);
+        let archived_revision = end_of_archive.and_then(|end| Some(end.state?.revision));
+        let lost = match archived_revision {
+            Some(archived) if archived > applied => format!(
+                "after revision {archived}, and those after revision {applied} that it cannot read from the archive"
             ),
-            _ => format!("after revision {own}"),
+            _ => format!("after revision {applied}"),
         };
-        let reached = match self.sites.observations().witness.primary_in(chain.epoch) {
+        let primary_progress = match self.sites.observations().witness.primary_in(chain.epoch) {
             Some(report) => {
                 let age_s = world::wall_clock_ms().saturating_sub(report.wall_ms) / 1_000;
                 format!("the primary reported revision {} {age_s} s ago", report.revision)
             }
             None => "how far the primary has come is unknown".to_owned(),
         };
-        Ok(format!("it gives up all writes {lost}; {reached}"))
+        Ok(format!("it gives up all writes {lost}; {primary_progress}"))
     }
 }
 
@@ -227,6 +234,7 @@ impl Sites {
     /// primary: those that the pair has recorded in the archive, or else its own options.
     fn rules_after_replacement(&self) -> String {
         let proposed = self.proposed_rules();
+        // A record that an earlier release has written lacks the rules to inherit (`inherited`).
         match self.observations().recorded_rules.filter(|record| record.inherited.is_some()) {
             Some(record) => {
                 let rules = InheritedRules::of(&record.inherited_by(Heir::Replacement, proposed));

@@ -39,7 +39,7 @@ const FIRST_POLL_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_FRESH: Duration = Duration::from_secs(3);
 
 /// How long a standby may take to reach a reported segment before its loss counts as unknown.
-const REACH_MAX: Duration = Duration::from_secs(5);
+const APPLY_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// How long a standby waits for the response to its report, with a fast witness.
 const STANDBY_REPORT_WAIT: Duration = Duration::from_secs(1);
@@ -52,15 +52,15 @@ struct LeaseRenewalLoop {
     sites: Sites,
     reporter: PrimaryReporter,
     /// When the site first had a quorum.
-    confirmed_since: Option<Instant>,
+    first_quorum_at: Option<Instant>,
     /// Whether the last step found the witness ahead of this cluster.
     seemed_forked: bool,
-    unreached: Option<UnreachedSegment>,
+    awaited: Option<AwaitedSegment>,
 }
 
 /// A segment that the primary has reported, and that this standby has not applied yet.
 #[derive(Clone, Copy)]
-struct UnreachedSegment {
+struct AwaitedSegment {
     number: u64,
     /// When this node first saw the report.
     since: Instant,
@@ -73,9 +73,9 @@ pub(super) async fn run(sites: Sites) {
     let mut task = LeaseRenewalLoop {
         reporter: PrimaryReporter::new(sites.clone()),
         sites: sites.clone(),
-        confirmed_since: None,
+        first_quorum_at: None,
         seemed_forked: false,
-        unreached: None,
+        awaited: None,
     };
     let mut former_witness = FormerWitness::default();
     let mut archiver = sites.archiver().shared.state.subscribe();
@@ -96,9 +96,10 @@ pub(super) async fn run(sites: Sites) {
             // The node is in no cluster yet.
             None => PERMIT_TTL_DEFAULT / RENEWALS / 2,
         };
-        // The next round begins early if the archive moves to another store or was polled for the
-        // first time, if this new cluster is allowed to take writes, or if settings read from the
-        // archive have changed, since they may name another witness.
+        // The next round begins early in these cases:
+        // - The archive moves to another object store, or has been polled for the first time.
+        // - This new cluster has been admitted, that is, allowed to take writes.
+        // - The settings read from the archive have changed. They may name another witness.
         let woken = async {
             tokio::select! {
                 biased;
@@ -118,8 +119,9 @@ fn renewal_interval(view: &SiteView) -> Duration {
 }
 
 impl LeaseRenewalLoop {
-    /// Does one round of calls to the witness, if the rules name one, and publishes whether it has
-    /// failed. Returns the pause before the next round.
+    /// Does one round of calls to the witness cluster, if one is configured, and publishes the
+    /// round's error, if any. Returns the pause before the next round, which is short after an
+    /// error.
     async fn step(&mut self, view: &SiteView) -> Duration {
         let Some(witness) = &view.witness else {
             self.forget_witness();
@@ -141,7 +143,8 @@ impl LeaseRenewalLoop {
         witness: &WitnessClient,
     ) -> Result<Duration, WitnessError> {
         self.sites.options.buggify.pause(CrashPoint::BeforeWitnessRead).await;
-        // The task that changes roles is woken when this part of the witness's state changes.
+        // The task that changes roles is woken when the permit appears or disappears, or when the
+        // primary reports another archive segment as its newest.
         let watched =
             |state: &WitnessState| (state.permit.is_some(), state.newest_in(view.chain.epoch));
         let watched_before = watched(&self.sites.observations.borrow().witness);
@@ -160,7 +163,8 @@ impl LeaseRenewalLoop {
             // Another site is taking over: `Close` if that is final, `Stop` if it may still give
             // up.
             step @ (LeaseStep::Stop(claimant) | LeaseStep::Close(claimant)) => {
-                self.step_down(view, &state, matches!(step, LeaseStep::Close(_)));
+                let is_final = matches!(step, LeaseStep::Close(_));
+                self.step_down(view, &state, is_final);
                 // A site that has stopped its writes already, as in a switchover, need not raise an
                 // error.
                 if view.site.is_closed() {
@@ -177,7 +181,8 @@ impl LeaseRenewalLoop {
                 let gate = self.sites.replica().gate().clone();
                 // No other site claims the permit now; a standby may have given it back.
                 gate.note(view.gate_epoch(), |facts| facts.denied_until = None);
-                if self.hold_permit(view, witness, &state, read_began, &step).await? {
+                let has_permit = self.hold_permit(view, witness, &state, read_began, &step).await?;
+                if has_permit {
                     // After a change of the witness or of `archive_ack`, the permit counts only
                     // once the site has reported that change. Writes wait for the archive until
                     // then, so the next round comes sooner.
@@ -219,8 +224,9 @@ impl LeaseRenewalLoop {
         self.sites.wake_reconciler.notify_one();
     }
 
-    /// On the leader of a standby that has abandoned a failover: releases the permit and restores the
-    /// primary's `old_report` at the witness, unless the report there has changed since `version`.
+    /// On the leader of a standby that has abandoned a failover: releases the permit (the primary's
+    /// lease at the witness), and puts the primary's `old_report` back there. Does nothing if this
+    /// site has no quorum, or if the report at the witness has changed since `version`.
     async fn give_back(
         &self,
         view: &SiteView,
@@ -230,10 +236,10 @@ impl LeaseRenewalLoop {
     ) -> Result<(), WitnessError> {
         planted!(self.sites.options.buggify, KeepPermit, return Ok(()));
         let release = PrimaryLeaseChange::Release;
-        if view.is_leader
-            && self.is_confirmed(view).await
-            && witness.report_primary(view.chain.home, version, old_report, release).await?
-        {
+        let is_released = view.is_leader
+            && self.has_quorum_and_same_view(view).await
+            && witness.report_primary(view.chain.home, version, old_report, release).await?;
+        if is_released {
             info!("the failover was given up, so the permit is free for the primary again");
         }
         Ok(())
@@ -247,13 +253,20 @@ impl LeaseRenewalLoop {
             seen.compaction_error = None;
         });
         let inputs = &self.sites.archiver().shared.inputs;
-        inputs.send_if_modified(|inputs| std::mem::take(&mut inputs.is_other_store));
+        // Only a witness can tell the archiver that this site has used another object store before.
+        inputs.send_if_modified(|inputs| {
+            let was_set = inputs.is_other_store;
+            inputs.is_other_store = false;
+            was_set
+        });
     }
 
-    /// Passes the result of a read of the witness to the archiver task, which waits for the first
-    /// attempt before it writes. `state` is `None` if the read failed. Otherwise the archiver
-    /// learns from this site's own status report there which segment it last reported as its
-    /// newest, and whether it then used another archive URL than now.
+    /// Tells the archiver task that the witness has been queried, which it awaits before its first
+    /// write. `state` is the response, or `None` if the read has failed.
+    ///
+    /// The response may hold this site's last status report. The archiver is given two facts from
+    /// that report: the number of the newest archived segment, and whether the archive's URL has
+    /// changed since.
     fn update_archiver(&self, view: &SiteView, state: Option<&WitnessState>) {
         let archiver = &self.sites.archiver().shared;
         let own_report = state.and_then(|state| view.own_report(state));
@@ -295,6 +308,7 @@ impl LeaseRenewalLoop {
         // only if that is the current one.
         let mut rules_version = own_report.map_or(0, |report| report.rules_version);
         let mut renewed = None;
+        // Stays `None` unless the permit is renewed or taken.
         let mut ttl = None;
         match *step {
             LeaseStep::Renew(permit) if witness.renew(permit.lease).await? => {
@@ -318,7 +332,8 @@ impl LeaseRenewalLoop {
             // site lets it expire on purpose (`Yield`).
             _ => {}
         }
-        // The permit counts from before the calls, and 5 % less for the difference of clock rates.
+        // The time to live is counted from before the calls, and is shortened by 5 % in case the
+        // witness's clock runs faster.
         let mut valid_from = read_began;
         planted!(self.sites.options.buggify, PermitFromAnswer, valid_from = Instant::now());
         let valid_until = ttl.map(|ttl| valid_from + ttl - ttl / 20);
@@ -346,16 +361,18 @@ impl LeaseRenewalLoop {
         }
     }
 
-    /// Whether this node may renew or take the permit, the primary's lease at the witness. The node
-    /// must be able to follow the pair's replicated settings (rules), and its site must have a
-    /// quorum. Nothing may suggest that another site has taken over (`has_ended`), or that this
-    /// cluster has lost entries which the archive or the witness knows of (`is_forked`).
+    /// Whether this node may renew or take the permit, the primary's lease at the witness. All of
+    /// these must hold:
+    /// - The node can follow the pair's replicated settings (rules), and its site has a quorum.
+    /// - The node has had a chance to learn of a takeover, from the witness or the archive.
+    /// - No other site has taken over (`has_ended`).
+    /// - This cluster has lost no entries that the archive or the witness knows of (`is_forked`).
     async fn may_hold_permit(&mut self, view: &SiteView, state: &WitnessState) -> bool {
         let can_follow_rules = self.sites.replica().gate().rules().obstacle.is_none();
-        if !can_follow_rules || !self.is_confirmed(view).await {
+        if !can_follow_rules || !self.has_quorum_and_same_view(view).await {
             return false;
         }
-        let confirmed_for = self.confirmed_since.get_or_insert_with(Instant::now).elapsed();
+        let since_first_quorum = self.first_quorum_at.get_or_insert_with(Instant::now).elapsed();
         let facts = self.sites.replica().gate().facts(view.gate_epoch());
         let archiver = self.sites.archiver().shared.state.borrow();
         // A witness without a primary's report, such as a rebuilt one, cannot tell whether this
@@ -364,17 +381,19 @@ impl LeaseRenewalLoop {
         let poll_age_max = self.sites.with_store_calls(POLL_FRESH, 2);
         let has_polled_lately = archiver.status.chain == view.chain.id
             && archiver.polled_at.is_some_and(|at| at.elapsed() < poll_age_max);
-        let would_know_successor = state.primary.is_some() || has_polled_lately;
+        let can_detect_takeover = state.primary.is_some() || has_polled_lately;
         // After a start, the archiver gets a few seconds to detect a takeover or lost entries.
-        let has_waited_for_archiver = archiver.has_polled || confirmed_for > FIRST_POLL_TIMEOUT;
-        would_know_successor && has_waited_for_archiver && !facts.has_ended && !facts.is_forked
+        let has_waited_for_archiver =
+            archiver.has_polled || since_first_quorum > FIRST_POLL_TIMEOUT;
+        can_detect_takeover && has_waited_for_archiver && !facts.has_ended && !facts.is_forked
     }
 
     /// Whether this cluster's last `report` to the witness has a higher revision or term than the
-    /// cluster has now. The caller has just completed a read index, so the cluster must then have
-    /// lost committed entries, which is called a fork. This node can learn of a new term a moment
-    /// late, so it raises the alarm and marks the site as forked only when it sees this twice in a
-    /// row.
+    /// cluster has now. The caller has just completed a read index, so this suggests a fork: the
+    /// cluster has lost committed entries.
+    ///
+    /// A single occurrence may only mean that this node has learnt of a new term late. The second
+    /// in a row raises the alarm, and marks the site as forked.
     fn is_behind_own_report(&mut self, view: &SiteView, report: Option<&SiteReport>) -> bool {
         let revision = self.sites.replica().read(Store::revision);
         let term = self.sites.log().raft_position().term;
@@ -391,7 +410,7 @@ impl LeaseRenewalLoop {
 
     /// Confirms with a Raft read index that the site has a quorum, and that neither its role nor its rules
     /// have changed since `view` was taken.
-    async fn is_confirmed(&self, view: &SiteView) -> bool {
+    async fn has_quorum_and_same_view(&self, view: &SiteView) -> bool {
         let deadline = Instant::now() + READ_INDEX_TIMEOUT + self.sites.log().commit_time();
         let mut has_quorum = self.sites.log().read_index(deadline).await.is_ok();
         planted!(self.sites.options.buggify, PermitWithoutQuorum, has_quorum = true);
@@ -412,11 +431,12 @@ impl LeaseRenewalLoop {
         let seen = self.sites.observations();
         let poll_age_max =
             self.sites.with_store_calls(POLL_FRESH, 4) + self.sites.log().commit_time();
-        let follows =
+        let has_read_archive_lately =
             seen.error.is_none() && seen.followed_at.is_some_and(|at| at.elapsed() < poll_age_max);
         // The test object has not been written yet.
         let Some(token) = seen.proof else { return Ok(()) };
-        if !view.is_leader || !follows || !self.is_confirmed(view).await {
+        if !view.is_leader || !has_read_archive_lately || !self.has_quorum_and_same_view(view).await
+        {
             return Ok(());
         }
         let proof = SharedBucketProof {
@@ -445,17 +465,18 @@ impl LeaseRenewalLoop {
 
     /// Publishes whether this standby keeps up with the primary: whether it applies, within a few
     /// seconds, the newest archive segment that the primary has reported to the witness. It times
-    /// one segment at a time, in `self.unreached`, so that newer reports do not restart the timer.
+    /// one segment at a time, in `self.awaited`, so that newer reports do not restart the timer.
     fn update_progress(&mut self, view: &SiteView, state: &WitnessState) {
         if view.site.role != SiteRole::Standby {
-            self.unreached = None;
+            self.awaited = None;
             self.sites.observations.send_modify(|seen| seen.keeps_up = false);
             return;
         }
         if let Some(primary) = state.primary_in(view.chain.epoch)
             && primary.revision <= self.sites.replica().read(Store::revision)
         {
-            // This standby has all that the primary had at the time of its report.
+            // This standby has all that the primary had at the time of its report. That time is
+            // recorded as the moment up to which the standby's data is known to be current.
             self.sites
                 .replica()
                 .gate()
@@ -463,23 +484,22 @@ impl LeaseRenewalLoop {
         }
         let reported = state.newest_in(view.chain.epoch).map_or(0, |segment| segment.number);
         let is_applied = |number| number < view.site.next_segment;
-        let time_limit = self.sites.with_store_calls(REACH_MAX, 2) + self.sites.log().commit_time();
-        let is_late = |segment: UnreachedSegment| segment.since.elapsed() > time_limit;
-        // The timer stops when its segment is applied, or the primary no longer reports that far.
-        // `awaited` is the segment whose timer has just stopped.
-        let awaited = self
-            .unreached
-            .take_if(|segment| is_applied(segment.number) || segment.number > reported);
-        let was_in_time = is_applied(reported) || awaited.is_some_and(|segment| !is_late(segment));
+        let time_limit =
+            self.sites.with_store_calls(APPLY_DELAY_MAX, 2) + self.sites.log().commit_time();
+        let is_late = |segment: AwaitedSegment| segment.since.elapsed() > time_limit;
+        // The wait ends when the segment is applied, or the primary no longer reports that far.
+        let no_longer_awaited =
+            self.awaited.take_if(|segment| is_applied(segment.number) || segment.number > reported);
+        let was_in_time =
+            is_applied(reported) || no_longer_awaited.is_some_and(|segment| !is_late(segment));
         if !is_applied(reported) {
-            self.unreached
-                .get_or_insert(UnreachedSegment { number: reported, since: Instant::now() });
+            self.awaited.get_or_insert(AwaitedSegment { number: reported, since: Instant::now() });
         }
-        let lags = self.unreached.is_some_and(is_late);
+        let is_overdue = self.awaited.is_some_and(is_late);
         // While a segment is awaited and not late, the last verdict stands.
         self.sites
             .observations
-            .send_modify(|seen| seen.keeps_up = was_in_time || (seen.keeps_up && !lags));
+            .send_modify(|seen| seen.keeps_up = was_in_time || (seen.keeps_up && !is_overdue));
     }
 
     /// Publishes why the last round of calls to the witness has failed, or that it has succeeded. Logs

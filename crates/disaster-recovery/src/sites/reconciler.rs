@@ -54,11 +54,11 @@ pub(super) async fn run(sites: Sites) {
         let mut archiver = sites.archiver().shared.state.subscribe();
         let view = sites.view();
         let newest_segment = archiver.borrow().status.newest_segment;
-        // A switchover or failover that is under way has a deadline. A step is cancelled at that
-        // deadline; once it has passed, steps run without a limit and know that it is overdue.
+        // A switchover or failover that is under way has a deadline, at which a running step is
+        // cancelled. Later steps have no time limit, and are told that the change is overdue.
         let time_left = view.as_ref().and_then(|view| deadline.time_left(&sites, view));
-        let result = match view.clone().filter(|view| view.is_leader || view.phase == Phase::Fenced)
-        {
+        let takes_steps = |view: &SiteView| view.is_leader || view.phase == Phase::Fenced;
+        let result = match view.clone().filter(takes_steps) {
             Some(view) => {
                 let mut decision = Decision::new(&sites, view);
                 decision.replicator = Some(&mut replicator);
@@ -112,8 +112,8 @@ fn publish_result(sites: &Sites, result: Result<Duration, SiteStepError>) -> Dur
         Err(error) => (IDLE_PAUSE, Some(with_causes(&error))),
     };
     sites.observations.send_modify(|seen| {
-        let is_new = seen.error.is_none() || (is_name_taken && seen.error != error);
-        if is_new && let Some(why) = &error {
+        let should_log = seen.error.is_none() || (is_name_taken && seen.error != error);
+        if should_log && let Some(why) = &error {
             warn!(%why, "disaster recovery is held up");
         }
         seen.error = error;
@@ -123,8 +123,8 @@ fn publish_result(sites: &Sites, result: Result<Duration, SiteStepError>) -> Dur
 
 impl Memory {
     /// Asks the state machine of site roles, `next_step`, what this site should do next, and does
-    /// it. Returns the pause before the next call. Two steps of a role change yield a fact that the
-    /// state machine needs, so after their success it is asked again immediately.
+    /// it. Returns the pause before the next call. After a successful `Claim` or `EndChain`, the
+    /// state machine is asked again immediately, because its next step builds on that result.
     async fn step(&mut self, mut decision: Decision<'_>) -> Result<Duration, SiteStepError> {
         let sites = decision.sites;
         let view = decision.view.clone();
@@ -152,7 +152,9 @@ impl Memory {
                     self.store_change(&decision, &change).await?;
                     return Ok(Duration::ZERO);
                 }
+                // Adds an event to the site's history.
                 Step::Note(event) => self.note(&decision, &event).await?,
+                // Tests with an empty log entry whether clients can write.
                 Step::Barrier => return Ok(self.confirm_writes(sites, &view).await),
                 // No other cluster has this new cluster's site name, so it may take writes.
                 Step::Admit => sites.admit(),
@@ -193,8 +195,8 @@ impl Memory {
         if decision.view.phase != Phase::Primary {
             self.outage = None;
         }
-        // The permit, the primary's lease at the witness cluster, is held, so its next expiry is a
-        // new event for the history.
+        // The site's history records each expiry of the permit (the primary's lease at the witness
+        // cluster) once. If the permit is held again, the next expiry has to be recorded too.
         if decision.sites.observations.borrow().witness.permit.is_some() {
             self.has_noted_expiry = false;
         }
@@ -216,7 +218,10 @@ impl Memory {
         // first, because the proposal may take effect even if this call fails or is cancelled.
         self.end_put.state = self.end_put.state.proposing(change.phase);
         let event = decision.store_change(change).await?;
-        self.outage = event.zip(began_ms).map(|(opening, began_ms)| Outage { opening, began_ms });
+        self.outage = match (event, began_ms) {
+            (Some(opening), Some(began_ms)) => Some(Outage { opening, began_ms }),
+            _ => None,
+        };
         self.end_put.record_own_change(decision.view.phase);
         Ok(())
     }

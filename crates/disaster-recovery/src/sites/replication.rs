@@ -19,10 +19,10 @@ use crate::{
 };
 
 /// How often the next segment is polled while the primary writes.
-const INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// How often it is polled when none has come for [`IDLE_AFTER`]; each poll is charged for.
-const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 /// How often a listing verifies that the next segment has not been written yet, rather than
@@ -30,7 +30,7 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 const LISTING_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The most segments that are read at once.
-const AHEAD_MAX: u64 = 16;
+const READ_AHEAD_MAX: u64 = 16;
 
 /// The most entries that are proposed at once.
 const PROPOSALS_MAX: usize = 2048;
@@ -42,7 +42,7 @@ const PAUSE_AFTER_DIVERGENCE: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct StandbyReplicator {
     /// How many segments the last step applied.
-    applied: u64,
+    applied_segments: u64,
     /// When a segment was last found.
     found_at: Option<Instant>,
     /// When a listing last showed that the chain has no further segment.
@@ -65,8 +65,10 @@ impl StandbyReplicator {
         let archive = sites.archive(view.chain.id);
         let next = view.site.next_segment;
         // A standby that is behind reads twice as many segments as it applied in the last step.
-        let count = (2 * std::mem::take(&mut self.applied)).clamp(1, AHEAD_MAX);
+        let count = (2 * self.applied_segments).clamp(1, READ_AHEAD_MAX);
+        self.applied_segments = 0;
         let mut reads = join_all((next..next + count).map(|number| archive.segment(number))).await;
+        // Each read is a `Result<Option<_>>`. This stops at the first failed or missing segment.
         let readable = reads.iter().map_while(|read| read.as_ref().ok()?.as_ref());
         let sequence = sites.replica().read(Store::sequence);
         let applicable = gapless_prefix(readable.map(|(segment, _digest)| segment), sequence);
@@ -76,36 +78,38 @@ impl StandbyReplicator {
         // Only the applied segments are left in `reads`. Their digests are kept for a comparison
         // with the newest segment that the primary reports to the witness.
         for (segment, digest) in reads.into_iter().flatten().flatten() {
-            self.applied += 1;
+            self.applied_segments += 1;
             self.found_at = Some(Instant::now());
             let digest = *digest.as_bytes();
-            self.proofs.record_reached(SegmentAtWitness { number: segment.number, digest });
+            self.proofs.record_applied(SegmentAtWitness { number: segment.number, digest });
         }
         // The first segment that was not applied may be damaged, follow a gap, or be an END marker.
-        // If entries were applied before it, they may have changed the sites' configuration, so it
-        // is left to the next call, which sees the new one. Only a failure of the object store and
-        // the END marker of a switchover are returned immediately.
+        // If this call has applied segments, they may have changed the sites' configuration. The
+        // problem is then left to the next call, which sees the new configuration. Only a failure
+        // of the object store and the END marker of a switchover are never postponed.
         match first_unapplied {
             Some(Err(error @ ArchiveError::Store { .. })) => return Err(error.into()),
-            Some(Err(damage)) if self.applied == 0 => {
+            Some(Err(damage)) if self.applied_segments == 0 => {
                 return Ok(Segments::Broken(damage.to_string()));
             }
-            Some(Ok(Some((segment, _digest)))) if self.applied == 0 || is_switchover(&segment) => {
+            Some(Ok(Some((segment, _digest))))
+                if self.applied_segments == 0 || is_switchover(&segment) =>
+            {
                 self.found_at = Some(Instant::now());
                 return end_or_gap(sites, &segment);
             }
             _ => {}
         }
         sites.observations.send_modify(|seen| seen.followed_at = Some(Instant::now()));
-        if self.applied > 0 {
+        if self.applied_segments > 0 {
             return Ok(Segments::Applied);
         }
         self.check_missing_segment(&archive, view, witness).await
     }
 
-    /// Called when the next segment of the primary's archived log does not exist. Finds out whether
-    /// it has not been written yet (`NoneNew`) or has been deleted (`Broken`), by listing the later
-    /// segments in the object store.
+    /// Called when the next segment of the primary's archived log was not found. Finds out whether
+    /// it has not been written yet (`NoneNew`), has been deleted (`Broken`), or has just appeared
+    /// (`Applied`), by listing the later segments. If no listing is due, the result is `NoneNew`.
     async fn check_missing_segment(
         &mut self,
         archive: &Archive,
@@ -147,9 +151,9 @@ impl StandbyReplicator {
             self.proofs.renew(sites, view).await?;
         }
         let is_idle = self.found_at.get_or_insert_with(Instant::now).elapsed() > IDLE_AFTER;
-        Ok(match self.applied {
-            0 if is_idle && !is_taking_over => IDLE_INTERVAL,
-            0 => INTERVAL,
+        Ok(match self.applied_segments {
+            0 if is_idle && !is_taking_over => IDLE_POLL_INTERVAL,
+            0 => POLL_INTERVAL,
             _ => Duration::ZERO,
         })
     }
@@ -215,7 +219,9 @@ async fn apply(sites: &Sites, view: &SiteView, segments: &[&Segment]) -> Result<
                     envelope: entry.payload.clone(),
                 };
                 // Fails if the entry raises the data format beyond what this binary supports.
-                sites.cluster().versions().check_command(&command, || false)?;
+                // Whether the store is empty matters only for other kinds of commands.
+                let is_store_empty = || false;
+                sites.cluster().versions().check_command(&command, is_store_empty)?;
                 commands.push((segment.number, command));
                 last_sequence = source_sequence;
             }

@@ -73,12 +73,13 @@ async fn only_open_chain(sites: &Sites) -> Result<u64, SiteStepError> {
 pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepError> {
     assert_eq!(view.site.role, SiteRole::Filling, "a base replaces only a state that was given up");
     let archive = sites.archive(view.chain.id);
+    // The base backup that an earlier attempt has begun to load, and how many bytes it has applied.
     let progress = sites.replica().read(Store::fill_progress);
     let names = archive.usable_bases().await?;
-    let begun = progress.and_then(|(base, _bytes)| {
+    let begun_name = progress.and_then(|(base, _bytes)| {
         names.iter().find(|name| name.index == base.index && name.upload == base.upload)
     });
-    let Some(name) = begun.or(names.last()) else {
+    let Some(name) = begun_name.or(names.last()) else {
         return Err(SiteStepError::Blocked("the primary has not archived a base yet".to_owned()));
     };
     let archived = archive.base(name).await?;
@@ -96,7 +97,8 @@ pub(super) async fn fill(sites: &Sites, view: &SiteView) -> Result<(), SiteStepE
         Some((begun, bytes)) if begun == base => bytes,
         _ => 0,
     };
-    // The chunks, each after its length, form one stream of bytes, which is cut into pieces.
+    // Each chunk of the backup is prefixed with its length. The resulting stream of bytes is cut
+    // into pieces of `PIECE_BYTES`, and each piece becomes one proposal.
     let mut pending = BytesMut::new();
     let mut offset = 0;
     while let Some(chunk) = next_chunk {
@@ -122,6 +124,7 @@ fn format_of(sites: &Sites, first_chunk: &[u8]) -> Result<u64, SiteStepError> {
     let mut restorer = StoreRestorer::new();
     restorer.push(first_chunk)?;
     let format = restorer.stated().map_or(0, |stated| stated.format);
-    let known @ (_oldest, newest) = sites.cluster().versions().formats;
+    let known = sites.cluster().versions().formats;
+    let (_oldest, newest) = known;
     if format > newest { Err(UnsupportedFormat { format, known }.into()) } else { Ok(format) }
 }

@@ -24,21 +24,21 @@ const RENEW_AFTER: Duration = Duration::from_secs(60);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// How many applied segments are remembered, so that a report of one needs no call.
-const REACHED_MAX: usize = 512;
+const REMEMBERED_SEGMENTS_MAX: usize = 512;
 
 /// The proofs of a standby's leader.
 #[derive(Default)]
 pub(super) struct SharedBucketProofs {
     /// Whether the archive is known to have the record of this site.
-    is_recorded: bool,
+    has_site_record: bool,
     /// The newest format that this leader has told the primary that the site can follow.
     announced_format: u64,
     /// The newest proof object.
-    written: Option<ProofObject>,
+    current_object: Option<ProofObject>,
     /// The token of the object that the primary has last looked for.
-    checked: Option<u64>,
+    checked_token: Option<u64>,
     /// The segments that this leader has applied last.
-    reached: VecDeque<SegmentAtWitness>,
+    applied_segments: VecDeque<SegmentAtWitness>,
 }
 
 /// An object that the standby has written for the primary to read.
@@ -65,13 +65,14 @@ impl SharedBucketProofs {
         let verdict = verdict.filter(|proof| proof.cluster_id == view.identity.cluster_id);
         // A new object is due if there is none, or if the current one has a verdict and is old
         // enough. One that the primary has not found is replaced sooner.
-        let mut is_due = self.written.is_none();
-        if let (Some(object), Some(verdict)) = (self.written, verdict)
+        let mut is_due = self.current_object.is_none();
+        if let (Some(object), Some(verdict)) = (self.current_object, verdict)
             && verdict.token == object.token
         {
-            let lifetime = if verdict.is_read { RENEW_AFTER } else { RETRY_AFTER };
+            let was_found = verdict.is_read;
+            let lifetime = if was_found { RENEW_AFTER } else { RETRY_AFTER };
             is_due = object.written_at.elapsed() > lifetime;
-            if verdict.is_read {
+            if was_found {
                 // This ends any suspicion that the standby reads only a copy of the store.
                 sites.observations.send_modify(|seen| seen.doubts_store = false);
             }
@@ -82,30 +83,33 @@ impl SharedBucketProofs {
         let writes_object = is_due && view.witness.is_some();
         // The archive keeps a record of each site that uses it. This site's record is restored if
         // it is missing, in the first call and with each new object.
-        if !self.is_recorded || writes_object {
+        if !self.has_site_record || writes_object {
             let record = sites.options.archiver.shared.site_record(&view.site, view.identity);
             if !record.exists(&archive).await? {
                 record.write(&archive).await?;
             }
-            self.is_recorded = true;
+            self.has_site_record = true;
         }
         if writes_object {
             let token = write_object(sites, view).await?;
             sites.observations.send_modify(|seen| seen.proof = Some(token));
-            // The object that the primary has last looked for stays until it has looked for another.
-            if let Some(old) =
-                self.written.replace(ProofObject { token, written_at: Instant::now() })
-                && Some(old.token) != self.checked
+            let new = ProofObject { token, written_at: Instant::now() };
+            let replaced = self.current_object.replace(new);
+            // The object that the primary has last looked for is kept until the next verdict.
+            if let Some(old) = replaced
+                && Some(old.token) != self.checked_token
             {
                 discard_object(sites, view, old.token);
             }
         }
-        // Once the primary has looked for a newer object, the one before it is no longer needed.
-        if let Some(verdict) = verdict
-            && let Some(old_token) = self.checked.replace(verdict.token)
-            && old_token != verdict.token
-        {
-            discard_object(sites, view, old_token);
+        if let Some(verdict) = verdict {
+            let previously_checked = self.checked_token.replace(verdict.token);
+            // Once the primary has looked for a newer object, the previous one is no longer needed.
+            if let Some(old_token) = previously_checked
+                && old_token != verdict.token
+            {
+                discard_object(sites, view, old_token);
+            }
         }
         Ok(())
     }
@@ -128,11 +132,11 @@ impl SharedBucketProofs {
     }
 
     /// Remembers a segment that this standby has applied, and forgets the oldest one beyond the limit.
-    pub(super) fn record_reached(&mut self, segment: SegmentAtWitness) {
-        if self.reached.len() == REACHED_MAX {
-            self.reached.pop_front();
+    pub(super) fn record_applied(&mut self, segment: SegmentAtWitness) {
+        if self.applied_segments.len() == REMEMBERED_SEGMENTS_MAX {
+            self.applied_segments.pop_front();
         }
-        self.reached.push_back(segment);
+        self.applied_segments.push_back(segment);
     }
 }
 
@@ -150,29 +154,31 @@ pub(super) async fn find_reported(
     proofs: Option<&mut SharedBucketProofs>,
 ) -> Result<ReportedSegment, ArchiveError> {
     let Some(reported) = reported else { return Ok(ReportedSegment::Applied) };
-    if proofs.as_ref().is_some_and(|proofs| proofs.reached.contains(&reported)) {
+    if proofs.as_ref().is_some_and(|proofs| proofs.applied_segments.contains(&reported)) {
         return Ok(ReportedSegment::Applied);
     }
     let found = sites.archive(view.chain.id).readable_segment(reported.number).await?;
     let found = found.filter(|segment| *segment.digest.as_bytes() == reported.digest);
     let sequence = sites.replica().read(Store::sequence);
-    if reported.number < view.site.next_segment
-        && found.as_ref().is_some_and(|segment| segment.to.sequence <= sequence)
-    {
+    let is_applied = reported.number < view.site.next_segment
+        && found.as_ref().is_some_and(|segment| segment.to.sequence <= sequence);
+    if is_applied {
         if let Some(proofs) = proofs {
-            proofs.record_reached(reported);
+            proofs.record_applied(reported);
         }
         return Ok(ReportedSegment::Applied);
     }
     let seen = sites.observations();
     // The standby has applied all that it found, and still lacks the segment. It may be reading a
     // lagging copy of the primary's bucket, which would pass this check later. So it distrusts its
-    // store until the primary has found a new test object, which clearing `written` makes it write.
-    // During a takeover the witness is read after the archive, so the report may simply be newer.
+    // object store until the primary has found a new test object. Clearing `current_object` makes
+    // the standby write one.
+    //
+    // A takeover is exempt. It reads the witness after the archive, so the report may be newer.
     if let Some(proofs) = proofs
         && view.phase == Phase::Standby
     {
-        proofs.written = None;
+        proofs.current_object = None;
         sites.observations.send_modify(|seen| seen.doubts_store = true);
     }
     // A segment that exists is still out of reach if replication is behind and failing.

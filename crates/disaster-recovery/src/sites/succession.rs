@@ -17,16 +17,17 @@ use crate::{
 const SUCCESSOR_SEARCH_MAX: Duration = Duration::from_secs(2);
 
 /// Whether the `text` that an operator has given is the `name` or the `cluster_id` of a site.
-fn is_meant(text: &str, name: &str, cluster_id: u64) -> bool {
+fn names_site(text: &str, name: &str, cluster_id: u64) -> bool {
     !text.is_empty() && (text == name || text == cluster_id.to_string())
 }
 
 impl Sites {
-    /// Makes a switchover `to` a named site repeatable: if that is this site, and it is the primary
-    /// already, returns a plan that says that nothing changes. Otherwise returns `None`.
+    /// Makes a switchover idempotent. If `to` names this site, and this site is the primary
+    /// already, returns a plan in which nothing changes. Otherwise returns `None`.
     ///
     /// # Errors
-    /// [`RoleChangeError::Refused`] if this site has no quorum, or is that primary but takes no writes.
+    /// [`RoleChangeError::Refused`] if this site has no quorum. Also if it is the named primary,
+    /// but takes no writes or has been replaced by another site.
     pub fn plan_if_primary<'a>(
         &'a self,
         to: &'a str,
@@ -34,7 +35,7 @@ impl Sites {
         Box::pin(async move {
             let view = self.current_view().await?;
             let name = self.name();
-            if view.phase != Phase::Primary || !is_meant(to, &name, view.identity.cluster_id) {
+            if view.phase != Phase::Primary || !names_site(to, &name, view.identity.cluster_id) {
                 return Ok(None);
             }
             let own = label(&name, view.identity.cluster_id);
@@ -53,10 +54,9 @@ impl Sites {
         })
     }
 
-    /// Whether this primary is a rebuilt cluster at the original site: it is not the cluster that
-    /// was the first primary of this pair of sites, but has the site name that the archive records
-    /// for that one. A failback, which is meant to return to the original site, would then leave
-    /// it.
+    /// Whether this primary is a rebuilt cluster at the original site of the pair. It then has the
+    /// same site name as the pair's first primary, but another cluster id. A failback is meant to
+    /// return to the original site, and would in this case move the primary role away from it.
     pub(super) async fn has_name_of_first_primary(
         &self,
         view: &SiteView,
@@ -115,7 +115,7 @@ impl Decision<'_> {
             return Ok(());
         };
         let name = self.standby_name();
-        if is_meant(to, &name, successor.cluster_id) {
+        if names_site(to, &name, successor.cluster_id) {
             return Ok(());
         }
         Err(RoleChangeError::Refused(format!(

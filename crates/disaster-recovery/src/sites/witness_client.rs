@@ -133,8 +133,9 @@ impl WitnessClient {
         Ok(ProbedWitness { cluster_id, silent_urls })
     }
 
-    /// Asks the witness for its voters. If this client has fewer URLs than there are voters, the result
-    /// also has the URL that each voter advertises, provided that the witness responds there.
+    /// Returns the number of the witness's voters, and its URLs. These are the URLs that this
+    /// client has. If there are fewer of them than voters, the URLs that the voters advertise are
+    /// added, provided that the same cluster responds there.
     pub(crate) async fn voters(&self) -> Result<WitnessVoters, WitnessError> {
         let cluster = self.client.cluster().await.map_err(witness_error)?;
         let voters: Vec<_> = cluster.value.members.iter().filter(|member| member.voter).collect();
@@ -146,7 +147,9 @@ impl WitnessClient {
                 .map(|url: Endpoint| url.to_string())
                 .filter(|url| !self.endpoints.contains(url));
             let checks = further.map(async |url| {
-                (self.cluster_at(&url).await == Some(cluster.header.cluster_id)).then_some(url)
+                let is_same_cluster =
+                    self.cluster_at(&url).await == Some(cluster.header.cluster_id);
+                is_same_cluster.then_some(url)
             });
             let reachable = join_all(checks).await.into_iter().flatten();
             endpoints.extend(reachable.take(ENDPOINTS_MAX.saturating_sub(endpoints.len())));
@@ -230,8 +233,9 @@ impl WitnessClient {
             self.client.page(&page).await.map(|page| page.value.count)
         };
         let compaction = async {
-            // A probe at an old revision that this client has not compacted away. If it fails as
-            // "compacted", somebody else compacts the witness, and that is not an error.
+            // This reads an old revision that this client has not compacted away. (Adding 2 keeps
+            // it above 1, the revision of an empty store.) If that fails as "compacted", somebody
+            // else compacts the witness. That ends this block, and is not treated as a failure.
             count_keys(PREFIX, Some(revision + 2 - 2 * REVISIONS_KEPT)).await?;
             // Equal counts mean that all keys are under `PREFIX`, and so belong to the sites.
             if count_keys("", None).await? == count_keys(PREFIX, None).await? {
@@ -251,8 +255,10 @@ impl WitnessClient {
         let page = PageRequest { prefix: key(home, "").into(), ..PageRequest::default() };
         let page = self.client.page(&page).await.map_err(witness_error)?;
         let cluster_id = page.header.cluster_id;
-        if self.check_responder(cluster_id).is_err() {
+        let is_new_cluster = self.check_responder(cluster_id).is_err();
+        if is_new_cluster {
             self.accept_responder().await?;
+            // The cluster that was just accepted must be the one that has sent `page`.
             self.check_responder(cluster_id)?;
         }
         Ok(WitnessState { cluster_id, ..state_of(home, &page.value.pairs)? })
@@ -400,8 +406,8 @@ fn has_version(home: u64, name: &str, version: u64) -> Compare {
     }
 }
 
-/// The operation that stores `value` as JSON under the key `name` of the pair `home`. The key ends with
-/// `lease`, unless that is 0.
+/// The operation that stores `value` as JSON under the key `name` of the pair of sites `home`. The
+/// key is attached to `lease`; 0 means no lease.
 fn put(home: u64, name: &str, value: &impl Serialize, lease: u64) -> Operation {
     let value =
         Some(serde_json::to_vec(value).expect("reports and permits have string keys").into());

@@ -47,7 +47,7 @@ const HURRIED_DELAY: Duration = Duration::from_millis(10);
 const UNCONFIRMED_PAUSE: Duration = Duration::from_millis(300);
 
 /// The pause while a member has not been told of this node's damage, or of its end.
-const UNTOLD_PAUSE: Duration = Duration::from_secs(5);
+const REPORT_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// The least time for which voters may differ before writes stop, so that a missing one can decide.
 const DISPUTE_AFTER: Duration = Duration::from_secs(1);
@@ -64,10 +64,10 @@ pub(crate) struct ComparisonTask {
     /// The checkpoint that the present voters last agreed on.
     agreed: Option<HashCheckpoint>,
     /// The applied indexes of the voters that were behind this node in the last round.
-    lagging: Vec<u64>,
+    lagging_indexes: Vec<u64>,
     contested: Option<Contest>,
     /// What this node last told each member about its own damage and disputes.
-    told: BTreeMap<u64, MemberIntegrity>,
+    sent_reports: BTreeMap<u64, MemberIntegrity>,
 }
 
 /// See [`ClusterMember::report_damage`](mainstay_consensus::ClusterMember::report_damage).
@@ -101,8 +101,9 @@ struct Tally {
     dissenters: BTreeSet<u64>,
 }
 
-/// Gives `peer` this node's hashes at the requested log indexes, as far as it still has them. Both
-/// sides also learn of each other's damage and disputes.
+/// Gives `peer` this node's store hashes at the requested log indexes, as far as it still has them.
+/// The request and the response also carry their sender's *integrity* report: its worst damage, and
+/// whether it has stopped writes because the voters' hashes differ.
 pub(crate) fn respond(
     store: &SharedStore,
     buggify: &Buggify,
@@ -134,9 +135,9 @@ impl ComparisonTask {
             storage,
             report_damage,
             agreed: None,
-            lagging: Vec::new(),
+            lagging_indexes: Vec::new(),
             contested: None,
-            told: BTreeMap::new(),
+            sent_reports: BTreeMap::new(),
         }
     }
 
@@ -196,7 +197,10 @@ impl ComparisonTask {
         let history = self.store.hashes();
         let mut checkpoints = Vec::new();
         if is_hurried || history.newest() != self.agreed {
-            checkpoints.extend(self.lagging.iter().flat_map(|applied| history.upto(*applied)));
+            // `upto` yields only a few checkpoints: the newest ones at or before the given index.
+            for &applied in &self.lagging_indexes {
+                checkpoints.extend(history.upto(applied));
+            }
             checkpoints.extend(history.upto(u64::MAX));
         }
         checkpoints.sort_unstable_by_key(|checkpoint| Reverse(checkpoint.index));
@@ -206,9 +210,10 @@ impl ComparisonTask {
     }
 
     /// Runs one round of comparison: asks the voters for their store hashes at the log indexes in
-    /// `question`, and acts on the responses. Then publishes whether any voter is able to confirm
-    /// this node's state, so that snapshots and the archive do not wait for that in vain. Returns
-    /// the pause after which another round is due even if nothing changes; `None` if none is.
+    /// `question`, and acts on the responses. Snapshots and the archive wait until another voter
+    /// confirms this node's hash, so the round also publishes whether any voter is able to.
+    ///
+    /// Returns the pause before the next round; `None` if no round is due until something changes.
     async fn round(&mut self, mut question: Question) -> Option<Duration> {
         let store = self.store.clone();
         let membership = Arc::clone(&self.peers.membership.borrow());
@@ -219,16 +224,17 @@ impl ComparisonTask {
         let members = membership.records().map(|(id, _record)| *id);
         let others: BTreeSet<u64> =
             members.filter(|id| *id != self.peers.node_id && can_compare(*id)).collect();
-        self.told.retain(|id, _integrity| others.contains(id));
-        // Hashes are compared only if this node's store is not known to be damaged, and a quorum
-        // runs a version that can compare. Without such a quorum, a dispute (differing hashes,
-        // which stop writes) could never be settled. The round then only exchanges damage reports.
-        let may_judge = has_quorum(voters, can_compare) && store.damage().of_store().is_none();
-        if !may_judge {
+        self.sent_reports.retain(|id, _integrity| others.contains(id));
+        // Differing hashes can stop writes until a majority agrees. So hashes are compared only if
+        // a quorum runs a version that can compare, and this node's store is not known to be
+        // damaged. Otherwise the round only exchanges damage reports.
+        let compares_hashes =
+            has_quorum(voters, can_compare) && store.damage().of_store().is_none();
+        if !compares_hashes {
             question.checkpoints.clear();
             self.end_dispute();
         }
-        // Updates how long callers wait for a confirmation: a voter may have to catch up, and may
+        // Callers wait this long for a confirmation, since a voter may have to catch up and may
         // just have missed a round. Returning `false` avoids waking the subscribers.
         store.agreement().state.send_if_modified(|state| {
             state.confirmation_time = 2 * self.peers.timeouts().catch_up() + UNCONFIRMED_PAUSE;
@@ -244,19 +250,19 @@ impl ComparisonTask {
             self.conclude(&question.checkpoints, &responses, voters).await;
         }
         // An empty question means here that the voters have already agreed on the newest state.
-        let is_settled = may_judge && question.checkpoints.is_empty();
+        let is_settled = compares_hashes && question.checkpoints.is_empty();
         let lacks_confirmer = !self.has_confirmer(&responses) && !is_settled;
         let has_other_voters = others.iter().any(|id| is_voter(voters, *id));
         store.agreement().state.send_modify(|state| {
             state.no_confirmer_at = lacks_confirmer.then_some(asked_at);
-            state.awaits_confirmation = lacks_confirmer && may_judge && has_other_voters;
+            state.awaits_confirmation = lacks_confirmer && compares_hashes && has_other_voters;
             state.members.retain(|id, _integrity| others.contains(id));
         });
         // No majority has confirmed the newest state yet, so the voters are asked again soon.
-        if may_judge && store.hashes().newest() != self.agreed {
+        if compares_hashes && store.hashes().newest() != self.agreed {
             return Some(UNCONFIRMED_PAUSE);
         }
-        self.pause_before_telling(&others)
+        self.pause_before_next_report(&others)
     }
 
     /// Whether one of the voters that sent `responses` can confirm this node's state, now or once
@@ -265,28 +271,33 @@ impl ComparisonTask {
     fn has_confirmer(&self, responses: &BTreeMap<u64, HashResponse>) -> bool {
         let purged = self.storage.purged().map_or(0, |purged| purged.index);
         responses.values().any(|response| {
-            let is_catching_up = self.lagging.contains(&response.applied_index);
+            let is_catching_up = self.lagging_indexes.contains(&response.applied_index);
             let gave_hash = response.hashes.iter().any(Option::is_some);
             (is_catching_up || gave_hash) && response.applied_index >= purged
         })
     }
 
-    /// The pause before a round is needed to send the `others` this node's *integrity* report: its
-    /// worst damage, and whether it sees the voters' hashes in dispute. Zero if a reachable member
-    /// has an outdated report, [`UNTOLD_PAUSE`] if some member has not received the current one for
-    /// another reason, and `None` if all have it.
-    fn pause_before_telling(&self, others: &BTreeSet<u64>) -> Option<Duration> {
+    /// How long the next round can wait, given that each of the `others` must learn this node's
+    /// current *integrity* report (its worst damage, and whether the voters' hashes are in
+    /// dispute). `None` if all of them have that report.
+    fn pause_before_next_report(&self, others: &BTreeSet<u64>) -> Option<Duration> {
         let own = self.store.agreement().own_integrity(self.store.damage());
-        if self.told.iter().any(|(id, told)| *told != own && self.peers.links.is_healthy(*id)) {
+        let links = &self.peers.links;
+        let is_reachable_member_outdated =
+            self.sent_reports.iter().any(|(id, sent)| *sent != own && links.is_healthy(*id));
+        if is_reachable_member_outdated {
             return Some(Duration::ZERO);
         }
-        others.iter().any(|id| self.told.get(id) != Some(&own)).then_some(UNTOLD_PAUSE)
+        let lacks_report = |id: &u64| self.sent_reports.get(id) != Some(&own);
+        others.iter().any(lacks_report).then_some(REPORT_RETRY_PAUSE)
     }
 
     /// Asks the voters for their store hashes at the log indexes of `checkpoints`, and returns the
-    /// responses by member. The request also carries this node's *integrity* report: its worst
-    /// damage, and whether it sees the voters' hashes in dispute. It therefore also goes to each of
-    /// the `others` that lacks the current report; `told` tracks which one each has received.
+    /// responses by member.
+    ///
+    /// The request also carries this node's *integrity* report: its worst damage, and whether the
+    /// voters' hashes are in dispute. So the request also goes to each of the `others` that has not
+    /// received the current report yet.
     async fn ask(
         &mut self,
         others: &BTreeSet<u64>,
@@ -300,7 +311,7 @@ impl ComparisonTask {
         let request = &PeerRequest::Hashes(HashRequest { indexes, integrity: integrity.clone() });
         let recipients = others.iter().filter(|id| {
             let is_asked = !checkpoints.is_empty() && is_voter(voters, **id);
-            is_asked || self.told.get(id) != Some(&integrity)
+            is_asked || self.sent_reports.get(id) != Some(&integrity)
         });
         let reachable = recipients.filter_map(|id| links.find(*id)).filter(|link| {
             link.is_healthy() && links.peer_versions().speaks(link.node_id, COMPARISONS_SINCE)
@@ -312,21 +323,23 @@ impl ComparisonTask {
         for (id, response) in join_all(calls).await {
             if let Ok(PeerResponse::Hashes(response)) = response {
                 store.agreement().note_member(id, response.integrity.clone());
-                self.told.insert(id, integrity.clone());
+                self.sent_reports.insert(id, integrity.clone());
                 responses.insert(id, response);
             } else {
                 // It is unknown whether the report has arrived, so a later round sends it again.
-                self.told.remove(&id);
+                self.sent_reports.remove(&id);
             }
         }
         responses
     }
 
     /// Acts on the store hashes that the intact voters gave at the log indexes of `checkpoints`
-    /// (newest first), and publishes the result. If a majority has another hash, this node reports
-    /// its own store as damaged. If voters differ and no hash has a majority, a *contest* begins or
-    /// continues. A contest that lasts becomes a *dispute*, which stops writes. A majority for any
-    /// hash ends both.
+    /// (newest first), and publishes the result.
+    ///
+    /// - If a majority has this node's hash, the checkpoint is noted as agreed.
+    /// - If a majority has another hash, this node reports its own store as damaged.
+    /// - If voters differ and no hash has a majority, a *contest* begins or continues. A contest
+    ///   that lasts becomes a *dispute*, which stops writes. A majority for any hash ends both.
     async fn conclude(
         &mut self,
         checkpoints: &[HashCheckpoint],
@@ -335,24 +348,21 @@ impl ComparisonTask {
     ) {
         let Some(newest) = checkpoints.first() else { return };
         let applied = responses.values().map(|response| response.applied_index);
-        self.lagging = applied.filter(|applied| *applied < newest.index).collect();
+        self.lagging_indexes = applied.filter(|applied| *applied < newest.index).collect();
         let Tally { verdicts, matching_index, dissenters } =
             self.tally(checkpoints, responses, voters);
         let agreement = self.store.agreement().clone();
         let mut confirmed_sequence = None;
+        let contest_start = self.contested.as_ref().map(|contest| contest.index);
+        let predates_contest = |index: u64| contest_start.is_some_and(|start| index < start);
         match decisive(&verdicts) {
             Some((HashCheckpoint { sequence, .. }, Verdict::Diverged)) => {
                 (self.report_damage)(Damage::Diverged { sequence }).await;
                 self.end_dispute();
             }
-            Some((checkpoint, Verdict::Disputed)) => self.contest(checkpoint, dissenters),
+            Some((checkpoint, Verdict::Contested)) => self.contest(checkpoint, dissenters),
             // Agreement on a state from before the contest does not settle it.
-            Some((checkpoint, Verdict::Agreed))
-                if self
-                    .contested
-                    .as_ref()
-                    .is_none_or(|contest| contest.index <= checkpoint.index) =>
-            {
+            Some((checkpoint, Verdict::Agreed)) if !predates_contest(checkpoint.index) => {
                 self.agreed = Some(checkpoint);
                 self.end_dispute();
                 // `matching_index` is the newest index at which another voter has the same hash. A
@@ -368,7 +378,11 @@ impl ComparisonTask {
             _ => {
                 let may_be_right =
                     |id: &u64| is_voter(voters, *id) && !agreement.is_damaged_at(*id);
-                self.contested.take_if(|contest| !contest.dissenters.iter().any(may_be_right));
+                if let Some(contest) = &self.contested
+                    && !contest.dissenters.iter().any(may_be_right)
+                {
+                    self.contested = None;
+                }
             }
         }
         agreement.state.send_modify(|state| {
@@ -393,20 +407,20 @@ impl ComparisonTask {
         let mut tally = Tally::default();
         for (number, own) in checkpoints.iter().enumerate() {
             let mut hashes = BTreeMap::from([(self.peers.node_id, own.hash)]);
-            let mut is_matched = false;
+            let mut another_voter_matches = false;
             for (&id, response) in responses {
                 let Some(&Some(hash)) = response.hashes.get(number) else { continue };
                 hashes.insert(id, hash);
                 if hash == own.hash {
-                    is_matched = true;
+                    another_voter_matches = true;
                 } else {
                     tally.dissenters.insert(id);
                 }
             }
             let verdict = judge(own.hash, &hashes, voters);
             // One matching voter suffices if a majority agrees, or if too few have responded for a
-            // majority but none of them differs (`Open`).
-            if is_matched && matches!(verdict, Verdict::Agreed | Verdict::Open) {
+            // majority but none of them differs (`Undecided`).
+            if another_voter_matches && matches!(verdict, Verdict::Agreed | Verdict::Undecided) {
                 tally.matching_index = tally.matching_index.max(Some(own.index));
             }
             tally.verdicts.push((*own, verdict));

@@ -35,14 +35,15 @@ impl RunningNode {
             }
             CopyRequest::PrepareSnapshot { index } => {
                 self.check_state_is_sound()?;
-                let covered = || self.storage.snapshot().and_then(|info| Some(info.last?.index));
-                if covered() < Some(index) {
+                let snapshot_index =
+                    || self.storage.snapshot().and_then(|info| Some(info.last?.index));
+                if snapshot_index() < Some(index) {
                     self.member.take_snapshot().await.map_err(CopyRefusal::Disk)?;
                 }
-                // A wrong state must not spread. This waits for another voter to confirm the
-                // state's hash, if one can, and fails if the store is damaged or the voters' hashes
-                // differ.
-                self.store.confirm(covered().unwrap_or(0)).await?;
+                // A wrong state must not spread, so this waits for another voter to confirm the
+                // store's hash, unless no voter can. It fails if the store is damaged or the
+                // voters' hashes differ.
+                self.store.confirm(snapshot_index().unwrap_or(0)).await?;
                 Ok(CopyResponse::SnapshotPrepared)
             }
             CopyRequest::Value { revision, sub_revision } => {

@@ -18,15 +18,16 @@ const IDLE_INTERVALS: u32 = 3;
 /// Lists the files that a restart would need but that are gone, each as damage. Log segments come
 /// first, and the newest before the others, since writes go there.
 pub(crate) async fn missing_files(node: &RunningNode) -> std::io::Result<Vec<Damage>> {
-    let place = |file| FileDamage { file, offset: 0 };
+    let at_file_start = |file| FileDamage { file, offset: 0 };
     let mut missing = node.storage.missing_files().await?;
+    // The storage lists the log segments first, from oldest to newest.
     let segment_count = missing.partition_point(|file| matches!(file, MissingFile::Segment(_)));
     missing[..segment_count].reverse();
     let damage = missing.into_iter().map(|missing| match missing {
-        MissingFile::Segment(file) => Damage::Log(place(file)),
-        MissingFile::Snapshot(file) => Damage::Snapshot(place(file)),
-        MissingFile::Values(file) => Damage::Value(place(file)),
-        MissingFile::Small(file) => Damage::SmallFile(place(file)),
+        MissingFile::Segment(file) => Damage::Log(at_file_start(file)),
+        MissingFile::Snapshot(file) => Damage::Snapshot(at_file_start(file)),
+        MissingFile::Values(file) => Damage::Value(at_file_start(file)),
+        MissingFile::Small(file) => Damage::SmallFile(at_file_start(file)),
     });
     Ok(damage.collect())
 }
@@ -53,8 +54,8 @@ pub(crate) async fn follow_removals(node: &RunningNode) {
         }
         intervals_unchecked = 0;
         let mut missing = missing_files(node).await.unwrap_or_default();
-        // The list does not cover the file of the cluster's secret, which may have been removed
-        // along with the others.
+        // `missing_files` does not check the file with the cluster's secret. If other files are
+        // gone, that one may have been removed too.
         if !missing.is_empty() {
             missing.extend(damaged_secret(node).await);
         }

@@ -37,7 +37,7 @@ const FOLLOWERS_WAIT_MAX: Duration = Duration::from_secs(3);
 const PURGE_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// How often these conditions are checked.
-const INTERVAL: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Repairs the files of a running node.
 pub(crate) struct FileRepair<'a> {
@@ -62,10 +62,10 @@ impl FileRepair<'_> {
         }
     }
 
-    /// Whether the damaged log segment `file` is still needed, so that it cannot simply be purged.
-    /// Waits a while for all its entries to be applied and, if there is an archive, copied to it.
-    /// Returns true if they are not. With `may_seal`, the segment is first closed to further
-    /// entries; if that fails, it counts as needed.
+    /// Whether the damaged log segment `file` is still needed, so that it cannot be purged. It is
+    /// needed until all its entries are applied and, if there is an archive, archived. This waits a
+    /// limited time for both. With `may_seal`, the segment is first closed to further entries; if
+    /// that fails, it counts as needed.
     pub(crate) async fn is_segment_needed(&self, file: &str, may_seal: bool) -> bool {
         if may_seal && self.node.storage.seal_segment(file).await.is_err() {
             return true;
@@ -76,8 +76,9 @@ impl FileRepair<'_> {
         let is_applied = || *self.node.store.applied_index().borrow() >= end;
         // Asks for these entries to be archived without the usual delay.
         self.node.member.archive_floor.hurry(end);
-        !(holds_within(APPLY_WAIT_MAX, is_applied).await
-            && holds_within(ARCHIVE_WAIT_MAX, is_archived).await)
+        let may_purge = wait_until_true(APPLY_WAIT_MAX, is_applied).await
+            && wait_until_true(ARCHIVE_WAIT_MAX, is_archived).await;
+        !may_purge
     }
 
     /// Repairs the damaged file. Returns a description of what was done, for the log of repairs.
@@ -92,8 +93,9 @@ impl FileRepair<'_> {
     }
 
     /// Moves all values out of the damaged value `file`, and takes a snapshot that no longer refers
-    /// to it. Its damaged values must have been fetched from peers before. This also works for a
-    /// file that was deleted, because it is still open.
+    /// to that file. The caller must have fetched the damaged values from peers. This also works
+    /// for a deleted file, because the node still has it open. Returns a description of what was
+    /// done.
     async fn empty_value_file(&self, file: &str) -> io::Result<String> {
         let files = self.node.storage.value_files();
         let damaged_id = value_file_id(file);
@@ -126,8 +128,10 @@ impl FileRepair<'_> {
         }
         if let Some(damaged) = damaged {
             match set_aside(&self.node.disk, damaged.file_name()).await {
+                Ok(kept_name) => self.note_kept(file, &kept_name),
+                // The damage may be that the file is missing.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                kept => self.note_kept(file, &kept?),
+                Err(error) => return Err(error),
             }
         }
         Ok(format!("a snapshot of entry {index}, from verified memory, has replaced {file}"))
@@ -145,9 +149,11 @@ impl FileRepair<'_> {
         }
         let is_replicated =
             || self.node.member.index_needed_by_members().is_none_or(|needed| needed >= end);
-        holds_within(FOLLOWERS_WAIT_MAX, is_replicated).await;
+        // A timeout is no error: a follower that is still behind gets a snapshot instead.
+        wait_until_true(FOLLOWERS_WAIT_MAX, is_replicated).await;
         self.node.member.purge_log(end).await;
-        if !holds_within(PURGE_WAIT_MAX, || self.node.storage.segment_end(file).is_none()).await {
+        let is_purged = || self.node.storage.segment_end(file).is_none();
+        if !wait_until_true(PURGE_WAIT_MAX, is_purged).await {
             return Err(io::Error::other(format!("{file} was not purged in time")));
         }
         Ok(format!("a snapshot of entry {index}, from verified memory, has replaced {file}"))
@@ -170,6 +176,7 @@ impl FileRepair<'_> {
                 return Err(io::Error::other(format!("{file} is damaged again")));
             }
         } else {
+            // Any other small file holds the Raft vote.
             self.node.storage.rewrite_vote().await.map_err(io::Error::other)?;
             self.verify(ScrubbedFiles::Small, Some("vote-")).await?;
         }
@@ -262,13 +269,13 @@ impl FileRepair<'_> {
 }
 
 /// Polls `condition` until it is true or `limit` has passed, and returns whether it became true.
-async fn holds_within(limit: Duration, condition: impl Fn() -> bool) -> bool {
+async fn wait_until_true(limit: Duration, condition: impl Fn() -> bool) -> bool {
     let started = Instant::now();
     while !condition() {
         if started.elapsed() >= limit {
             return false;
         }
-        world::sleep(INTERVAL).await;
+        world::sleep(POLL_INTERVAL).await;
     }
     true
 }

@@ -68,9 +68,11 @@ impl RunningNode {
 
 impl RepairGrants<'_> {
     /// Responds to `peer` about a repair *grant*: the permission that a member needs before a
-    /// repair takes it out of the cluster. Only the leader decides on a request for one. The
-    /// deciding node first polls the voters, and withdraws the poll after a denial; every node
-    /// responds to those two calls with a report of its own condition.
+    /// repair takes it out of the cluster.
+    ///
+    /// - `Grant` asks for that permission. This node decides on it only if it leads.
+    /// - `Poll` comes from a node that is deciding on a grant, and `Withdraw` follows if the grant
+    ///   was denied. Any node responds to both with a report of its own condition.
     pub(crate) async fn respond(&self, peer: u64, request: RepairRequest) -> PeerResponse {
         let leads = self.node.member.leading_term().is_some();
         match request {
@@ -89,15 +91,17 @@ impl RepairGrants<'_> {
         }
     }
 
-    /// Asks for the permission to take this node out of its cluster for a repair of this `kind`.
-    /// The node decides itself if it leads, or if it only wants to restart and no leader responds.
+    /// Asks for a *grant*: the permission to take this node out of its cluster for a repair of this
+    /// `kind`. Normally the leader decides. This node decides for itself if it is the leader, or if
+    /// it only wants to restart and no leader responds.
     ///
     /// # Errors
     /// Why there is no grant now.
     pub(super) async fn acquire(&self, kind: RepairGrantKind) -> Result<(), GrantDenial> {
         let node = self.node;
         let name = &node.member.identity.name;
-        // Announced before asking, so that of two members that ask at once, one sees the other.
+        // This node counts as holding a grant even while it asks for one. So if two members ask at
+        // the same time, at least one sees the other.
         node.state.hold_grant();
         let decision = match self.ask_leader(kind, name).await {
             Some(decision) => decision,
@@ -214,11 +218,11 @@ impl RepairGrants<'_> {
             return Some((id, self.report(&request)?));
         }
         let link = self.node.peers.links.find(id)?;
-        let speaks = || self.node.peers.links.peer_versions().speaks(id, REPAIRS_SINCE);
-        if !speaks() {
-            // Its version is known only once it is connected.
+        let knows_repairs = || self.node.peers.links.peer_versions().speaks(id, REPAIRS_SINCE);
+        if !knows_repairs() {
+            // A member's version is known only once it is connected, so ping it and check again.
             link.control.call(&PeerRequest::Ping).await.ok()?;
-            if !speaks() {
+            if !knows_repairs() {
                 let report = VoterReport { is_repairing: false, is_sound: true, applicants: None };
                 return Some((id, report));
             }
@@ -229,11 +233,12 @@ impl RepairGrants<'_> {
         }
     }
 
-    /// This node's response to a poll about a repair *grant*, the permission for a member to leave
-    /// the cluster for a repair. It says whether this node has or wants a grant itself, whether its
-    /// store is intact, and which members have recently applied for one. The application in
-    /// `request` is first recorded or withdrawn. `None` if the node is shutting down, so that it
-    /// does not count towards the quorum that remains.
+    /// Records or withdraws the application in `request`: a member's request for a *grant*, the
+    /// permission to leave the cluster for a repair. Then reports this node's own condition to the
+    /// node that decides on that grant.
+    ///
+    /// Returns `None` if this node is shutting down, so that it does not count towards the quorum
+    /// that must remain.
     fn report(&self, request: &RepairRequest) -> Option<VoterReport> {
         match request {
             RepairRequest::Poll(application) => self.node.state.note(*application),

@@ -38,7 +38,7 @@ pub(super) fn decide(
     voters: &[BTreeSet<u64>],
     reports: &BTreeMap<u64, VoterReport>,
 ) -> Result<(), Denial> {
-    let is_quorum = |counts: &dyn Fn(u64, &VoterReport) -> bool| {
+    let has_quorum_where = |counts: &dyn Fn(u64, &VoterReport) -> bool| {
         has_quorum(voters, |id| reports.get(&id).is_some_and(|report| counts(id, report)))
     };
     let busy = reports.iter().find(|(id, report)| **id != member && report.is_repairing);
@@ -51,25 +51,26 @@ pub(super) fn decide(
         return Err(Denial::StillRuns);
     }
     if kind == RepairGrantKind::Restart {
-        // The member counts towards the quorum itself if waiting cannot help: one or two voters
-        // never have a quorum without it, and if no store is intact, no client is served anyway.
-        let has_no_other_way = voters.iter().any(|set| set.len() <= 2)
+        // Normally the other voters must form a quorum without `member`. That rule is dropped where
+        // waiting cannot help. With one or two voters, the others are never a quorum. And if no
+        // store is intact, no client is served anyway.
+        let is_waiting_futile = voters.iter().any(|set| set.len() <= 2)
             || reports.values().all(|report| !report.is_sound);
-        if !is_quorum(&|id, _report| id != member || has_no_other_way) {
+        if !has_quorum_where(&|id, _report| id != member || is_waiting_futile) {
             return Err(Denial::NeededForQuorum);
         }
-    } else if !is_quorum(&|id, report| id != member && report.is_sound) {
+    } else if !has_quorum_where(&|id, report| id != member && report.is_sound) {
         return Err(Denial::NoSoundQuorum);
     }
-    // A voter that does not respond may be away with a grant. A quorum would remember its
-    // application, and any two quorums overlap. So a grant is ruled out if a quorum remembers none.
-    // `applicants` is `None` on a node that has started too recently to know.
+    // A silent voter may be away with a grant. If so, a quorum has seen its application, and any
+    // two quorums overlap. So a quorum that remembers no such application proves that the voter has
+    // no grant. `applicants` is `None` on a node that has started too recently to know.
     for &id in voters.iter().flatten() {
         let is_silent = id != member && !reports.contains_key(&id);
-        let rules_out_grant = |_voter, report: &VoterReport| {
+        let saw_no_application = |_voter, report: &VoterReport| {
             report.applicants.as_ref().is_some_and(|applicants| !applicants.contains(&id))
         };
-        if is_silent && !is_quorum(&rules_out_grant) {
+        if is_silent && !has_quorum_where(&saw_no_application) {
             return Err(Denial::Silent(id));
         }
     }

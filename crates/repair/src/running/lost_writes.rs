@@ -23,7 +23,7 @@ use mainstay_world as world;
 use crate::running::node::RunningNode;
 
 /// The pause before a comparison is repeated.
-const PAUSE: Duration = Duration::from_secs(1);
+const EXAMINATION_PAUSE: Duration = Duration::from_secs(1);
 
 /// The bytes of entries that are read at a time.
 const READ_BYTES_MAX: usize = 1024 * 1024;
@@ -35,15 +35,15 @@ pub(crate) async fn run(node: RunningNode) {
     let mut suspects = node.member.append_guard.suspects();
     let mut recorded_loss = None;
     while suspects.changed().await.is_ok() {
-        let leader = LeaderLog { node: &node, leader: *suspects.borrow_and_update() };
-        Box::pin(leader.examine()).await;
+        let leader_log = LeaderLog { node: &node, leader: *suspects.borrow_and_update() };
+        Box::pin(leader_log.examine()).await;
         if let Some(loss) = node.store.damage().loss()
             && recorded_loss != Some(loss)
-            && Box::pin(leader.record(loss)).await
+            && Box::pin(leader_log.try_record_loss(loss)).await
         {
             recorded_loss = Some(loss);
         }
-        world::sleep(PAUSE).await;
+        world::sleep(EXAMINATION_PAUSE).await;
     }
 }
 
@@ -84,9 +84,10 @@ impl LeaderLog<'_> {
         }
     }
 
-    /// Finds the point at which this node's log and the leader's have forked, and reports either
-    /// the range of lost revisions, or that no client's write is affected. If the leader does not
-    /// respond, it reports nothing, and a later examination tries again.
+    /// Finds the point at which this node's log and the leader's have forked. Then reports either
+    /// the range of lost revisions, or that no client's write is affected. If the leader is too old
+    /// to describe its log, a loss of unknown range is reported. If it just does not respond,
+    /// nothing is reported, and a later examination tries again.
     async fn report_extent_of_fork(&self) {
         let damage = self.node.store.damage();
         let last_revision = self.node.store.read(Store::revision);
@@ -139,13 +140,15 @@ impl LeaderLog<'_> {
 
     /// Asks the leader to record `loss` in the replicated state, and returns whether it has done
     /// so.
-    async fn record(&self, loss: LostWrites) -> bool {
+    async fn try_record_loss(&self, loss: LostWrites) -> bool {
         let LostWrites { first_revision, last_revision, .. } = loss;
         let member = self.node.peers.node_id;
         let request =
             PeerRequest::RecordLoss(RecordedLoss { member, first_revision, last_revision });
         let response = self.node.call(self.leader, LOSS_RECORDS_SINCE, &request).await;
-        matches!(response, Some(PeerResponse::Forwarded(outcomes)) if matches!(outcomes[..], [Ok(_)]))
+        // The leader responds as it does to forwarded writes, with one outcome for each proposal.
+        let Some(PeerResponse::Forwarded(outcomes)) = response else { return false };
+        matches!(outcomes[..], [Ok(_)])
     }
 
     /// Whether the leader lacks the last entry that this node knows to be committed, or has a
@@ -168,7 +171,8 @@ impl LeaderLog<'_> {
         // entries in the same term.
         let differs = self.compare_terms(&outline, committed.index) == Comparison::Differs
             || self.compare_payloads(&outline, committed.index).await? == Comparison::Differs;
-        // Keeps this term's leader from being suspected again merely for a low commit index.
+        // The append guard suspects a leader whose commit index is lower than this node's. This
+        // term's leader has now been examined, and need not be suspected again.
         guard.note_verified(term);
         Some(differs)
     }
@@ -201,10 +205,13 @@ impl LeaderLog<'_> {
         own.max(theirs)
     }
 
-    /// Compares the two logs up to `index` by the bytes of this node's newest command entry
-    /// (*envelope*) at or before it. Blank and membership entries are skipped, since they can be
-    /// equal in logs that differ. Without such an entry to compare, the terms decide. `None` if the
-    /// leader does not respond.
+    /// Compares this node's log with the leader's up to `index`. It finds this node's newest
+    /// *envelope* (an entry with a command) at or before `index`, and compares the bytes of that
+    /// entry. Blank and membership entries are skipped, since they can be equal in logs that
+    /// differ.
+    ///
+    /// If either side has no such entry, the terms decide. The result is `Unknown` if this node
+    /// cannot read its log, and `None` if the leader does not respond.
     async fn compare_payloads(&self, outline: &LogOutline, index: u64) -> Option<Comparison> {
         let oldest = self.oldest_comparable(outline);
         for index in (oldest + 1..=index).rev() {
@@ -229,9 +236,11 @@ impl LeaderLog<'_> {
     }
 
     /// Compares this node's entry at `index` with the leader's by their terms, which the leader's
-    /// `outline` lists. In Raft, equal index and term mean equal entries. But if a member has lost
-    /// its stored vote, two leaders can be elected in one term. If this node has seen that in its
-    /// current term, the result for that term's entries is `Unknown` instead of `Equal`.
+    /// `outline` lists. The result is `Unknown` if either term is not known.
+    ///
+    /// In Raft, equal index and term mean equal entries. But a term can have two leaders if a
+    /// member has lost its stored vote. If this node has seen two leaders in its current term,
+    /// entries of that term are `Unknown` instead of `Equal`.
     fn compare_terms(&self, outline: &LogOutline, index: u64) -> Comparison {
         let storage = &self.node.storage;
         let own_term = storage.position_at(index).map(|position| position.term);

@@ -7,10 +7,12 @@ use mainstay_replica::versions::COPIES_SINCE;
 use crate::running::node::RunningNode;
 
 impl RunningNode {
-    /// Asks the member `id` for the *outline* of its log: the terms of its entries, and its end. If
-    /// that member leads, the outline also says whether it is current: it leads in `term` or a
-    /// later one, or else a quorum has just confirmed it. Pass 0 if that does not matter. `None` if
-    /// the member gives no outline.
+    /// Asks the member `id` for the *outline* of its log: the terms of its entries, and its end.
+    /// `None` if the member gives no outline.
+    ///
+    /// A leader's outline also says whether that leader is current. A leader in `term` or a later
+    /// term says so immediately; one in an earlier term first asks a quorum. Pass 0 for `term` to
+    /// skip that check.
     pub(super) async fn outline_of(&self, id: u64, term: u64) -> Option<Box<LogOutline>> {
         match self.ask_for_copy(id, CopyRequest::Outline { term }).await? {
             CopyResponse::Outline(outline) => Some(outline),

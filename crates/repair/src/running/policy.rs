@@ -39,10 +39,11 @@ pub(crate) enum Step {
 }
 
 /// Chooses what a running node does next about `damage`. Damaged files are rewritten from the store
-/// in memory where possible. A restart is needed if that store is wrong, or if the node has
-/// *failed*, meaning that its storage or Raft has stopped. An action that has been tried too often
-/// is given up. One that takes a working node out of its cluster first needs a *grant*, a
-/// permission that only one member gets at a time.
+/// in memory where possible, and damaged values are fetched from peers. A restart is needed if the
+/// store is wrong, or if the node has *failed*, meaning that its storage or Raft has stopped.
+///
+/// An action that has been tried too often is given up. An action that takes a working node out of
+/// its cluster first needs a *grant*, a permission that only one member gets at a time.
 pub(crate) fn next_step(damage: &Damage, facts: Facts<'_>) -> Step {
     let action = match damage {
         // This node has acknowledged writes that the cluster has lost. A repair would destroy them.

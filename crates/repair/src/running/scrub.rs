@@ -132,7 +132,8 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Verifies all parts at full speed, and retries a pass that is interrupted a few times.
+    /// Verifies all parts of the node's data at full speed. If the pass over a part is interrupted,
+    /// it is tried again, up to [`ATTEMPTS_MAX`] attempts in all.
     async fn run_now(&self) -> ScrubResults {
         let mut results = Vec::new();
         for &part in ScrubPart::ALL {
@@ -168,10 +169,10 @@ impl Scrubber<'_> {
         }
     }
 
-    /// Reads and verifies one `part` of the node's data, such as its log or its memory, at
-    /// `bytes_per_second` or else at full speed. It reports all damage that it finds, and returns
-    /// the first as the error. A pass that reaches the end also withdraws earlier reports about
-    /// files of this part in which it found no damage.
+    /// Reads and verifies one `part` of the node's data, such as its log or its memory. Without
+    /// `bytes_per_second`, it runs at full speed. It reports all damage that it finds, and returns
+    /// the first as the error. A pass that reaches the end also resolves the earlier reports of
+    /// file damage in this part that it did not find again.
     async fn pass(
         &self,
         part: ScrubPart,
@@ -199,8 +200,8 @@ impl Scrubber<'_> {
                 Ok(Some(slice_bytes)) => slice_bytes,
                 Ok(None) => break,
                 Err(failure) => {
-                    // This is damage to memory. Reporting it through `member` lets a leader finish
-                    // its writes in flight before the store stops serving.
+                    // Only damage to memory arrives as an error. Reporting it through `member` lets
+                    // a leader finish its writes in flight before the store stops serving.
                     if let ScrubFailure::Damaged(damage) = &failure {
                         self.node.member.report_damage(damage.clone()).await;
                     }

@@ -92,14 +92,16 @@ impl Progress {
 /// known peer addresses and the count of set-aside files up to date. Once the node is found to hold
 /// writes that its cluster has lost, all repairs end for good.
 pub(crate) async fn run(node: RunningNode) {
-    let peers = known_peers::keep_current(Arc::clone(&node.state.history), node.peers.clone());
+    let track_peers =
+        known_peers::keep_current(Arc::clone(&node.state.history), node.peers.clone());
     let mut leaving = node.member.leaving.clone();
     let mut reports = node.store.damage().subscribe();
     let files = FileRepair { node: &node };
     let repairs = async {
+        // A loss of writes is always the first item in the list of damage.
         let is_loss =
             |reports: &Vec<Damage>| matches!(reports.first(), Some(Damage::LostWrites(_)));
-        // A loss also cancels the repair that is in progress.
+        // Repairs run until a loss is reported, which also cancels the one in progress.
         tokio::select! {
             biased;
             () = async { drop(reports.wait_for(is_loss).await) } => {}
@@ -110,7 +112,7 @@ pub(crate) async fn run(node: RunningNode) {
     tokio::select! {
         biased;
         _stops = leaving.wait_for(|leaving| *leaving) => {}
-        () = peers => {}
+        () = track_peers => {}
         () = files.count_kept_files() => {}
         () = Box::pin(repairs) => {}
     }
@@ -155,7 +157,7 @@ async fn memory_unusable(node: &RunningNode) {
 /// Waits until this node has applied all that its cluster has committed, and no voter contradicts
 /// its state. If it has rejoined under a new id, its `former_id` must also have left the
 /// membership.
-async fn caught_up(node: &RunningNode, former_id: Option<u64>) {
+async fn wait_until_caught_up(node: &RunningNode, former_id: Option<u64>) {
     let mut members = node.peers.membership.clone();
     loop {
         let has_caught_up = node.member.catch_up().await.is_ok();
@@ -166,7 +168,8 @@ async fn caught_up(node: &RunningNode, former_id: Option<u64>) {
             return;
         }
         let awaits_only_membership = has_caught_up && !is_replaced;
-        if !awaits_only_membership || members.changed().await.is_err() {
+        let have_members_changed = awaits_only_membership && members.changed().await.is_ok();
+        if !have_members_changed {
             world::sleep(CATCH_UP_PAUSE).await;
         }
     }
@@ -184,8 +187,8 @@ impl<'a> RepairLoop<'a> {
     /// between. With `repair = "off"` it takes no steps.
     async fn run(mut self) {
         self.finish_after_restart().await;
-        // A node that has restarted for a repair still holds its grant, the permission to be away
-        // that only one member has at a time.
+        // A node that has restarted for a repair still holds its *grant*: the permission to be
+        // away, which only one member has at a time. Giving it up lets other members be repaired.
         self.node.grants().release();
         let mut reports = self.node.store.damage().subscribe();
         let mut failure = self.node.member.failure.clone();
@@ -222,12 +225,14 @@ impl<'a> RepairLoop<'a> {
                 () = step_is_due => {}
             }
         }
+        // This is reached only with `repair = "off"`.
         self.node.state.set_status(RepairPhase::Idle, "");
         pending().await
     }
 
     /// If the node has restarted for a repair, waits until it has caught up, and records the repair
-    /// as done. New damage ends the wait early. Either way, no step is pending afterwards.
+    /// as done. New damage ends the wait early, and the repair then does not count as done. Either
+    /// way, the pending step is cleared from the stored repair record.
     async fn finish_after_restart(&mut self) {
         let former_id = match &self.record.pending {
             None => return,
@@ -243,7 +248,7 @@ impl<'a> RepairLoop<'a> {
         let is_repaired = tokio::select! {
             biased;
             _new_damage = reports.wait_for(|reports| !reports.is_empty()) => false,
-            () = caught_up(self.node, former_id) => true,
+            () = wait_until_caught_up(self.node, former_id) => true,
         };
         self.record.pending = None;
         // If this fails, the next start finishes the repair once more.
@@ -284,18 +289,21 @@ impl<'a> RepairLoop<'a> {
     /// The index of the item to work on next: the one that is due first. But damage to the store in
     /// memory holds up all others, since files are repaired from that store.
     fn next_item(&self) -> Option<usize> {
-        let of_store = self.items.iter().position(|item| item.damage.affects_store());
+        if let Some(index) = self.items.iter().position(|item| item.damage.affects_store()) {
+            return Some(index);
+        }
         let due = |index: &usize| self.items[*index].progress.due();
-        of_store
-            .or_else(|| (0..self.items.len()).filter(|index| due(index).is_some()).min_by_key(due))
+        (0..self.items.len()).filter(|index| due(index).is_some()).min_by_key(due)
     }
 
-    /// Sets the node's repair status from the most important item, while no step runs.
+    /// Sets the node's repair status while no step runs. It shows the most important item of
+    /// damage: one that affects the store, or else one whose repair is under way, or else the
+    /// first.
     fn show_status_between_steps(&self) {
-        let of_store = self.items.iter().find(|item| item.damage.affects_store());
+        let store_item = self.items.iter().find(|item| item.damage.affects_store());
         let open = self.items.iter().find(|item| matches!(item.progress, Progress::Open { .. }));
         let state = &self.node.state;
-        match of_store.or(open).or(self.items.first()).map(|item| &item.progress) {
+        match store_item.or(open).or(self.items.first()).map(|item| &item.progress) {
             // Its last step has set the status already.
             Some(Progress::Open { .. }) => return,
             Some(Progress::Observed { what }) => state.set_status(RepairPhase::Observing, what),
@@ -327,9 +335,10 @@ impl<'a> RepairLoop<'a> {
         if matches!(damage, Damage::Diverged { .. })
             && let Some(leader) = node.member.leader()
         {
-            // This store differs from the majority's, but the majority may be the side that has
-            // lost committed writes. If the logs show such a fork, this node's state must not be
-            // replaced as diverged; the fork is handled as damage of its own.
+            // This store differs from the majority's. But the majority may be the side that has
+            // lost committed writes, so this node's log is first compared with the leader's. If
+            // they have forked, the fork is reported as separate damage, and this state must not be
+            // replaced.
             Box::pin(LeaderLog { node, leader }.examine()).await;
             if node.store.damage().is_forked() {
                 return Progress::due_in(WAIT_PAUSE);
@@ -341,8 +350,8 @@ impl<'a> RepairLoop<'a> {
         self.take(step, damage, may_be_only_copy).await
     }
 
-    /// The facts for the policy that are known without waiting. Those that take a wait to find out
-    /// are false, and the caller fills them in.
+    /// Collects the facts from which the policy chooses the next repair step. `has_failed`,
+    /// `may_be_only_copy` and `is_segment_needed` are left false, for the caller to fill in.
     fn facts(&self) -> Facts<'_> {
         let RunningNode { storage, store, peers, .. } = self.node;
         let snapshot_index = storage.snapshot().and_then(|info| info.last).map(|last| last.index);
@@ -413,12 +422,11 @@ impl<'a> RepairLoop<'a> {
     ) -> io::Result<Duration> {
         let node = self.node;
         if action == Action::ReplaceState {
-            // `ensure_room` demands twice its argument. The values on disk need room only once,
-            // hence the half: the old value files stay until the new state is complete, but are not
-            // kept afterwards.
-            let cold_bytes = node.storage.value_files().live_bytes();
+            // The new state needs room for two snapshots, and for one copy of the value files.
+            // `ensure_room` doubles its argument, so the size of the value files is halved.
+            let value_bytes = node.storage.value_files().live_bytes();
             let snapshot_bytes = node.storage.snapshot().map_or(0, |info| info.content_bytes);
-            ensure_room(&node.disk, snapshot_bytes + cold_bytes / 2).await?;
+            ensure_room(&node.disk, snapshot_bytes + value_bytes / 2).await?;
         }
         if let Some(kind) = grant
             && let Err(why) = node.grants().acquire(kind).await
@@ -449,7 +457,8 @@ impl<'a> RepairLoop<'a> {
     }
 
     /// Fetches the damaged values of `file` from peers, because a committed entry cannot be applied
-    /// without one of them. The file itself is repaired later, since it is also reported as
+    /// without one of them. If that fails, it notes whether a peer has compacted the value away,
+    /// which decides the next step. The file itself is repaired later, since it is also reported as
     /// [`Damage::Value`]. Returns the pause before the next step.
     async fn fetch_needed_value(&mut self, damage: &Damage, file: &str) -> Duration {
         let fetched = Box::pin(fetch_damaged(self.node, file)).await;

@@ -43,12 +43,13 @@ pub(super) async fn fetch(
     let temporary_refusals =
         [CopyRefusal::Starting, CopyRefusal::NotApplied].map(|refusal| refusal.to_string());
     for id in members {
-        let can_send = id != peers.node_id
+        let can_ask = id != peers.node_id
             && peers.links.is_healthy(id)
             && peers.links.peer_versions().speaks(id, COPIES_SINCE);
-        let Some(link) = peers.links.find(id).filter(|_| can_send) else { continue };
+        let Some(link) = peers.links.find(id).filter(|_| can_ask) else { continue };
         match link.forward.call(&request).await {
             Ok(PeerResponse::Copies(CopyResponse::Value(Some(copy)))) => {
+                // `insert` is called only for its check of the copy against `reference`.
                 let has_right_digest = LoadedValues::new().insert(&reference, copy.clone());
                 if has_right_digest {
                     return Ok(copy);
@@ -60,6 +61,7 @@ pub(super) async fn fetch(
             // No final answer, so this member may still have a copy.
             Ok(_) | Err(_) => continue,
         }
+        // This member has given a final answer, and has no usable copy.
         may_have_copy.retain(|voter| *voter != id);
     }
     Err(NotFetched { is_compacted, is_uncertain: !may_have_copy.is_empty() })

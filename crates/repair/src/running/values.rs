@@ -70,6 +70,7 @@ async fn fetch_if_damaged(
     index: usize,
     value: &mut StoredValue,
 ) -> Result<(), NoCopy> {
+    // The position is the revision and sub-revision at which the value was written.
     let position = node.store.read(|store| store.position_in(batch, index));
     // A value that is in memory, or that the store has freed meanwhile, needs no repair.
     let Some((cold, position)) = value.as_cold().zip(position) else { return Ok(()) };

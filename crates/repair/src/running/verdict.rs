@@ -12,36 +12,37 @@ pub(super) enum Verdict {
     /// A majority of voters has another hash.
     Diverged,
     /// Voters differ, and no hash has a majority.
-    Disputed,
+    Contested,
     /// Too few voters have given a hash, and those agree.
-    Open,
+    Undecided,
 }
 
 /// Judges a member's `own` state hash against the `hashes` that members gave for the same log
 /// index. `voters` has one set, or two in a joint configuration. The hashes of learners do not
 /// count.
 pub(super) fn judge(own: u128, hashes: &BTreeMap<u64, u128>, voters: &[BTreeSet<u64>]) -> Verdict {
-    let of_voters: BTreeSet<u128> =
+    let distinct_hashes: BTreeSet<u128> =
         voters.iter().flatten().filter_map(|id| hashes.get(id).copied()).collect();
     let has_majority = |hash: &&u128| has_quorum(voters, |id| hashes.get(&id) == Some(*hash));
-    match of_voters.iter().find(has_majority) {
+    match distinct_hashes.iter().find(has_majority) {
         Some(hash) if *hash == own => Verdict::Agreed,
         Some(_other) => Verdict::Diverged,
-        None if of_voters.len() > 1 => Verdict::Disputed,
-        None => Verdict::Open,
+        None if distinct_hashes.len() > 1 => Verdict::Contested,
+        None => Verdict::Undecided,
     }
 }
 
-/// Picks the verdict to act on from those of several checkpoints, newest first. That is the newest
-/// one that is not [`Verdict::Open`]. But if it is a dispute, and an older checkpoint shows that
-/// this member has diverged, that older verdict explains the dispute and wins.
+/// Picks the verdict to act on from those of several checkpoints, which are given newest first. The
+/// newest one that is not [`Verdict::Undecided`] normally wins. But if that one is
+/// [`Verdict::Contested`], an older [`Verdict::Diverged`] wins, because it shows that this member
+/// is the one that is wrong.
 pub(super) fn decisive<Checkpoint: Copy>(
     verdicts: &[(Checkpoint, Verdict)],
 ) -> Option<(Checkpoint, Verdict)> {
-    let newest = verdicts.iter().find(|(_checkpoint, verdict)| *verdict != Verdict::Open);
+    let newest = verdicts.iter().find(|(_checkpoint, verdict)| *verdict != Verdict::Undecided);
     let diverged = verdicts.iter().find(|(_checkpoint, verdict)| *verdict == Verdict::Diverged);
     match newest {
-        Some((_checkpoint, Verdict::Disputed)) => diverged.or(newest).copied(),
+        Some((_checkpoint, Verdict::Contested)) => diverged.or(newest).copied(),
         _ => newest.copied(),
     }
 }
@@ -63,16 +64,16 @@ mod tests {
     fn only_a_majority_calls_a_voter_sound_or_diverged() {
         for (hashes, verdict) in [
             ("a", Agreed),
-            ("ab", Disputed),
+            ("ab", Contested),
             ("aab", Agreed),
             ("aa-", Agreed),
             ("abb", Diverged),
-            ("ab-", Disputed),
-            ("abc", Disputed),
-            ("a--", Open),
-            ("aabb", Disputed),
-            ("aa---", Open),
-            ("abb--", Disputed),
+            ("ab-", Contested),
+            ("abc", Contested),
+            ("a--", Undecided),
+            ("aabb", Contested),
+            ("aa---", Undecided),
+            ("abb--", Contested),
             ("aabbb", Diverged),
         ] {
             let voters: Vec<u64> = (0..hashes.len() as u64).collect();
@@ -83,24 +84,24 @@ mod tests {
     #[test]
     fn a_learner_is_judged_and_judges_nobody() {
         assert_eq!(on_first("abb-", &[&[1, 2, 3]]), Diverged);
-        assert_eq!(on_first("ab--", &[&[1, 2, 3]]), Open);
-        assert_eq!(on_first("a--bbb", &[&[0, 1, 2]]), Open);
-        assert_eq!(on_first("ab", &[]), Open, "it knows no members yet");
+        assert_eq!(on_first("ab--", &[&[1, 2, 3]]), Undecided);
+        assert_eq!(on_first("a--bbb", &[&[0, 1, 2]]), Undecided);
+        assert_eq!(on_first("ab", &[]), Undecided, "it knows no members yet");
     }
 
     #[test]
     fn a_joint_configuration_needs_a_majority_of_both_sets() {
         let joint: &[&[u64]] = &[&[0, 1, 2], &[0, 3, 4]];
-        assert_eq!(on_first("abb--", joint), Disputed);
+        assert_eq!(on_first("abb--", joint), Contested);
         assert_eq!(on_first("abbbb", joint), Diverged);
         assert_eq!(on_first("aa-a-", joint), Agreed);
     }
 
     #[test]
     fn the_newest_verdict_counts_unless_an_older_one_settles_a_dispute() {
-        assert_eq!(decisive(&[(9, Open), (8, Agreed), (4, Diverged)]), Some((8, Agreed)));
-        assert_eq!(decisive(&[(9, Disputed), (8, Agreed)]), Some((9, Disputed)));
-        assert_eq!(decisive(&[(9, Disputed), (8, Diverged)]), Some((8, Diverged)));
-        assert_eq!(decisive(&[(9, Open)]), None);
+        assert_eq!(decisive(&[(9, Undecided), (8, Agreed), (4, Diverged)]), Some((8, Agreed)));
+        assert_eq!(decisive(&[(9, Contested), (8, Agreed)]), Some((9, Contested)));
+        assert_eq!(decisive(&[(9, Contested), (8, Diverged)]), Some((8, Diverged)));
+        assert_eq!(decisive(&[(9, Undecided)]), None);
     }
 }

@@ -116,9 +116,12 @@ impl Contacts {
         *self.removal.borrow()
     }
 
-    /// Asks all contacts concurrently for the outlines of their logs, and returns the replies by
-    /// address. `term` is the term of this node's vote. A peer counts as silent after the time
-    /// `within`; without that limit, it is awaited for as long as its connection is alive.
+    /// Asks all contacts concurrently for the *outlines* of their logs (the terms of the entries,
+    /// and the end), and returns the replies by address. `term` is the term of this node's vote.
+    /// Also notes how long the slowest outline took.
+    ///
+    /// A peer counts as silent if the call fails or takes longer than `within`. Without that limit,
+    /// a peer is awaited for as long as its connection is alive.
     pub(super) async fn outlines(
         &mut self,
         term: u64,
@@ -175,13 +178,14 @@ impl Contacts {
         })
     }
 
-    /// Fetches from the peer at `address` the first of the `wanted` entries that it has, and some
-    /// that follow; `None` if it does not respond. The peer must have sent an outline before.
+    /// Fetches a batch of the `wanted` log entries from the peer at `address`, starting with the
+    /// first one that the peer has. `None` if it does not respond. The peer must have sent an
+    /// outline of its log before.
     pub(super) async fn entries(&self, address: &str, wanted: TermSpan) -> Option<Vec<LogEntry>> {
         let response = self.call(address, CopyRequest::Entries(wanted), RESPONSE_MAX).await;
         let CopyResponse::Entries { first, payloads } = response.ok()? else { return None };
-        // The peer's entries begin before the requested range, so they may be of another term. The
-        // response carries no terms, so none of them is used.
+        // Entries before the requested range may be of another term, and the response carries no
+        // terms. So a response that begins too early is not used at all.
         if first < wanted.first {
             return Some(Vec::new());
         }

@@ -183,8 +183,8 @@ struct HopelessGap {
 }
 
 impl<'a> LogRepair<'a> {
-    /// Begins the search with only what the damaged `directory` itself says. Until peers respond,
-    /// the repaired log must reach as far as this node's own log may have.
+    /// Prepares the repair of the log in the damaged `directory`. No peer has been asked yet, so
+    /// the known terms and members are those in the outline (summary) of this node's own log.
     fn new(
         start: &'a StartRepair,
         directory: &'a DamagedDirectory,
@@ -199,6 +199,7 @@ impl<'a> LogRepair<'a> {
             contacts,
             terms: own.terms.clone(),
             members: own.members.clone(),
+            // Until peers respond, the repaired log must reach as far as the original may have.
             least_end: least_end(&own.terms, &own, &[], &[], &[]),
             own,
             replies: BTreeMap::new(),
@@ -232,9 +233,11 @@ impl<'a> LogRepair<'a> {
         Ok(())
     }
 
-    /// Asks the peers in rounds until a complete log can be assembled, and returns that log. `None`
-    /// if the log on disk can stay, because a fetched snapshot covers what it lacks. Fails once it
-    /// is certain that an entry has no copy. `damage` describes the damage, for messages.
+    /// Asks the peers in rounds until a complete log can be assembled, and returns that log.
+    /// Returns `None` if the log on disk can stay, because a snapshot covers whatever it lacks.
+    /// `damage` describes the damage, for messages.
+    ///
+    /// Fails if it is certain that an entry has no copy, or if this node was removed.
     async fn find_log(&mut self, damage: &str) -> Result<Option<RepairedLog>, StartError> {
         let mut pause = PAUSE_MIN;
         loop {
@@ -254,7 +257,8 @@ impl<'a> LogRepair<'a> {
             {
                 continue;
             }
-            // `proof` compares two rounds of outlines, so the first one shows no gap to be final.
+            // It takes two rounds of replies to prove that a shorter log, which may avoid the gap,
+            // is safe. So the node neither pauses nor gives up before it has asked twice.
             if self.rounds >= 2 {
                 self.check_worth_waiting(damage, &gap)?;
                 world::sleep(pause).await;
@@ -292,9 +296,10 @@ impl<'a> LogRepair<'a> {
     }
 
     /// Runs one round: asks all peers for the outlines of their logs (terms and ends, without
-    /// payloads). From those it learns the terms of entries and the newest membership. It also
-    /// lowers `least_end`, the position that the repaired log must reach, if the outlines prove
-    /// that a shorter log has every entry that this node may have helped to commit.
+    /// payloads). Updates the known terms and the membership from the replies.
+    ///
+    /// `least_end` is the position that the repaired log must reach. It is lowered if the replies
+    /// prove that a shorter log has every entry that this node may have helped to commit.
     async fn ask_for_outlines(&mut self) {
         let earlier: Vec<_> = self.outlines().cloned().collect();
         let replies = self.contacts.outlines(self.own.term, None).await;
@@ -326,8 +331,9 @@ impl<'a> LogRepair<'a> {
         matches!(self.replies.get(address), Some(Reply::Silent) | None)
     }
 
-    /// Tries the allowed ends of the log in turn, and returns the first log for which all entries
-    /// can be fetched. If there is none, the error is the gap in the most preferred one.
+    /// Tries each position at which the repaired log may safely end, best first. Returns the first
+    /// such log whose entries are all available. Otherwise the error is the range of missing
+    /// entries in the best candidate, or in this node's own log if there is no candidate.
     async fn assemble_log(&mut self) -> Result<RepairedLog, Gap> {
         let mut first_gap = None;
         for end in self.allowed_ends() {
@@ -351,7 +357,8 @@ impl<'a> LogRepair<'a> {
     /// could lack a committed entry.
     fn allowed_ends(&self) -> Vec<Option<LogPosition>> {
         let mut ends: Vec<_> = self.outlines().map(|outline| outline.last).collect();
-        ends.push(self.directory.covered());
+        let snapshot_end = self.directory.covered();
+        ends.push(snapshot_end);
         ends.sort_by_key(|end| log_order_key(*end));
         ends.retain(|end| *end != self.own.last);
         ends.insert(0, self.own.last);
@@ -373,51 +380,56 @@ impl<'a> LogRepair<'a> {
         ends
     }
 
-    /// Makes sure that this node has a copy of every entry between its snapshot and `end`. Returns
-    /// the terms of the log that ends there, as far back as they are known, or else the first gap.
+    /// Fetches the entries that this node lacks between its snapshot and `end`. Returns the log
+    /// that ends there as one index range per term, as far back as the terms are known. The error
+    /// is the first range of entries that cannot be fetched.
     async fn fetch_log_to(&mut self, end: Option<LogPosition>) -> Result<Vec<TermSpan>, Gap> {
         let snapshot_index = self.directory.covered().map(|covered| covered.index);
         let after_snapshot = snapshot_index.map_or(0, |index| index + 1);
         // An entry can be asked for only by its term, so all terms back to the snapshot are needed.
         loop {
-            let Some(end) = self.end_after_snapshot(end) else { return Ok(Vec::new()) };
+            let Some(end) = self.end_or_snapshot_end(end) else { return Ok(Vec::new()) };
             let spans = self.terms.trace(end);
             let known_from = spans[0].first;
             if known_from <= snapshot_index.unwrap_or(0) {
                 self.fetch_entries(&spans, after_snapshot).await?;
                 return Ok(spans);
             }
-            if !self.ask_archive(known_from).await {
+            // Archived entries may reveal earlier terms. If any arrive, the log is traced again.
+            let has_received_entries = self.ask_archive(known_from).await;
+            if !has_received_entries {
                 return Err(self.first_gap_before(known_from, after_snapshot).await);
             }
         }
     }
 
-    /// Returns the earliest run of missing entries, for a log whose terms are known only from the
-    /// index `known_from` on. An entry cannot be requested without its term, so there is a gap
-    /// somewhere between `after_snapshot`, the first index after the snapshot, and `known_from`.
+    /// Returns the first range of entries that this node lacks and cannot fetch.
+    ///
+    /// The log is needed from the index `after_snapshot` on, but its terms are known only from
+    /// `known_from` on. An entry cannot be requested without its term, so the gap lies in between.
     async fn first_gap_before(&mut self, known_from: u64, after_snapshot: u64) -> Gap {
-        // This node's own log may supply the beginning of that range. Of the last intact entries
-        // before each damaged range, this picks the one whose terms are known furthest back.
+        // This node's own log may supply a prefix of that range. The prefix ends at an intact entry
+        // just before some damage. If there are several, the one that reaches furthest back wins.
         let before_damage = self.directory.damage().into_iter().filter_map(|range| range.after);
-        let last_intact = before_damage
+        let prefix_start = |end: &LogPosition| self.terms.trace(*end)[0].first.max(after_snapshot);
+        let prefix_end = before_damage
             .filter(|position| (after_snapshot..known_from).contains(&position.index))
-            .min_by_key(|position| self.terms.trace(*position)[0].first.max(after_snapshot));
-        let stretch = last_intact.map(|position| self.terms.trace(position)).unwrap_or_default();
-        // If an entry up to that one is missing and cannot be fetched, that gap is the earliest.
-        if let Err(earlier_gap) = self.fetch_entries(&stretch, after_snapshot).await {
+            .min_by_key(prefix_start);
+        let prefix = prefix_end.map(|position| self.terms.trace(position)).unwrap_or_default();
+        // The prefix may itself lack entries that cannot be fetched. Then that gap is the first.
+        if let Err(earlier_gap) = self.fetch_entries(&prefix, after_snapshot).await {
             return earlier_gap;
         }
-        // Otherwise the gap lies between that entry and `known_from`, and has at least one index.
+        // Otherwise the gap lies between the prefix and `known_from`, and has at least one index.
         let last = after_snapshot.max(known_from - 1);
-        let first = last_intact.map_or(after_snapshot, |position| position.index + 1).min(last);
+        let first = prefix_end.map_or(after_snapshot, |position| position.index + 1).min(last);
         Gap { first, last: Some(last) }
     }
 
     /// Returns `end` if the log that ends there continues this node's snapshot, and otherwise the
     /// end of the snapshot. A snapshot is committed, so entries that conflict with it can be
     /// dropped.
-    fn end_after_snapshot(&self, end: Option<LogPosition>) -> Option<LogPosition> {
+    fn end_or_snapshot_end(&self, end: Option<LogPosition>) -> Option<LogPosition> {
         let Some(covered) = self.directory.covered() else { return end };
         let continues_snapshot = |end: &LogPosition| {
             end.index > covered.index
@@ -427,9 +439,9 @@ impl<'a> LogRepair<'a> {
         end.filter(continues_snapshot).or(Some(covered))
     }
 
-    /// Builds the log to write from `spans`, for which all entries after the snapshot are
-    /// available. It cuts off the beginning that cannot be kept, and takes the fetched entries that
-    /// the log needs.
+    /// Builds the repaired log from `spans`, which has one index range per term. All entries after
+    /// the snapshot must be available. Older entries that cannot be kept count as purged. The
+    /// fetched entries that belong to this log move into the result, and the others are dropped.
     fn repaired_log(&mut self, mut spans: Vec<TermSpan>) -> RepairedLog {
         let after_snapshot = self.directory.covered().map_or(0, |covered| covered.index + 1);
         let first = self.first_index_to_keep(&spans, after_snapshot);
@@ -453,12 +465,18 @@ impl<'a> LogRepair<'a> {
         RepairedLog { purged, spans, fetched }
     }
 
-    /// The index at which the repaired log of `spans` begins; at most `after_snapshot`. Entries
-    /// that the snapshot covers are not fetched. But followers and the archive may need them, so
-    /// the intact ones after the last damaged one are kept.
+    /// The index at which the repaired log begins. `spans` has the log's index range for each term.
+    ///
+    /// The log could begin at `after_snapshot`, the first index after the snapshot. But followers
+    /// and the archive may need older entries, so it begins as early as it can without a hole. Lost
+    /// entries that the snapshot covers are not fetched, so it begins after the last of those.
     fn first_index_to_keep(&self, spans: &[TermSpan], after_snapshot: u64) -> u64 {
-        // The log must name the term of the entry before its first, unless it begins at index 0.
-        let earliest = spans.first().map_or(0, |span| span.first + u64::from(span.first > 0));
+        // A log that begins after index 0 must record the term of the preceding entry. So the
+        // oldest entry with a known term can only serve as that predecessor.
+        let earliest = match spans.first() {
+            Some(oldest) if oldest.first > 0 => oldest.first + 1,
+            _ => 0,
+        };
         let mut first = self.directory.purged().map_or(0, |purged| purged + 1).max(earliest);
         for span in spans.iter().filter(|span| span.first < after_snapshot) {
             let mut rest = TermSpan { last: span.last.min(after_snapshot - 1), ..*span };
@@ -492,12 +510,13 @@ impl<'a> LogRepair<'a> {
     fn awaited_sources(&self, gap: &Gap) -> Vec<String> {
         let may_help = |address: &&String| {
             let outline = self.replies.get(*address).and_then(Reply::outline);
-            let snapshot_reach = outline.and_then(|outline| match outline.phase {
+            let snapshot_index = outline.and_then(|outline| match outline.phase {
                 // A starting peer sends no snapshot yet, but can send one once it runs.
                 NodePhase::Starting { covered } => covered,
                 running => running.applied(),
             });
-            let could_send_snapshot = gap.last.is_some() && snapshot_reach >= Some(gap.first);
+            // No snapshot is fetched for a gap whose end is unknown.
+            let could_send_snapshot = gap.last.is_some() && snapshot_index >= Some(gap.first);
             self.is_silent(address) || self.silent_before.contains(address) || could_send_snapshot
         };
         let mut awaited: Vec<_> =
@@ -516,7 +535,8 @@ impl<'a> LogRepair<'a> {
              for {}; see docs/runbook/damaged-data.md",
             awaited.join(", ")
         );
-        if self.options.waiting.send_replace(Some(text.clone())).as_ref() != Some(&text) {
+        let previous_text = self.options.waiting.send_replace(Some(text.clone()));
+        if previous_text.as_ref() != Some(&text) {
             self.record(RepairStep::Waiting, &text);
         }
     }

@@ -12,15 +12,15 @@ use crate::{
 };
 
 impl StartRepair {
-    /// Replaces the damaged or missing node record that has caused `error` by one that is derived
-    /// from the other files, and keeps a copy of the old one. Impossible if those files name no
-    /// owner.
+    /// Repairs the node record, the file that says which node owns the directory. `error` has
+    /// reported it as damaged or missing. The new record is derived from the other files, and a
+    /// copy of the old one is kept. Returns [`Outcome::Impossible`] if none can be derived.
     ///
     /// # Errors
     /// The directory cannot be written.
     pub async fn rewrite_record(&self, error: &StartError) -> Result<Outcome, StartError> {
         let disk = &self.world.log_disk;
-        // One failed read is no damage.
+        // If a second read succeeds, the error was transient, and the start can be tried again.
         if NodeRecord::load(disk).await.is_ok() {
             return Ok(Outcome::Applied);
         }

@@ -61,6 +61,7 @@ fn end_at_most(log: &LogOutline) -> LogOrder {
 /// bound is the lower of their two ends.
 fn shared_at_most(terms: &KnownTerms, one: &LogOutline, other: &LogOutline) -> LogOrder {
     let lower_end = end_at_most(one).min(end_at_most(other));
+    // A log's index range for each term, oldest first. `None` if it is empty or its end is unknown.
     let spans_of =
         |log: &LogOutline| log.last.filter(|_| log.is_end_known).map(|end| terms.trace(end));
     let Some(spans) = spans_of(one) else { return lower_end };
@@ -108,6 +109,7 @@ fn end_of_quorum(
             let mut shared: Vec<_> =
                 logs.iter().map(|other| shared_at_most(terms, one, other)).collect();
             shared.sort_unstable();
+            // With a quorum of n, at least n logs may match `one` up to the n-th highest position.
             let shared_by_quorum = *shared.iter().nth_back(quorum(set.len()) - 1)?;
             highest = highest.max(Some(shared_by_quorum));
         }

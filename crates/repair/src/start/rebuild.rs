@@ -82,6 +82,7 @@ impl StartRepair {
             never = close_connections(&mut listener) => match never {},
         };
         let Err(why) = begun else { return Outcome::Applied };
+        // Tells the simulator that this node no longer needs a grant, in case it has received one.
         self.world.buggify.note(|| NodeEvent::RepairGrantReleased);
         let what = Action::Rebuild.description();
         let text = format!("{damage}, and this node cannot {what}: {why}; see {RUNBOOK}");
@@ -250,6 +251,8 @@ async fn largest_file_bytes(disk: &Arc<dyn Disk>) -> io::Result<u64> {
     let mut largest = 0;
     for name in disk.list().await?.iter().filter(|name| is_state_file(name)) {
         let file = disk.open(name).await?;
+        // Disk calls are submitted when they are made, and run in order. So the file is closed
+        // after its length is read, even though the future of `close` is dropped.
         let length = disk.length(file);
         drop(disk.close(file));
         largest = largest.max(length.await?);
@@ -257,8 +260,8 @@ async fn largest_file_bytes(disk: &Arc<dyn Disk>) -> io::Result<u64> {
     Ok(largest)
 }
 
-/// Checks that the disk has room for two more files of `bytes` each. The damaged file is kept, so
-/// both its replacement and that file's successor need free space.
+/// Checks that the disk has room for two more files of `bytes` each. A repair keeps the damaged
+/// file, so it needs space for a replacement, and later for the next version of that replacement.
 ///
 /// # Errors
 /// There is no room.
@@ -278,8 +281,9 @@ struct FormerCaller {
 }
 
 impl FormerCaller {
-    /// Builds the `former` member's identity from this node's `own`, and loads the cluster's
-    /// secret, by which it proves that identity.
+    /// Creates a client that calls peers as `former`, the member whose directory this node gives
+    /// up. The identity is a copy of `own` with the ids of `former`. The cluster's
+    /// secret is loaded from disk to authenticate it.
     async fn open(
         world: &World,
         own: &LocalIdentity,

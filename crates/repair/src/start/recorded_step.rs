@@ -42,9 +42,9 @@ impl StartRepair {
         self.record.loss()
     }
 
-    /// Performs the step that this node recorded before it restarted for a repair: it sets aside
-    /// its snapshot, its log and snapshot, or all its files, by renaming them. Then it stores the
-    /// step that follows, which is to catch up or to rejoin, and returns the updated record.
+    /// Performs the step that this node recorded before it restarted for a repair. The step sets
+    /// files aside by renaming them: the snapshot, the log and the snapshot, or all files. Then
+    /// this stores the next step, to catch up or to rejoin, and returns the updated record.
     async fn take_pending_step(&self) -> Result<RepairRecord, StartError> {
         let world = &self.world;
         // If repairs have been switched off since the step was recorded, log and snapshot stay.
@@ -68,7 +68,9 @@ impl StartRepair {
             }
             Some(Pending::SetDirectoryAside(former)) => {
                 // An operator may have put the files of another member here, and those must stay.
-                if self.recorded_member_id().await.is_some_and(|id| id != former.node_id) {
+                let belongs_to_other_member =
+                    self.recorded_member_id().await.is_some_and(|id| id != former.node_id);
+                if belongs_to_other_member {
                     None
                 } else {
                     set_directory_aside(world, &self.node.name)

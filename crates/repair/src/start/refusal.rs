@@ -18,21 +18,21 @@ impl StartRepair {
     /// `data_dir`, and the command that recovers it. An error that is not about the files is
     /// returned unchanged.
     pub async fn explain(&self, error: StartError, data_dir: &Path) -> StartError {
-        let is_of_files = StartDamage::of(&error).is_some()
+        let is_file_problem = StartDamage::of(&error).is_some()
             || matches!(
                 error,
                 StartError::Unrepaired { .. } | StartError::Storage(OpenError::Foreign { .. })
             );
         // `OtherNode` means that the node record names another node. Either the operator chose the
         // wrong directory, or that one file is misplaced and so differs from the other files.
-        let may_be_of_files = is_of_files || matches!(error, StartError::OtherNode { .. });
-        if !may_be_of_files {
+        let may_be_file_problem = is_file_problem || matches!(error, StartError::OtherNode { .. });
+        if !may_be_file_problem {
             return error;
         }
         let way_out = match Salvage::of(Arc::clone(&self.world.snapshot_disk)).await {
             // The directory is intact and simply belongs to another node, so nothing needs
             // recovery.
-            Ok(salvage) if salvage.damage.is_empty() && !is_of_files => return error,
+            Ok(salvage) if salvage.damage.is_empty() && !is_file_problem => return error,
             Ok(salvage) => way_out(&salvage, data_dir, self.options.mode),
             Err(nothing @ SalvageError::NothingIntact { .. }) => {
                 format!("In this directory {nothing}")

@@ -73,7 +73,7 @@ impl PeerHandler for StartingNode {
                 response
                     .map_or_else(|why| PeerResponse::Refused(why.to_string()), PeerResponse::Copies)
             }
-            // A node that has lost the secret, too, gets nothing from its peers without it.
+            // A peer may have lost the secret as well as its log, and needs it to fetch copies.
             (Some(_), PeerRequest::Secret(request)) => {
                 PeerResponse::Secret(self.identity.secret.handle(request).await)
             }
@@ -86,6 +86,7 @@ impl StartingLog {
     /// Whether this log has ever had entries, which means that its cluster was initialised.
     fn has_had_entries(&self) -> bool {
         match self {
+            // The entries of a damaged log may all be lost, so a stored vote counts as evidence.
             Self::Damaged(directory) => directory.vote().is_some(),
             Self::Opened(storage) => storage.last().is_some(),
         }

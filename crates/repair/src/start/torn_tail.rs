@@ -47,8 +47,9 @@ impl StartRepair {
     }
 }
 
-/// Finds the peer whose log continues this node's log furthest, and appends about one batch of
-/// `batch_bytes` from there. Waits at most `within` for the outlines, and as long for the entries.
+/// Fetches entries that follow the end of this node's log, and appends them to `storage`. They come
+/// from the peer whose log continues this one furthest, up to about `batch_bytes`. Waits at most
+/// `within` for the peers to describe their logs, and as long again for the entries.
 async fn ask_peers(
     mut contacts: Contacts,
     storage: &Storage,

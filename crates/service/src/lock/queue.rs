@@ -93,9 +93,9 @@ impl Queue {
             self.plain.remove(&position);
             self.bytes -= ENTRY_BYTES + key.len();
         }
-        // A plain key is one without a lease: it never holds, and blocks the keys behind it. The
-        // range of a lock `a/` can also include the keys of `a`, but a plain key blocks only if it
-        // is below the full name. Other plain keys are ordinary data, and stay out of the queue.
+        // A plain key is one without a lease. It never holds the lock, and blocks the keys behind
+        // it, but only if it begins with the lock's full name and a slash. For the lock `a/`, the
+        // plain key `a//x` blocks, while `a/x` is ordinary data and stays out of the queue.
         let is_plain = lease == 0;
         let is_unrelated = is_plain && !self.name.is_blocked_by(&key);
         if kind == EventKind::Delete || is_unrelated {
@@ -143,8 +143,9 @@ impl Queue {
         first.is_some_and(|position| position.token == token)
     }
 
-    /// The keys that hold the lock, oldest first: the head of the queue, for as long as no key's
-    /// limit on the number of holders is exceeded and each key has a lease.
+    /// The keys that hold the lock, oldest first. Each key has a limit on the number of holders,
+    /// which is above 1 only for a semaphore. The holders are the longest prefix of the queue in
+    /// which every key has a lease and no key's limit is exceeded.
     pub(crate) fn holders(&self) -> impl Iterator<Item = &Entry> {
         let mut lowest_limit = u32::MAX;
         self.entries.values().zip(0..).map_while(move |(entry, keys_ahead)| {
@@ -179,9 +180,9 @@ impl Queue {
         self.plain.first().map(|position| &position.key)
     }
 
-    /// Checks that it makes sense for `token` to wait. Fails if a key without a lease is ahead of
-    /// it, since that key never expires, or if the caller's `limit` differs from that of the
-    /// holders.
+    /// Checks that it makes sense to wait at the queue position `token`. Fails if a key without a
+    /// lease is ahead of it, since that key never expires. Also fails if the caller's `limit` on
+    /// the number of holders differs from the limit that the current holders use.
     pub(crate) fn check_waiter(&self, token: u64, limit: Option<u32>) -> Result<(), LockError> {
         if let Some(blocker) = self.plain.first().filter(|plain| plain.token < token) {
             return Err(LockError::Blocked { key: blocker.key.clone() });

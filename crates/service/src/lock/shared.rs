@@ -158,7 +158,8 @@ impl SharedQueue {
     /// Updates the queue from this node's store, and returns the store's revision.
     fn refresh(&self) -> u64 {
         self.all.replica.read(|store| {
-            // A failure wakes all calls, which then meet it themselves.
+            // The error can be ignored: a failed update wakes all waiting calls, and each of them
+            // gets the error from its own update.
             drop(self.update(store));
             store.revision()
         })
@@ -204,7 +205,7 @@ impl Drop for SharedQueue {
         self.all.hub.in_flight().release_watch_bytes(QUEUE_BYTES + state.queue.bytes());
         let mut by_name = self.all.by_name.lock();
         let name = state.queue.name();
-        // Another call may have made a new one already.
+        // Another call may already have registered a new queue under this name, which must stay.
         if by_name.get(name).is_some_and(|shared| shared.strong_count() == 0) {
             by_name.remove(name);
         }
@@ -231,10 +232,10 @@ impl QueueState {
         let current = StoreVersion { epoch: store.site().chain.epoch, revision: store.revision() };
         // Replaying changes pays off only while it is cheaper than reading every key again. It also
         // needs the same epoch, since revisions of different epochs cannot be compared.
-        let gap_max = REVISIONS_PER_KEY * (self.queue.len() as u64 + 1);
+        let replay_limit = REVISIONS_PER_KEY * (self.queue.len() as u64 + 1);
         let recent = self.version.take().filter(|last| {
             last.epoch == current.epoch
-                && (last.revision..=last.revision + gap_max).contains(&current.revision)
+                && (last.revision..=last.revision + replay_limit).contains(&current.revision)
         });
         let has_changed = match recent.and_then(|last| changes_after(store, range, last.revision)) {
             Some(changes) => {
@@ -284,5 +285,6 @@ pub(crate) fn changes_after(
     }
     let unfinished = &mut PartlyReadRevision::default();
     let changes = store.stored_changes(range, revision + 1, CHANGES_BYTES_MAX, unfinished).ok()?;
-    (changes.next_revision > store.revision()).then_some(changes.revisions)
+    let is_complete = changes.next_revision > store.revision();
+    is_complete.then_some(changes.revisions)
 }

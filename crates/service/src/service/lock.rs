@@ -72,7 +72,8 @@ impl Service {
                     self.wait_for_signal(&context, &shared, signal, Some(until)).await?;
                 }
             }
-            // Only the first read waits for a change, and compares the limit.
+            // Later reads wait only for the token's turn. These values turn off the wait for a
+            // change, and the check that the caller's limit on holders matches the queue's.
             wait.after = 0;
             wait.limit = None;
             context = step_context(&context, self.step_deadline());
@@ -109,7 +110,7 @@ impl Service {
     /// with the same idempotency key gets the result of the first release.
     ///
     /// # Errors
-    /// As [`Service::put`]; [`LockError::NotHeld`] if it has ended.
+    /// As [`Service::put`]; [`LockError::NotHeld`] if the guard's key is already gone.
     pub async fn unlock(
         &self,
         context: &RequestContext,
@@ -119,6 +120,7 @@ impl Service {
         let token = guard.token;
         // The client may have used the same idempotency key to acquire, so this derives another.
         let id = context.request_id(&("release", &guard.name, token));
+        // The caller's identity is needed only to look up an earlier release with this id.
         let principal = id.map(|_id| self.principal(context)).unwrap_or_default();
         let mut context = step_context(context, context.deadline);
         let found = self.read_queue(&context, &shared, |store, state| {
@@ -139,7 +141,8 @@ impl Service {
         deleted.outcome.succeeded.then_some(release).ok_or(LockError::NotHeld { token })
     }
 
-    /// Runs `txn` only if `guard` holds its lock at the moment when the transaction is applied.
+    /// Runs `txn` only if `guard` holds its lock at the moment when the transaction is applied. The
+    /// guard's token is the revision that created its key in the lock's queue.
     ///
     /// # Errors
     /// As [`Service::txn`]; [`LockError::NotHeld`] if the guard does not hold the lock.
@@ -160,11 +163,12 @@ impl Service {
         let reading = step_context(context, context.deadline);
         let may_hold = self.read_queue(&reading, &shared, |store, state| {
             let queue = &state.queue;
-            // A token is the revision that created the guard's key. It is gone if that revision has
-            // passed and no key in the queue, with or without a lease, has it.
+            // The token is gone if it is not from the future, and no key in the queue has it. That
+            // includes plain keys, which are those without a lease.
             let is_gone =
                 token <= store.revision() && queue.entry(token).is_none() && !queue.is_plain(token);
-            // A token that is gone may have held at the first try, whose outcome the store replays.
+            // A retry may proceed even then: the guard may have held the lock at the first try, and
+            // the store replays the outcome of that try.
             Ok(queue.holds(token) || (is_gone && may_be_retry))
         });
         // No key has the token 0, which is what a dry run returns.
@@ -215,8 +219,8 @@ impl Service {
     }
 
     /// Brings the `shared` queue up to date in a linearizable read, and runs `read` on it and the
-    /// store. With a standby site, it returns only once a failover would keep the releases that the
-    /// read has seen.
+    /// store. With a standby site, it returns only once every unlock that the read has seen would
+    /// survive a failover.
     async fn read_queue<T>(
         &self,
         context: &RequestContext,
@@ -255,7 +259,7 @@ impl Service {
         // Called for its side effect: it refreshes the cached state of the contact with the leader,
         // so that an outdated `Lost` does not end the wait.
         self.0.contact.now();
-        let has_ended = |contact| matches!(contact, LeaderContact::Lost | LeaderContact::Stopping);
+        let ends_wait = |contact| matches!(contact, LeaderContact::Lost | LeaderContact::Stopping);
         let mut site = self.replica().site_changes();
         // The grace period lets the other site take over, so that the caller's retry can succeed.
         let became_standby = async {
@@ -266,7 +270,7 @@ impl Service {
             biased;
             _sent_or_dropped = signal.changed() => Ok(()),
             () = timeout => Ok(()),
-            contact = self.0.contact.until(has_ended) => Err(match contact {
+            contact = self.0.contact.until(ends_wait) => Err(match contact {
                 LeaderContact::Stopping => RequestRejection::ShuttingDown.into(),
                 _ => RequestRejection::NoLeader.into(),
             }),
@@ -341,8 +345,10 @@ impl LockNames {
 }
 
 /// Reads the states of up to `limit` locks in `range`. Returns them with a flag that is true if
-/// there may be more, and the store's revision at the start. `blocked` names locks that may have no
-/// key with a lease, and would otherwise not be found.
+/// there may be more, and the store's revision at the start.
+///
+/// Locks are found by the keys of their holders and waiters. A lock that is blocked by a key
+/// without a lease may have neither, so the names in `blocked` are read too.
 async fn list(
     replica: &Replica,
     range: &KeyRange,
@@ -371,7 +377,8 @@ async fn list(
             has_more = true;
             break;
         }
-        if !found.holders.is_empty() || found.state.waiting > 0 || found.state.plain_key.is_some() {
+        let is_blocked = found.state.plain_key.is_some();
+        if !found.holders.is_empty() || found.state.waiting > 0 || is_blocked {
             locks.push(found.load_values(deadline).await?);
         }
     }
@@ -401,7 +408,7 @@ impl StoredState {
         Self { state, holders: holders.collect() }
     }
 
-    /// The error that tells a caller who holds the lock in its stead.
+    /// The error that tells a caller that the lock is taken, and who holds it.
     async fn into_held_error(self, deadline: Instant) -> LockError {
         match self.load_values(deadline).await {
             Ok(state) => LockError::Held(Box::new(state)),

@@ -59,7 +59,7 @@ impl Cluster {
         for (at, voter) in voters.iter().enumerate() {
             let mut samples = IntervalSamples {
                 syncs: voter.sync_us.map(|us| self.samples(us)).unwrap_or_default(),
-                lags: self.samples(voter.lag_us),
+                timer_delays: self.samples(voter.lag_us),
                 ..IntervalSamples::default()
             };
             for (to, peer) in voters.iter().enumerate().filter(|(to, _peer)| *to != at) {

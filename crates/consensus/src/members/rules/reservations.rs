@@ -45,13 +45,14 @@ pub(crate) fn claimable<'a>(
     address: &str,
     directory: u64,
 ) -> Result<&'a MemberRecord, MembershipError> {
-    let is_own = |record: &MemberRecord| {
-        let is_named = record.directory_id == directory || record.is_claimed_by(directory);
-        is_named && !is_voter(record.directory_id)
+    let is_own_learner = |record: &MemberRecord| {
+        // A record's `directory_id` is the member id, which may be a reserved one.
+        let is_same_node = record.directory_id == directory || record.is_claimed_by(directory);
+        is_same_node && !is_voter(record.directory_id)
     };
     let mut refusal = MembershipError::NoReservation { address: address.to_owned() };
     for record in records.filter(|record| record.has_address(address)) {
-        if record.is_unclaimed() || is_own(record) {
+        if record.is_unclaimed() || is_own_learner(record) {
             return Ok(record);
         }
         let id = record.directory_id;
@@ -87,8 +88,8 @@ impl ClusterView {
         let MemberRecord { name, directory_id: directory, peer_address, .. } = &node.record;
         let records = self.members.values().map(|member| &member.record);
         let known = claimable(records, |id| self.is_voter(id), peer_address, *directory)?;
-        let is_other = |id: &u64| *id != known.directory_id && self.responds(*id);
-        if let Some(id) = self.of_name(name).find(is_other) {
+        let is_other_live_member = |id: &u64| *id != known.directory_id && self.responds(*id);
+        if let Some(id) = self.ids_with_name(name).find(is_other_live_member) {
             return Err(MembershipError::NameTaken { name: name.clone(), id });
         }
         // The record keeps the reserved id. It also remembers the id of the node's data directory,
@@ -101,10 +102,13 @@ impl ClusterView {
         }))
     }
 
-    /// Plans to record a new peer address and URLs for the member `id`. The address at which the
-    /// member last ran is kept in `former_address`, so that a member that still advertises it does
-    /// not undo the change. A new address is rejected if the voters would have no quorum without
-    /// this member, unless the cluster has only one voter.
+    /// Plans to record a new peer address and URLs for the member `id`.
+    ///
+    /// The member may go on advertising the address at which it last ran. That address is kept in
+    /// `former_address`, so that it is recognised and does not undo this change.
+    ///
+    /// A new address is rejected unless the other voters that respond are a quorum. A cluster with
+    /// a single voter is exempt from that rule.
     pub(super) fn set_peer_urls(
         &self,
         id: u64,
@@ -117,8 +121,8 @@ impl ClusterView {
             peer_urls: peer_urls.to_vec(),
             ..known.clone()
         };
-        // A former address that is already set is still the one at which the member last ran. A
-        // reserved id that no node has claimed yet has never run anywhere.
+        // If `former_address` is already set, the member has not moved since, so it is kept. An
+        // unclaimed record only reserves an id: no node has run at its address.
         if record.former_address.is_empty() && !known.is_unclaimed() {
             record.former_address.clone_from(&known.peer_address);
         }
@@ -127,10 +131,12 @@ impl ClusterView {
             record.former_address.clear();
         }
         self.check_address(&record, &[id])?;
-        // Older releases dial the new address before the change is committed, and the member may
+        // Older versions dial the new address before the change is committed, and the member may
         // not listen there yet. The other voters must then be able to commit the change.
-        if peer_address != known.peer_address && self.voters.iter().all(|set| set.len() > 1) {
+        let has_several_voters = self.voters.iter().all(|set| set.len() > 1);
+        if peer_address != known.peer_address && has_several_voters {
             let voters = self.voters.last().cloned().unwrap_or_default();
+            // Fails if there is no quorum without this member.
             self.tolerated_by(&voters, id, |voter| voter != id && self.responds(voter))?;
         }
         Ok(MembershipPlan::Describe(record))

@@ -17,7 +17,7 @@ use mainstay_world::{self as world, BoxFuture, Instant};
 use crate::{
     leader::KnownLeader,
     network::leader_call::CalledLeader,
-    node::{cluster::Cluster, raft_node::RaftNode, signals::wait_for_change},
+    node::{cluster::Cluster, raft_node::RaftNode, signals::pause_before_retry},
 };
 
 /// How long a request waits for the replicated format that it needs. A new cluster raises its format
@@ -77,7 +77,8 @@ impl Cluster {
         })
     }
 
-    /// Changes the members, or returns what the change would do. A follower forwards the request.
+    /// Changes the members; a dry run only returns what the change would do. A follower forwards
+    /// the request. While there is no leader, it is retried until `deadline`.
     ///
     /// # Errors
     /// [`MembershipError`]: the change was refused and had no effect, or the outcome is unknown.
@@ -87,6 +88,7 @@ impl Cluster {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<MemberChange, MembershipError>> {
         Box::pin(async move {
+            // Some operations need the data format that supports reserved member ids.
             if request.operation.needs_upgraded_members() {
                 self.wait_for_reservations_format(deadline).await?;
             }
@@ -97,8 +99,9 @@ impl Cluster {
                 }
                 let outcome = self.try_change_members(request, deadline).await;
                 let may_retry = matches!(outcome, Err(MembershipError::NoLeader));
+                // Mark the leadership as seen, so that only a later change ends the pause early.
                 leadership.borrow_and_update();
-                if !may_retry || !wait_for_change(&mut leadership, deadline).await {
+                if !may_retry || !pause_before_retry(&mut leadership, deadline).await {
                     return outcome;
                 }
             }
@@ -111,21 +114,21 @@ impl Cluster {
     async fn wait_for_reservations_format(&self, deadline: Instant) -> Result<(), MembershipError> {
         let running = self.core.running().ok_or(MembershipError::NotReady)?;
         let is_in_force = || self.core.store.format().now() >= RESERVATIONS_FORMAT;
-        let is_unsupported = || {
+        let has_old_member = || {
             let peers = running.peers.links.peer_versions().all();
             let formats = peers.values().map(|peer| peer.formats).chain([self.versions().formats]);
             formats.map(|(_oldest, newest)| newest).any(|newest| newest < RESERVATIONS_FORMAT)
         };
-        if !is_in_force() && !is_unsupported() {
+        if !is_in_force() && !has_old_member() {
             let raised = self.core.wait_for_format(RESERVATIONS_FORMAT, FORMAT_WAIT_MAX);
             let _in_time = world::timeout(deadline.since(Instant::now()), raised).await;
         }
         if is_in_force() {
             Ok(())
-        } else if is_unsupported() || self.status().has_quorum {
+        } else if has_old_member() || self.status().has_quorum {
             Err(MembershipError::NotUpgraded)
         } else {
-            // Without a quorum the format cannot be raised, so the members may not be too old.
+            // No member is known to be too old. The format cannot be raised without a quorum.
             Err(MembershipError::NoLeader)
         }
     }
@@ -180,8 +183,7 @@ impl Cluster {
 
     /// Sends a request to the leader at the other end of `link`, and waits for the response. `seen`
     /// is the view of leadership from which the caller chose that node. The call fails at the
-    /// deadline, or once that node has been deposed for half the time limit of a leadership
-    /// transfer.
+    /// deadline. If that node is deposed meanwhile, it gets only a short grace period to respond.
     async fn call_leader(
         &self,
         link: &PeerLink,
@@ -192,7 +194,9 @@ impl Cluster {
         let leadership = self.core.signals.leadership.subscribe();
         let called = CalledLeader { node: link.node_id, seen, leadership };
         let call = link.forward.call_within(&call, deadline.since(Instant::now()));
-        called.response(call, link.times().timeouts().hand_over() / 2, || ()).await
+        let deposed_grace = link.times().timeouts().hand_over() / 2;
+        let when_deposed = || ();
+        called.response(call, deposed_grace, when_deposed).await
     }
 }
 

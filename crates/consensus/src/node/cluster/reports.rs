@@ -147,6 +147,7 @@ impl Cluster {
         let preferred_zone = (!own_preference.is_empty()).then(|| own_preference.clone());
         let mut placement = Placement { preferred_zone, ..Placement::default() };
         let Some(running) = self.core.running() else { return placement };
+        // Why this node's options make it unfit to lead, if they do.
         placement.lead_obstacle = running.options.obstacle(running.peers.node_id);
         let voters: Vec<u64> = running.peers.membership.borrow().voter_ids().collect();
         for (id, report) in running.detector.placement_reports().of(voters.into_iter()) {

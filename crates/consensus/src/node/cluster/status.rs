@@ -16,14 +16,14 @@ use crate::{
         availability::{has_quorum, responsive_leader},
         cluster::Cluster,
         raft_node::RaftNode,
-        signals::wait_for_change,
+        signals::pause_before_retry,
     },
     raft::type_config::LogId,
     status::{LogFault, MemberStatus, ReadOnlyReason, Status},
 };
 
 /// After looking for a leader for this long, a node reports which voters it hears.
-const LISTENING: Duration = Duration::from_secs(1);
+const ISOLATION_REPORT_DELAY: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// The status of this node and its cluster.
@@ -99,7 +99,7 @@ impl Cluster {
             if responsive_leader(leadership, Some(&running)).is_some() {
                 return true;
             }
-            if self.core.is_storage_failed() || !wait_for_change(&mut changes, deadline).await {
+            if self.core.is_storage_failed() || !pause_before_retry(&mut changes, deadline).await {
                 return false;
             }
         }
@@ -144,9 +144,9 @@ impl Cluster {
         let voters = self.core.signals.membership.borrow().voter_sets().to_vec();
         let tolerated =
             failures_tolerated(&voters, |id| responds(id) && !is_damaged(id) && keeps_up(id));
-        // A node that no peer can dial receives neither appends nor reports about the other logs,
-        // so it counts too few voters. `NoAppends` is only set while the leader has a quorum, so
-        // the true number is at least 0.
+        // `NoAppends` means that the leader has a quorum, but its appends do not reach this node.
+        // This node may then lack the other voters' reports too, and count too few of them. Since
+        // there is a quorum, the true result is at least 0.
         if status.log_fault == Some(LogFault::NoAppends) { tolerated.max(0) } else { tolerated }
     }
 
@@ -170,8 +170,8 @@ impl Cluster {
             return Some(incompatibility);
         }
         // Right after a leader change, there has not been enough time to hear from the voters.
-        let has_listened = !leadership.changed_within(LISTENING);
-        if status.read_only != Some(ReadOnlyReason::NoQuorum) || !has_listened {
+        let is_too_early = leadership.changed_within(ISOLATION_REPORT_DELAY);
+        if status.read_only != Some(ReadOnlyReason::NoQuorum) || is_too_early {
             return None;
         }
         let voters = status.members.values().filter(|member| member.voter);
@@ -179,8 +179,8 @@ impl Cluster {
     }
 }
 
-/// Why this node knows of no leader with a quorum. `voters` are all voters, and whether each
-/// responds; one that does not may be down or cut off.
+/// Explains to an operator why the node `own` knows of no leader with a quorum; `None` if there is
+/// no other voter. `voters` yields the id of each voter, and whether it responds.
 fn isolation(voters: impl Iterator<Item = (u64, bool)>, own: u64) -> Option<String> {
     let mut others = 0;
     let mut responding = 0;

@@ -13,19 +13,20 @@ use crate::{
 };
 
 impl Log {
-    /// Waits until the result of a linearizable read is safe to return, given that a standby site
-    /// (a second cluster that follows this one's archive) could take over. A read index only proves
-    /// leadership within this cluster. `epoch`, which every takeover raises, was taken before the
-    /// read.
+    /// Waits until the result of a linearizable read is safe to return. A read index only proves
+    /// leadership within this cluster, but a second cluster (the standby site) could take over.
     ///
-    /// It returns immediately if two conditions hold. First, no other site can have taken over, for
-    /// example because this site holds the permit, a lease at a third cluster. Second, a failover
-    /// would keep the writes that the read depends on. Otherwise it commits a
-    /// [barrier](Self::barrier), an empty entry that is acknowledged only once a failover would
-    /// keep it.
+    /// Returns immediately if both of these hold:
+    /// - No other site can have taken over, for example because this site holds the permit (a lease
+    ///   at a third cluster).
+    /// - A failover would keep the writes that the read depends on.
     ///
-    /// `lock_release` returns the [`Store::lock_release_sequence`] of what was read: the last write
-    /// that may have released a lock in it.
+    /// Otherwise it commits a [barrier](Self::barrier), an empty entry that is acknowledged only
+    /// once a failover would keep it.
+    ///
+    /// `epoch` is this site's epoch from before the read; every takeover raises it. `lock_release`
+    /// returns the last write that may have released a lock among the keys that were read (see
+    /// [`Store::lock_release_sequence`]).
     ///
     /// # Errors
     /// [`ReadIndexError`]; the result of the read must not be used.
@@ -85,16 +86,19 @@ impl Log {
         })
     }
 
-    /// Like [`Self::staleness`], but measured against whichever site is the primary, the one of two
-    /// clusters that takes writes. The other, the standby, compares the primary's time stamps with
-    /// its own wall clock, and ignores those that lie in the future. `None` if there is no bound.
+    /// The maximum time by which this node's store may be behind the primary site; `None` if there
+    /// is no bound. Of two paired clusters, the primary takes writes and the standby follows it.
+    ///
+    /// On the standby, this depends on the wall clocks of both sites. On the primary, it is at
+    /// least [`Self::staleness`].
     #[must_use]
     pub fn staleness_across_sites(&self) -> Option<Duration> {
         let site = self.replica.site();
         let facts = self.replica.gate().facts(site.chain.epoch);
         if site.role == SiteRole::Standby {
-            // The primary's wall clock when this node last had all its entries, and at the newest
-            // entry applied here. The later of the two counts.
+            // Both times are from the primary's clock: when this node last lacked no entry, and
+            // when the newest applied entry was written. `age` is the time since the later one.
+            // It ignores a time that lies in the future.
             return age(
                 [facts.current_as_of_ms, self.replica.read(Store::wall_ms)],
                 world::wall_clock_ms(),

@@ -114,8 +114,9 @@ impl Log {
         })
     }
 
-    /// A snapshot of the store in memory with the position of its last entry; `None` unless the
-    /// storage has failed. Nothing is applied after such a failure, so the position stays correct.
+    /// A snapshot of the in-memory store of a node whose storage has failed, with the position of
+    /// the last applied entry. `None` if the storage works. Nothing is applied after such a
+    /// failure, so the position stays correct.
     #[must_use]
     pub fn snapshot_of_failed_node(
         &self,
@@ -130,8 +131,8 @@ impl Log {
 
     /// Frees the space of obsolete values in this node's value files, which hold stored values on
     /// disk. Each round copies the live values out of files with garbage, as far as the disk has
-    /// room, and then takes a snapshot, which releases those files and so makes room for the next
-    /// round.
+    /// room. It then takes a snapshot, after which those files can be deleted. That makes room for
+    /// the next round.
     ///
     /// # Errors
     /// The error of the disk, or a value cannot be read. Nothing is lost.
@@ -140,7 +141,7 @@ impl Log {
             let Some(running) = self.core.running() else { return Ok(()) };
             for _round in 0..RECLAIM_ROUNDS_MAX {
                 let has_copied = rewrite_garbage(&running.store, &running.storage).await?;
-                // A snapshot would release no file.
+                // No file is unused, so a snapshot would free nothing.
                 if running.storage.unused_value_bytes() == 0 {
                     break;
                 }

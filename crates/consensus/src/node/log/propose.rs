@@ -25,7 +25,7 @@ use crate::{
     error::{ProposeError, RequestRejection},
     node::{
         log::Log,
-        signals::{PAUSE, wait_for_change},
+        signals::{PAUSE, pause_before_retry},
     },
     propose::priority_lanes::ProposeOptions,
     status::ReadOnlyReason,
@@ -36,7 +36,7 @@ use crate::{
 /// response is worth a short wait.
 const DEADLINE_GRACE: Duration = Duration::from_millis(100);
 
-const TOO_LATE: ProposeError =
+const NO_OUTCOME_IN_TIME: ProposeError =
     ProposeError::OutcomeUnknown { why: "no outcome came within the deadline" };
 
 /// Room that the envelope's header and attribution take beside the largest command.
@@ -46,7 +46,7 @@ const PROPOSAL_BYTES_MAX: usize = ENVELOPE_BYTES_MAX - 4096;
 const WRAPPING_BYTES_MAX: usize = 1024;
 
 /// A longer proposal takes more than a quarter of a millisecond, and is compressed on another thread.
-const COMPRESSED_IN_PLACE_MAX: usize = 64 * 1024;
+const INLINE_COMPRESSION_BYTES_MAX: usize = 64 * 1024;
 
 impl Log {
     /// Commits and applies `proposal`, through the leader if that is another node, and returns the
@@ -83,20 +83,22 @@ impl Log {
     ) -> Result<Applied, ProposeError> {
         let _pending = PendingProposalGuard::count(&self.core.counters.pending);
         // A lock is a key with a lease. The failover settings say whether locks need a barrier.
-        let may_lock =
+        let needs_barrier =
             self.replica.gate().rules().guards_locks() && proposal.command.attaches_lease();
         // Every takeover raises the epoch. It is read before the write, so that the barrier fails
         // if there was one in between.
-        let lock_epoch = may_lock.then(|| self.replica.primary_epoch()).transpose()?;
+        let lock_epoch = needs_barrier.then(|| self.replica.primary_epoch()).transpose()?;
         let mut outcome = self.try_propose(proposal, handling, deadline).await;
         // The store recognises a retry by its number in a session, or by its idempotency key.
         let is_applied_at_most_once = proposal.origin != Origin::Unnumbered;
-        if is_applied_at_most_once
-            && outcome.as_ref().is_err_and(|error| *error == ProposalFailure::Unknown.into())
-        {
+        let is_outcome_unknown =
+            outcome.as_ref().is_err_and(|error| *error == ProposalFailure::Unknown.into());
+        if is_applied_at_most_once && is_outcome_unknown {
             // The retry is rare, and boxing it keeps the future of every write small. If it gives
             // no outcome, the first error stays.
-            outcome = Box::pin(self.retry(proposal, handling, deadline)).await.map_or(outcome, Ok);
+            if let Some(applied) = Box::pin(self.retry(proposal, handling, deadline)).await {
+                outcome = Ok(applied);
+            }
         }
         if let Some(epoch) = lock_epoch
             && matches!(outcome, Ok(Applied { result: Ok(_), .. }))
@@ -163,7 +165,7 @@ impl Log {
         let body = self.encode(proposal).await?;
         let mut leadership = self.core.signals.leadership.subscribe();
         loop {
-            self.check_open()?;
+            self.check_accepts_proposals()?;
             let seen = *leadership.borrow_and_update();
             let submitted = match seen.leader {
                 Some(_) if seen.leads => {
@@ -189,7 +191,7 @@ impl Log {
                         // outcome.
                         Err(_elapsed) => match world::timeout(DEADLINE_GRACE, outcome).await {
                             Ok(outcome) => outcome.unwrap_or(Err(ProposalFailure::Unknown)),
-                            Err(_elapsed) => return Err(TOO_LATE),
+                            Err(_elapsed) => return Err(NO_OUTCOME_IN_TIME),
                         },
                     }
                 }
@@ -203,7 +205,7 @@ impl Log {
                 }
                 Ok(applied) => return Ok(applied),
                 Err(ProposalFailure::NotLeader) => {
-                    if !wait_for_change(&mut leadership, deadline).await {
+                    if !pause_before_retry(&mut leadership, deadline).await {
                         return Err(self.no_leader_cause().into());
                     }
                 }
@@ -227,7 +229,9 @@ impl Log {
         Ok(plain.into())
     }
 
-    /// The bytes of `proposal` with compressed values; `None` if it is to be sent as it is.
+    /// The bytes of `proposal` with compressed values. `None` if compression is off, the proposal
+    /// is too short, the cluster's data format is too old, or compression gains nothing. A large
+    /// proposal is compressed on another thread.
     async fn compressed(&self, proposal: &Proposal, plain_len: usize) -> Option<Bytes> {
         let len_min = self.core.options().storage.values.compress_len_min?;
         if plain_len < len_min || self.core.store.format().now() < COMPRESSION_FORMAT {
@@ -235,16 +239,16 @@ impl Log {
         }
         let proposal = proposal.clone();
         let compress = move || proposal.into_compressed_bytes(len_min);
-        if plain_len <= COMPRESSED_IN_PLACE_MAX {
+        if plain_len <= INLINE_COMPRESSION_BYTES_MAX {
             compress()
         } else {
             world::offload(compress).await
         }
     }
 
-    /// Checks that this node accepts proposals: it is not stopping, its storage works, and its
-    /// store has no known damage.
-    fn check_open(&self) -> Result<(), RequestRejection> {
+    /// Checks that this node accepts proposals: it is not stopping, its storage works, its store
+    /// has no known damage, and the voters do not dispute the store's contents.
+    fn check_accepts_proposals(&self) -> Result<(), RequestRejection> {
         if *self.core.signals.stopping.borrow() {
             return Err(RequestRejection::ShuttingDown);
         }
@@ -290,8 +294,9 @@ impl Drop for PendingProposalGuard<'_> {
     }
 }
 
-/// The length of a proposal without compression, if it fits into a log entry. `is_wrapped` means
-/// that a standby has wrapped it around an entry of its primary.
+/// Returns `len`, the uncompressed length of a proposal, if the proposal can be encoded and fits
+/// into a log entry. `is_wrapped` marks a proposal in which a standby site wraps an entry of the
+/// primary site. Such a proposal may be slightly longer.
 fn check_len(len: Result<usize, EncodeError>, is_wrapped: bool) -> Result<usize, RequestRejection> {
     let len = len.map_err(|error| unencodable(&error))?;
     let wrapping = if is_wrapped { WRAPPING_BYTES_MAX } else { 0 };

@@ -18,7 +18,7 @@ use openraft::{
 use crate::{
     append_guard::LOG_IS_FORKED,
     leader::KnownLeader,
-    node::{raft_node::RaftNode, signals::wait_for_change},
+    node::{raft_node::RaftNode, signals::pause_before_retry},
     propose::priority_lanes::ProposeOptions,
     raft::{
         messages::{Convert, append_response, for_voter},
@@ -156,9 +156,11 @@ impl RaftNode {
         self.raft.server_metrics().borrow_watched().vote
     }
 
-    /// Whether this node suspected its leader and ended the leader's lease early, but now receives
-    /// appends from it again. openraft does not renew an ended lease in the same term, so without this
-    /// check it would grant any pre-vote, and any voter could depose a healthy leader.
+    /// Whether this node suspected a crash of its leader and ended the leader lease early, but now
+    /// receives that leader's appends again.
+    ///
+    /// openraft does not renew an ended lease in the same term. Without this check it would grant
+    /// any pre-vote, and any voter could depose a healthy leader.
     fn hears_leader_after_false_alarm(&self) -> bool {
         let seen = *self.leadership.borrow();
         let lease = self.peers.timeouts().lease();
@@ -179,7 +181,8 @@ impl RaftNode {
     ) -> PeerResponse {
         // Other tasks are woken if the peer is new, has restarted, is heard again after a silence,
         // or has just seen its leader crash.
-        if self.detector.on_heartbeat(peer, &beat, faults, links) {
+        let has_peer_changed = self.detector.on_heartbeat(peer, &beat, faults, links);
+        if has_peer_changed {
             self.peers.links.note_peer_change();
         }
         if let Some(link) = self.peers.links.find(peer) {
@@ -295,16 +298,17 @@ impl RaftNode {
             let acked = self.raft.data_metrics().borrow_watched().last_quorum_acked;
             let Some(acked) = acked else { return };
             let timeouts = self.peers.timeouts();
-            let give_up = acked.0 + timeouts.leader_progress();
-            if acked.0.elapsed() < timeouts.lease()
-                || !wait_for_change(&mut leadership, give_up).await
-            {
+            let quorum_acked_at = acked.0;
+            let give_up_at = quorum_acked_at + timeouts.leader_progress();
+            let has_lease = quorum_acked_at.elapsed() < timeouts.lease();
+            if has_lease || !pause_before_retry(&mut leadership, give_up_at).await {
                 return;
             }
         }
     }
 
-    /// Proposes what a follower forwarded; returns the outcomes in order.
+    /// Proposes the encoded proposals that a follower forwarded, and returns their outcomes in
+    /// order. If this node does not lead, each fails with `NotLeader`.
     async fn propose_forwarded(
         &self,
         bodies: Vec<Bytes>,
@@ -312,12 +316,14 @@ impl RaftNode {
     ) -> Vec<Result<Applied, ProposalFailure>> {
         self.await_lease().await;
         let leads = self.leadership.borrow().leads;
+        // The tracing spans of some proposals, sorted by their position in `bodies`. Such a
+        // proposal gets a stopwatch, which continues the follower's trace on this node.
         let mut traced = forward_options.traced.into_iter().peekable();
         let submit = |(position, body)| {
             if !leads {
                 return Err(ProposalFailure::NotLeader);
             }
-            let span = traced.next_if(|(traced, _span)| *traced == position);
+            let span = traced.next_if(|(traced_position, _span)| *traced_position == position);
             let stopwatch = span.and_then(|(_position, span)| self.recorder.resume(span));
             self.proposals
                 .submit_as(body, ProposeOptions { is_urgent: forward_options.is_urgent, stopwatch })

@@ -45,7 +45,8 @@ impl FormerWitness {
         #[expect(clippy::disallowed_methods, reason = "a task for one report")]
         world::spawn(async move {
             for _attempt in 0..ATTEMPTS {
-                if withdraw(&client, former_id, own_id, chain).await == Ok(true) {
+                let is_withdrawn = withdraw(&client, former_id, own_id, chain).await == Ok(true);
+                if is_withdrawn {
                     return;
                 }
                 world::sleep(PAUSE).await;

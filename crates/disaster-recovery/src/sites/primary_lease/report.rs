@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The lag at which the standby is marked ineligible, early enough for writes not to wait.
-const LAG_TO_MARK: Duration = Duration::from_secs(3);
+const LAG_TO_DROP_BOUND: Duration = Duration::from_secs(3);
 
 /// How long reading the standby's object may delay a report. A later result goes into a later one.
 const PROOF_WAIT: Duration = Duration::from_millis(200);
@@ -38,12 +38,12 @@ pub(super) struct PrimaryReporter {
     sites: Sites,
     leadership: Option<Leadership>,
     /// Until when this node has acknowledged writes regardless of the lag.
-    unbounded_until: Option<Instant>,
+    ignored_lag_until: Option<Instant>,
     proof_read: Option<ProofRead>,
     reported_at: Option<Instant>,
     /// When the standby may last have read that nothing can be lost, although the rules allow a loss:
     /// the witness still said so, or had an earlier leader's report under other rules.
-    weakened_at: Option<Instant>,
+    no_loss_promised_at: Option<Instant>,
 }
 
 /// A read of the standby's object that is under way.
@@ -90,10 +90,10 @@ impl PrimaryReporter {
         Self {
             sites,
             leadership: None,
-            unbounded_until: None,
+            ignored_lag_until: None,
             proof_read: None,
             reported_at: None,
-            weakened_at: None,
+            no_loss_promised_at: None,
         }
     }
 
@@ -156,11 +156,13 @@ impl PrimaryReporter {
             (archiver.store_change, newest_segment(archiver.tail_of(view.chain.id), last))
         };
         // While the archive moves to another store, what was found in the old one proves nothing.
-        self.proof_read.take_if(|_| store_change.is_some());
+        if store_change.is_some() {
+            self.proof_read = None;
+        }
         let mut is_same_store = store_change.is_none();
         planted!(self.sites.options.buggify, StoreChangeUnreported, is_same_store = true);
-        // A standby that has abandoned a failover may have left a write in flight that would close
-        // this primary's archive: an END marker.
+        // A failover closes this primary's archive with an END marker. If the standby has abandoned
+        // a failover, its write of that marker may still be in flight.
         let pending_end =
             state.pending_end(view.chain.epoch, newest.map_or(0, |segment| segment.number));
         let bound = self.loss_bound(view, last, pending_end.is_some());
@@ -178,7 +180,8 @@ impl PrimaryReporter {
         if !self.can_skip(&report, last) {
             let write =
                 witness.report_primary(view.chain.home, state.version, report.clone(), permit);
-            if !write.await? {
+            let is_written = write.await?;
+            if !is_written {
                 return Ok(None);
             }
             self.reported_at = Some(Instant::now());
@@ -240,18 +243,18 @@ impl PrimaryReporter {
     /// standby may still act on the old rules.
     fn rules_version(&mut self, view: &SiteView, last: Option<&SiteReport>) -> u64 {
         let last_version = last.map_or(0, |last| last.rules_version);
-        // Unless writes are acknowledged `After` they are archived, a failover can lose some. If
-        // the last report promised that none is lost, the standby needs time to read that this no
-        // longer holds. A new leader restarts that wait, which its predecessor may not have
-        // finished.
+        // A failover can lose writes, unless they are acknowledged `After` they are archived. If
+        // the last report promised that none is lost, the standby needs time to read that the
+        // promise is withdrawn. A new leader restarts that wait, because its predecessor may not
+        // have finished it.
         let allows_loss = view.pair.rules.archive_ack != ArchiveAck::After;
         let promises_no_loss = last.is_some_and(|last| last.loss_ms_max == Some(0));
         let has_inherited_wait = last.is_some_and(|last| last.term < view.term)
             && last_version != view.pair.gate_version;
         if allows_loss && (promises_no_loss || has_inherited_wait) {
-            self.weakened_at = Some(Instant::now());
+            self.no_loss_promised_at = Some(Instant::now());
         }
-        if self.weakened_at.is_some_and(|at| at.elapsed() < STANDBY_READS_WITHIN) {
+        if self.no_loss_promised_at.is_some_and(|at| at.elapsed() < STANDBY_READS_WITHIN) {
             return last_version;
         }
         // The standby learns of a new witness from the archive, and uses the old one until then.
@@ -289,22 +292,26 @@ impl PrimaryReporter {
         // A new leader does not know the archive's lag until its archiver has caught up once. Until
         // then it assumes a lag if the last report had no bound, or if catching up takes too long.
         let lag = facts.lag(view.term, Instant::now());
-        let lags = lag.map_or(was_unbounded || led_for > LAG_TO_MARK, |lag| lag > LAG_TO_MARK);
-        // `Before` puts availability first: the primary gives up the bound, and keeps acknowledging
-        // writes that are not archived. It must not do so while an END marker may appear, because
-        // the standby would then become the primary without those writes.
-        if lags && ack == ArchiveAck::Before && !end_may_appear {
+        let is_far_behind = match lag {
+            Some(lag) => lag > LAG_TO_DROP_BOUND,
+            None => was_unbounded || led_for > LAG_TO_DROP_BOUND,
+        };
+        // With `Before`, writes are acknowledged before they are archived, and availability comes
+        // first: the primary gives up the bound, and keeps acknowledging writes. It must not do so
+        // while an END marker may appear, because the standby would then become the primary without
+        // those writes.
+        if is_far_behind && ack == ArchiveAck::Before && !end_may_appear {
             return LossBound { loss_ms_max: None, disregards_lag: true };
         }
         // If the write gate, which decides when writes are acknowledged, has been ignoring the lag,
         // that ends now.
         if facts.unbounded_in.is_some() {
             gate.note(view.gate_epoch(), |facts| facts.unbounded_in = None);
-            self.unbounded_until = Some(Instant::now());
+            self.ignored_lag_until = Some(Instant::now());
         }
         // There is a bound again only when all that was acknowledged without one is archived.
         let has_caught_up = facts.archived_until.is_some_and(|(term, archived_until)| {
-            term == view.term && self.unbounded_until.is_none_or(|until| archived_until >= until)
+            term == view.term && self.ignored_lag_until.is_none_or(|until| archived_until >= until)
         });
         if was_unbounded && !has_caught_up {
             return LossBound { loss_ms_max: None, disregards_lag: false };
@@ -359,6 +366,7 @@ impl PrimaryReporter {
             ProofRead { began_in, token, is_found }
         });
         match world::timeout(PROOF_WAIT, &mut read.is_found).await {
+            // The lookup has ended in time, its task has not panicked, and the store has responded.
             Ok(Ok(Ok(is_read))) => return Some(SharedBucketProof { is_read, ..offered }),
             Ok(_failed) => {}
             // The next report goes on waiting for the same read.
@@ -400,7 +408,9 @@ impl PrimaryReporter {
     /// What this node remembers of its current leadership; it starts anew in each epoch and Raft term.
     fn leadership(&mut self, view: &SiteView) -> &mut Leadership {
         let term = LeaderTerm::of(view);
-        self.leadership.take_if(|leadership| leadership.term != term);
+        if self.leadership.as_ref().is_some_and(|leadership| leadership.term != term) {
+            self.leadership = None;
+        }
         self.leadership.get_or_insert(Leadership {
             term,
             since: Instant::now(),
@@ -421,10 +431,11 @@ fn newest_segment(tail: Option<&ChainTail>, last: Option<&SiteReport>) -> Option
     }
 }
 
-/// Logs those differences between the primary's `last` and `new` status report to the witness
-/// cluster that decide whether the standby will take over: the archive begins or ceases to lag
-/// without a bound, the standby's test object is not found in the primary's object store, or the
-/// primary begins to let its permit (its lease at the witness) expire.
+/// Compares the primary's `last` and `new` status report to the witness cluster, and logs the
+/// changes that decide whether the standby will take over:
+/// - The archive's lag loses its bound, or has one again.
+/// - The standby's test object is not found in the primary's object store.
+/// - The primary begins to let its permit (its lease at the witness) expire.
 fn log_changes(last: Option<&SiteReport>, new: &SiteReport) {
     let is_unbounded = |report: &SiteReport| report.loss_ms_max.is_none();
     match (last.is_some_and(is_unbounded), is_unbounded(new)) {

@@ -49,7 +49,8 @@ impl LogRepair<'_> {
                 }
                 let lost =
                     TermSpan { last: intact.map_or(rest.last, |intact| intact.first - 1), ..rest };
-                if !self.fetch_first(lost).await {
+                let has_fetched_first_entry = self.fetch_first(lost).await;
+                if !has_fetched_first_entry {
                     // The gap ends before the next entry that has been fetched already.
                     let mut later =
                         self.fetched.range((lost.term, lost.first)..=(lost.term, lost.last));
@@ -62,9 +63,8 @@ impl LogRepair<'_> {
         Ok(())
     }
 
-    /// Asks the responsive peers in turn, and then the archive, for the `wanted` entries, until one
-    /// of them supplies the first. Keeps all entries that arrive, and returns whether the first
-    /// did.
+    /// Tries to fetch the first of the `wanted` entries, and returns whether it has arrived. Asks
+    /// the responsive peers in turn, and then the archive. Other entries that arrive are kept too.
     async fn fetch_first(&mut self, wanted: TermSpan) -> bool {
         let first = (wanted.term, wanted.first);
         let peers = self.replies.iter().filter(|(_address, reply)| reply.outline().is_some());
@@ -87,8 +87,8 @@ impl LogRepair<'_> {
         self.ask_archive(wanted.first).await && self.fetched.contains_key(&first)
     }
 
-    /// Asks the archive for the entries around `index`, if there is one and that is worth trying
-    /// now. Returns whether it has supplied any.
+    /// Asks the archive for the entries around `index`, and returns whether it has supplied any.
+    /// Returns false without asking if no archive is configured, or a request is of no use now.
     pub(super) async fn ask_archive(&mut self, index: u64) -> bool {
         let Some(archive) = self.options.archive.clone() else { return false };
         if !self.may_ask_archive(index) {
@@ -153,9 +153,10 @@ impl LogRepair<'_> {
         }
     }
 
-    /// Fetches a peer's snapshot that covers at least the index `least`, and up to `wanted` if the
-    /// peer has applied that. Tries the most advanced peer first. Returns whether it has fetched
-    /// one; false also if this node's own snapshot covers `least` already.
+    /// Fetches a snapshot from a peer, trying the most advanced peer first. The snapshot must cover
+    /// the index `least`, and should cover `wanted` if the peer has applied that far.
+    ///
+    /// Returns whether a snapshot was fetched. Does nothing if the local snapshot covers `least`.
     pub(super) async fn fetch_snapshot(&mut self, least: u64, wanted: u64) -> bool {
         let directory = self.directory;
         let sufficient_snapshot = || directory.covered().filter(|covered| covered.index >= least);

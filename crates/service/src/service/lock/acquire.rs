@@ -70,7 +70,8 @@ impl Service {
     ) -> Result<LockGrant, LockError> {
         let context = match request.wait {
             Some(_wait) => context.clone(),
-            // The caller's deadline covers the whole wait, so it is too late for a single step.
+            // Without a time limit, the caller's deadline covers the whole wait. That is too long
+            // for a single read or write, so the first ones get a shorter deadline.
             None => step_context(context, self.step_deadline()),
         };
         let service = self.clone();
@@ -102,7 +103,7 @@ impl Acquisition {
         let result = match result {
             // No retry could find the lease that this call has created, and its key would block the
             // lock. So the call tries to revoke it before it reports the error.
-            Some(Err(error)) if self.has_unknown_lease() => Some(Err(self.abandon(error).await)),
+            Some(Err(error)) if self.has_private_lease() => Some(Err(self.abandon(error).await)),
             other => other,
         };
         self.service.0.lock_waits.record(result.as_ref(), began.elapsed());
@@ -180,8 +181,12 @@ impl Acquisition {
         })
     }
 
-    /// Rejects a call that cannot get the lock, before it writes anything: its lease has ended, the
-    /// queue is blocked or has another limit, or the lock is taken and the call does not wait.
+    /// Rejects a call that cannot get the lock, before it writes anything. The reasons are:
+    ///
+    /// - The caller's lease has ended.
+    /// - A key without a lease blocks the queue.
+    /// - The current holders use a different limit on the number of holders.
+    /// - The lock is taken, and the call does not wait.
     async fn check_queue(&self) -> Result<(), LockError> {
         let LockRequest { name, limit, lease, wait, .. } = &self.request;
         let context = step_context(&self.context, self.context.deadline);
@@ -200,7 +205,10 @@ impl Acquisition {
             }
             // A new key would be behind all others, as if it had the highest token.
             queue.check_waiter(u64::MAX, Some(*limit))?;
-            Ok((!may_wait && !queue.has_room(*limit)).then(|| StoredState::of(store, queue)))
+            if may_wait || queue.has_room(*limit) {
+                return Ok(None);
+            }
+            Ok(Some(StoredState::of(store, queue)))
         });
         match held_by_others.await?.value {
             Some(state) => Err(state.into_held_error(context.deadline).await),
@@ -213,6 +221,7 @@ impl Acquisition {
     async fn wait_or_leave(&mut self) -> Result<LockGrant, LockError> {
         let rejection = match self.wait_for_grant().await.map_err(after_joining) {
             Ok(Some(grant)) => return Ok(grant),
+            // The time has run out.
             Ok(None) => None,
             Err(error @ (LockError::Blocked { .. } | LockError::LimitDiffers { .. })) => {
                 Some(error)
@@ -271,14 +280,16 @@ impl Acquisition {
 
     /// Whether this node has granted a lease that the caller could not find again, because the
     /// request has no idempotency key or session number to retry with.
-    fn has_unknown_lease(&self) -> bool {
+    fn has_private_lease(&self) -> bool {
         self.new_lease.is_some() && self.context.has_unrepeatable_effect()
     }
 
     /// Takes the caller out of the queue: revokes a lease that only this call knows, and otherwise
     /// deletes just the key. Returns false if another copy of the request has taken the key over.
     async fn leave(&mut self, context: &RequestContext) -> Result<bool, ServiceError> {
-        if let Some(lease) = self.new_lease.as_ref().filter(|_lease| self.has_unknown_lease()) {
+        if self.has_private_lease()
+            && let Some(lease) = &self.new_lease
+        {
             lease.revoke(context).await?;
             self.new_lease = None;
             self.place = None;
@@ -289,9 +300,9 @@ impl Acquisition {
         }
     }
 
-    /// Gives up a failed call whose lease only this call knows, and tries once to revoke that
-    /// lease. Returns the error for the caller. An error that would advise a retry to find the key
-    /// becomes [`LockError::Abandoned`], since no retry can find it.
+    /// Tries once to revoke the lease that this failed call has created, and returns the error for
+    /// the caller. Only this call knows that lease, so a retry cannot resume its wait in the queue.
+    /// Errors that suggest such a retry therefore become [`LockError::Abandoned`].
     async fn abandon(&mut self, error: LockError) -> LockError {
         let deadline = Instant::now() + self.service.log().commit_time() + REVOKE_TIMEOUT;
         let context = RequestContext { deadline, ..self.service.next_step(&self.context) };
@@ -313,12 +324,13 @@ impl Acquisition {
         // so behaves as in etcd. Otherwise it stays, so that a retry keeps its position in the
         // queue.
         let has_etcd_semantics = self.until.is_none();
-        if !self.has_unknown_lease() && !has_etcd_semantics {
+        if !self.has_private_lease() && !has_etcd_semantics {
             return;
         }
         let until = Instant::now() + LEAVE_TIMEOUT;
         while let Err(error) = self.leave(&self.service.next_step(&self.context)).await {
-            // A node that is cut off cannot check permissions, but that may pass.
+            // A node that is cut off from its cluster cannot check permissions. That denial is
+            // temporary, unlike the others.
             let is_cut_off = error == Denied::CutOff.into();
             let is_denied = matches!(error, ServiceError::Denied(_)) && !is_cut_off;
             let is_standby = self.service.replica().site().role == SiteRole::Standby;

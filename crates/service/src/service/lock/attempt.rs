@@ -37,10 +37,11 @@ impl Attempt {
         Some(Self { request, number })
     }
 
-    /// The idempotency key for the write that grants the lease of this attempt to get a lock. The
-    /// first attempt uses the key that the `client` sent. Every version of Mainstay does that, so a
-    /// retry finds its lease whichever node it reaches. A later attempt needs a new lease, so it
-    /// derives a key from its number.
+    /// The idempotency key (`Origin`) for the write that grants the lease of this lock attempt.
+    ///
+    /// The first attempt uses the key that the `client` sent. Nodes of older versions do the same,
+    /// so a retry finds its lease at any node. A later attempt needs a new lease, so it derives a
+    /// new key from the attempt's number.
     pub(super) fn lease_origin(&self, client: &Origin) -> Origin {
         match self.number {
             0 => client.clone(),

@@ -12,13 +12,13 @@ use mainstay_world::{Instant, planted, sleep, sleep_until};
 use crate::{context::RequestContext, error::ServiceError, service::Service};
 
 /// The time to live of a lease that nobody else knows.
-const UNKNOWN_TTL_MS: u64 = 5_000;
+const SHORT_TTL_MS: u64 = 5_000;
 
 /// The number of renewals during the time to live.
 const RENEWALS_PER_TTL: u64 = 3;
 
 /// A lease that the call has renewed within this time is not renewed again for the grant.
-const FRESH_MAX: Duration = Duration::from_millis(100);
+const RECENT_RENEWAL_AGE_MAX: Duration = Duration::from_millis(100);
 
 /// The pause after a renewal that has failed.
 const FAILURE_PAUSE: Duration = Duration::from_millis(250);
@@ -44,14 +44,14 @@ impl NewLease {
         context: &RequestContext,
         wanted_ms: u64,
     ) -> Result<Self, ServiceError> {
-        // A request without an idempotency key or session number cannot find its lease again. A
-        // time to live above the maximum is passed on unchanged, for the store to reject. Extending
-        // a lease needs the cluster to be at `LOCK_RETRY_FORMAT` or later.
+        // A request without an idempotency key or session number cannot find its lease again.
         let mut begins_short = context.has_unrepeatable_effect()
-            && (UNKNOWN_TTL_MS + 1..=LEASE_TTL_MS_MAX).contains(&wanted_ms)
+            // A time to live above the maximum is passed on unchanged, for the store to reject.
+            && (SHORT_TTL_MS + 1..=LEASE_TTL_MS_MAX).contains(&wanted_ms)
+            // With an older format, the cluster could not extend the lease later.
             && service.settings().format >= LOCK_RETRY_FORMAT;
         planted!(service.buggify(), LongUnknownLease, begins_short = false);
-        let first_ms = if begins_short { UNKNOWN_TTL_MS } else { wanted_ms };
+        let first_ms = if begins_short { SHORT_TTL_MS } else { wanted_ms };
         let began = Instant::now();
         // The id 0 asks for a new lease id to be chosen.
         let granted = service.lease_grant(context, 0, first_ms).await?;
@@ -98,11 +98,12 @@ impl NewLease {
         &mut self,
         context: &RequestContext,
     ) -> Result<u64, ServiceError> {
+        // This is set if the lease was granted with a shorter time to live than the caller wants.
         if let Some(ttl_ms) = self.extended_ttl_ms {
             let context = self.service.next_step(context);
             return Ok(self.service.lease_extend(&context, self.id, ttl_ms).await?.outcome);
         }
-        if self.renewed_at.is_none_or(|renewed_at| renewed_at.elapsed() > FRESH_MAX) {
+        if self.renewed_at.is_none_or(|renewed_at| renewed_at.elapsed() > RECENT_RENEWAL_AGE_MAX) {
             self.renew(context).await?;
         }
         Ok(self.ttl_ms)

@@ -38,7 +38,7 @@ pub(super) struct Place {
     /// Whether the queue was empty when the call joined it.
     pub(super) was_first: bool,
     /// The revision of the call's last write of the key.
-    written: u64,
+    last_write_revision: u64,
     /// Whether the call may delete the key: no other call can have granted the lock before that
     /// write.
     may_leave: bool,
@@ -98,7 +98,7 @@ impl Place {
                 revision,
             },
             was_first: was_empty && has_created,
-            written: revision,
+            last_write_revision: revision,
             may_leave: has_created,
             unchecked_limit: (has_created && wait.is_some()).then_some(*limit),
             attempt,
@@ -116,8 +116,9 @@ impl Place {
             let context = self.service.next_step(context);
             match self.read_turn(&context).await? {
                 Turn::Holds { mod_revision } => {
-                    // Another copy of the request wrote the key last, and could still delete it.
-                    if mod_revision != self.written {
+                    // Retries of a request share the key, and its last writer may delete it. If
+                    // that is another call, this one takes the key over before it reports success.
+                    if mod_revision != self.last_write_revision {
                         self.rewrite(&context, None).await?;
                     }
                     return Ok(true);
@@ -143,11 +144,13 @@ impl Place {
                 planted!(
                     self.service.buggify(),
                     GrantWithoutKey,
-                    return Ok((Turn::Holds { mod_revision: self.written }, ttl_ms))
+                    return Ok((Turn::Holds { mod_revision: self.last_write_revision }, ttl_ms))
                 );
                 // The key is gone: either its lease has ended, or somebody has deleted it.
-                ttl_ms.ok_or(LockError::LeaseEnded { id: lease })?;
-                return Err(LockError::Lost { token });
+                return Err(match ttl_ms {
+                    None => LockError::LeaseEnded { id: lease },
+                    Some(_) => LockError::Lost { token },
+                });
             };
             // Checked once for a new key of a call with a time limit: no key without a lease may be
             // ahead of it, and the caller's limit on holders must match that of the current
@@ -190,7 +193,7 @@ impl Place {
         // call must not delete the key until it has seen the key waiting again.
         self.may_leave = false;
         let result = self.service.txn(context, Consistency::Linearizable, txn).await?;
-        self.written = result.revision;
+        self.last_write_revision = result.revision;
         self.grant.revision = result.revision;
         if result.outcome.succeeded { Ok(()) } else { Err(LockError::Lost { token }) }
     }
@@ -201,14 +204,14 @@ impl Place {
     /// stays if another of them may have told the client that it holds the lock, or has written the
     /// key since this call did.
     pub(super) async fn leave(&mut self, context: &RequestContext) -> Result<bool, ServiceError> {
-        // `may_leave` is set once it is certain that the client was not given the lock before this
-        // call's last write. The read sets it if it finds the key still waiting.
+        // `may_leave` means that no retry can have given the client the lock before this call's
+        // last write. `read_turn` is called to set it, which it does if the key still waits.
         if !self.may_leave
             && let Err(LockError::Service(error)) = self.read_turn(context).await
         {
             return Err(error);
         }
-        let is_last_writer = Operand::ModRevision(self.written.cast_signed());
+        let is_last_writer = Operand::ModRevision(self.last_write_revision.cast_signed());
         let mut condition = self.may_leave.then_some(is_last_writer);
         planted!(
             self.service.buggify(),
@@ -218,8 +221,10 @@ impl Place {
         let Some(condition) = condition else { return Ok(false) };
         // The deletion gets an idempotency key. The store's record of it tells a later retry that
         // this attempt left without the lock, so that the retry may join the queue again.
-        let origin =
-            self.attempt.map_or(Origin::Unnumbered, |attempt| attempt.leave_origin(self.written));
+        let origin = match self.attempt {
+            Some(attempt) => attempt.leave_origin(self.last_write_revision),
+            None => Origin::Unnumbered,
+        };
         let context = RequestContext { origin, ..context.clone() };
         let deleted = self.service.delete_if(&context, self.grant.key.clone(), condition).await?;
         Ok(deleted.outcome.succeeded)
@@ -227,7 +232,8 @@ impl Place {
 }
 
 /// Translates an error that occurred after the call joined the queue. A general failure becomes
-/// [`LockError::Interrupted`], which tells the client that its key may still be queued.
+/// [`LockError::Interrupted`], which tells the client that its key may still be queued. A missing
+/// lease becomes [`LockError::LeaseEnded`].
 pub(super) fn after_joining(error: impl Into<LockError>) -> LockError {
     match error.into() {
         LockError::Service(ServiceError::Refused(Refusal::LeaseNotFound { id })) => {
