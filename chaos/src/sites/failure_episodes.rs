@@ -234,3 +234,10 @@ fn kill_repeatedly(pair: &mut TwoSiteDriver<'_>, sites: &[u32]) {
         }
     }
 }
+
+/// Runs `dr failover --force` at a site, which must then take writes.
+pub(super) fn force_failover(pair: &mut TwoSiteDriver<'_>, site: u32) {
+    let since_us = pair.now_us();
+    pair.force_failover(site);
+    pair.require_write(site, since_us, RTO_MS, FaultKind::LostSite);
+}

@@ -10,7 +10,7 @@ use crate::{
     cluster::SPARE_WITNESS,
     simulated::bucket::{BucketFaults, InitialStoreContent},
     sites::{
-        failure_episodes::{RTO_MS, lose_the_site},
+        failure_episodes::{RTO_MS, force_failover, lose_the_site},
         pair_driver::TwoSiteDriver,
         repeated_restores::new_cluster,
     },
@@ -323,11 +323,4 @@ fn make_the_standby(pair: &mut TwoSiteDriver<'_>, site: u32) {
     let chain = pair.chain(1 - site).id;
     pair.rebuild(site);
     pair.sites.cluster(site).into_iter().for_each(|node| pair.set_standby_of(node, Some(chain)));
-}
-
-/// Runs `dr failover --force` at a site, which must then take writes.
-pub(super) fn force_failover(pair: &mut TwoSiteDriver<'_>, site: u32) {
-    let since_us = pair.now_us();
-    pair.force_failover(site);
-    pair.require_write(site, since_us, RTO_MS, FaultKind::LostSite);
 }

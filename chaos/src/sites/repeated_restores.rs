@@ -7,7 +7,7 @@ use crate::{
     checkers::Rule,
     driver::archive_check::{NewClusterImage, recovered_image, restored_image},
     simulated::disk::DiskImage,
-    sites::{operator_mistakes::force_failover, pair_driver::TwoSiteDriver, site_loss},
+    sites::{failure_episodes::force_failover, pair_driver::TwoSiteDriver, site_loss},
 };
 
 /// The disk of `node` as `mainstay restore` writes it now for the newest point from `chain` on, or as

@@ -9,6 +9,7 @@
 pub(crate) mod format;
 pub(crate) mod restore;
 pub(crate) mod stored_chunk;
+mod value_place;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -28,7 +29,7 @@ use crate::{
             ChunkWriter, IdempotencyRow, ImportRow, LeaseOwnerRow, LeaseRow, SNAPSHOT_FORMAT,
             SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotChunkKind, SnapshotHeader,
         },
-        snapshot::stored_chunk::stored_row,
+        snapshot::value_place::stored_row,
     },
     version_log::{ReleasedVersions, VersionLogPin},
 };

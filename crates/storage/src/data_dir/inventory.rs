@@ -6,8 +6,8 @@ use mainstay_world::Disk;
 
 use crate::{
     data_dir::{
-        address_changes::FILE_NAME as ADDRESSES, node_record::FILE_NAME as RECORD,
-        peer_secret::FILE_NAME as SECRET, repair_record::FILE_NAME as REPAIRS,
+        address_changes::FILE_NAME as ADDRESSES, peer_secret::FILE_NAME as SECRET,
+        repair_record::FILE_NAME as REPAIRS,
     },
     disk::{probe::PROBE, record_file::TEMPORARY},
     snapshot::snapshot_number,
@@ -18,6 +18,9 @@ use crate::{
         segment::{segment_id, segment_name},
     },
 };
+
+/// The name of the file with the record of a directory.
+pub const NODE_RECORD_FILE: &str = "folder";
 
 /// The files of a directory by kind. Unknown files are ignored.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -79,7 +82,7 @@ impl FileInventory {
 pub fn is_node_file(name: &str) -> bool {
     let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
 
-    [RECORD, SECRET, PROBE, REPAIRS, ADDRESSES].contains(&name)
+    [NODE_RECORD_FILE, SECRET, PROBE, REPAIRS, ADDRESSES].contains(&name)
         || is_state_file(name)
         || is_reserve_name(name)
 }
@@ -110,7 +113,7 @@ pub fn is_snapshot_file(name: &str) -> bool {
 /// The error of the disk; `AlreadyExists` if the directory has a record.
 pub async fn remove_unrecorded_files(disk: &Arc<dyn Disk>) -> io::Result<()> {
     let names = disk.list().await?;
-    if names.iter().any(|name| name == RECORD) {
+    if names.iter().any(|name| name == NODE_RECORD_FILE) {
         return Err(io::ErrorKind::AlreadyExists.into());
     }
     let FileInventory { votes, segments, snapshots, value_files, mut leftovers, .. } =

@@ -1,6 +1,6 @@
 //! The record that identifies a data directory: its permanent node id, and its cluster.
 //!
-//! It is a small file named `directory` (see `record_file`): the header has the kind "FOLD", cluster
+//! It is a small file named `folder` (see `record_file`): the header has the kind "FOLD", cluster
 //! id, node id and epoch, and the body the name and the removal mark in the codec's format.
 //!
 //! A directory without the record counts as new only if it has no log, vote or snapshot. Otherwise
@@ -15,7 +15,10 @@ use mainstay_world::Disk;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    data_dir::{inventory::FileInventory, peer_secret::PeerSecret},
+    data_dir::{
+        inventory::{FileInventory, NODE_RECORD_FILE},
+        peer_secret::PeerSecret,
+    },
     disk::{record_file, retrying_disk::RetryingDisk},
     error::action::FileAction,
     error::open::OpenError,
@@ -27,8 +30,6 @@ use crate::{
 
 /// The newest format of directory records that this program can read; it writes this format.
 const DIRECTORY_FORMAT: u16 = 1;
-/// The name of the file with the record of a directory.
-pub const FILE_NAME: &str = "folder";
 /// The longest name of a node in bytes, which bounds the size of the file.
 pub const NODE_NAME_BYTES_MAX: usize = 1024;
 const BODY_LEN_MAX: usize = NODE_NAME_BYTES_MAX + 64;
@@ -117,13 +118,13 @@ impl NodeRecord {
         let disk = RetryingDisk::over(Arc::clone(disk));
         let failed = |action| move |source| NodeRecordError::Read { action, source };
         let names = disk.list().await.map_err(failed(FileAction::LookFor))?;
-        if !names.iter().any(|name| name == FILE_NAME) {
+        if !names.iter().any(|name| name == NODE_RECORD_FILE) {
             return match names.into_iter().find(|name| belongs_to_a_node(name)) {
                 Some(found) => Err(NodeRecordError::Missing { found }),
                 None => Ok(None),
             };
         }
-        let file = disk.open(FILE_NAME).await.map_err(failed(FileAction::Open))?;
+        let file = disk.open(NODE_RECORD_FILE).await.map_err(failed(FileAction::Open))?;
         let read = disk.read_at(file, 0, record_file::BODY_AT + BODY_LEN_MAX + 1).await;
         drop(disk.close(file));
         let directory = Self::from_bytes(&read.map_err(failed(FileAction::Read))?)?;
@@ -183,7 +184,7 @@ impl NodeRecord {
         else {
             return Ok(None);
         };
-        let has_record = disk.list().await?.iter().any(|name| name == FILE_NAME);
+        let has_record = disk.list().await?.iter().any(|name| name == NODE_RECORD_FILE);
         let is_confirmed = match PeerSecret::owner(disk).await? {
             Some(owner) => owner == Identity { cluster_id, node_id, epoch },
             None => has_record && cluster_id != 0,
@@ -200,7 +201,7 @@ impl NodeRecord {
     /// # Panics
     /// If the name is longer than [`NODE_NAME_BYTES_MAX`].
     pub async fn save(&self, disk: &Arc<dyn Disk>) -> io::Result<()> {
-        record_file::replace(disk, FILE_NAME, self.to_bytes()).await
+        record_file::replace(disk, NODE_RECORD_FILE, self.to_bytes()).await
     }
 
     fn to_bytes(&self) -> Bytes {

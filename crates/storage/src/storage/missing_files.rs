@@ -6,7 +6,7 @@
 use std::{collections::BTreeSet, io};
 
 use crate::{
-    data_dir::node_record, error::failure::StorageFailure, storage::Storage,
+    data_dir::inventory::NODE_RECORD_FILE, error::failure::StorageFailure, storage::Storage,
     values::value_file_name, wal::segment::segment_name,
 };
 
@@ -76,7 +76,7 @@ impl Storage {
     }
 
     fn needed_files(&self) -> BTreeSet<MissingFile> {
-        let mut files = BTreeSet::from([MissingFile::Small(node_record::FILE_NAME.to_owned())]);
+        let mut files = BTreeSet::from([MissingFile::Small(NODE_RECORD_FILE.to_owned())]);
         files.extend(self.snapshot().map(|info| MissingFile::Snapshot(info.file_name)));
         let value_files = self.value_files().all().into_iter().filter(|file| !file.is_retired());
         files.extend(value_files.map(|file| MissingFile::Values(value_file_name(file.id()))));

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use mainstay_world::{ErrorClass, sleep};
 
 use crate::{
-    data_dir::node_record::{self, NodeRecord},
+    data_dir::{inventory::NODE_RECORD_FILE, node_record::NodeRecord},
     disk::{OpenFile, SECTOR_LEN},
     snapshot::reader::{SnapshotReadError, SnapshotReader},
     storage::Storage,
@@ -310,9 +310,9 @@ async fn verify_vote(shared: &WalShared) -> Result<u64, SliceFailure> {
 }
 
 async fn verify_node_record(shared: &WalShared) -> Result<u64, SliceFailure> {
-    let bytes = read_small(shared, node_record::FILE_NAME).await?;
+    let bytes = read_small(shared, NODE_RECORD_FILE).await?;
     match NodeRecord::from_bytes(&bytes) {
         Ok(record) if record.node_id == shared.identity.node_id => Ok(bytes.len() as u64),
-        Ok(_) | Err(_) => Err(SliceFailure::wrong(node_record::FILE_NAME, 0)),
+        Ok(_) | Err(_) => Err(SliceFailure::wrong(NODE_RECORD_FILE, 0)),
     }
 }

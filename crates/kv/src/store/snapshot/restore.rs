@@ -17,7 +17,7 @@ use crate::{
     index::arena::KEY_LEN_MAX,
     key::Key,
     session::cached_outcome::CachedOutcome,
-    store::snapshot::stored_chunk::ValuePlace,
+    store::snapshot::value_place::ValuePlace,
     store::{
         Store,
         snapshot::format::{

@@ -10,7 +10,8 @@ use mainstay_world::{Buggify, Disk};
 use crate::{
     data_dir::{
         damaged::{DamagedDirectory, LostValues, SurveyOptions},
-        node_record::{FILE_NAME as RECORD, NodeRecord, NodeRecordError},
+        inventory::NODE_RECORD_FILE,
+        node_record::{NodeRecord, NodeRecordError},
         offline_reader::{EntrySource, OfflineReadError, OfflineReader},
     },
     entry::{LogEntry, LogPosition},
@@ -116,7 +117,7 @@ fn choose_record(
         (Err(error), Some(owner)) if error.is_damage() => ("is damaged or missing", *owner),
         (Err(error), _) => return Err(error.into()),
     };
-    faults.push(format!("{RECORD} {fault}"));
+    faults.push(format!("{NODE_RECORD_FILE} {fault}"));
     Ok(NodeRecord { node_id, cluster_id, epoch, name: String::new(), removed: false })
 }
 
