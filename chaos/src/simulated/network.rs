@@ -1,5 +1,5 @@
 //! The network of a simulated host: turmoil's sockets behind the interface `Net`. All bytes are
-//! traced, and the faults of [`connections`](super::connections) are applied.
+//! traced, and the faults of `connections` are applied.
 //!
 //! Turmoil has no retransmission: a lost segment blocks its stream for ever, and connecting over a
 //! cut link may hang. This is harsher than TCP, but acceptable because all callers use timeouts.

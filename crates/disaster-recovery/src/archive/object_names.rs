@@ -35,7 +35,7 @@ pub struct BaseSnapshotName {
 }
 
 impl BaseSnapshotName {
-    /// Reads a name as [`Display`](fmt::Display) writes it.
+    /// Reads a name as [`Display`](std::fmt::Display) writes it.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut parts = text.split('-');
