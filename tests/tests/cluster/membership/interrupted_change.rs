@@ -137,12 +137,13 @@ async fn a_successor_completes_a_change_that_its_leader_left_half_done() {
     let reported = removing.stderr();
     assert!(reported.contains("mainstay member list"), "{reported}");
 
-    // The new leader was elected by majorities of both sets of voters. It cannot commit entries
-    // yet. All nodes report the fourth one as a voter, and the correct number of failures
-    // tolerated.
+    // The new leader was elected by majorities of both sets of voters, and all nodes still report
+    // the fourth one as a voter. No follower receives the new leader's first entry. After a few
+    // seconds, only the leader therefore counts as a working voter, which is two fewer than a
+    // quorum of the old voters. That state lasts until the proxies open.
     cluster.leader_of(&others).await;
     for at in &others {
-        wait_for_view(&cluster, *at, &four, 0).await;
+        wait_for_view(&cluster, *at, &four, -2).await;
         let roles = listed(&cluster, *at).await;
         assert_eq!(roles.len(), 4, "{roles:?}");
         let fourth = roles.iter().find(|(name, _role)| name == "n4");
