@@ -35,7 +35,7 @@ use axum::{
 use http::Uri;
 use mainstay_consensus::{Cluster, Log};
 use mainstay_fault_injection::FaultInjector;
-use mainstay_http::{AppState, Pages, Path, Problem, SharedState, allowing};
+use mainstay_http::{AppState, BoxedHandler, Pages, Path, Problem, SharedState, allowing};
 use mainstay_service::{Authorized, RequestContext};
 
 use self::{
@@ -113,25 +113,34 @@ impl Console {
 
 /// The routes of the console; they expect the [`Console`] as an extension.
 fn routes() -> Router<SharedState> {
-    let read = |handler| allowing(handler, "GET, HEAD, OPTIONS");
-    let form = |handler| allowing(handler, "GET, HEAD, POST, OPTIONS");
+    let read = |handler| allowing(get(handler), "GET, HEAD, OPTIONS");
+    let form = |show, submit| allowing(get(show).post(submit), "GET, HEAD, POST, OPTIONS");
     Router::new()
-        .route("/", read(get(overview::page)))
-        .route("/console", read(get(async || Redirect::to("console/overview"))))
-        .route("/console/overview", read(get(overview::page)))
-        .route("/console/state", read(get(overview::fragment)))
-        .route("/console/members", read(get(members::page)))
-        .route("/console/keys", read(get(keys::page)))
-        .route("/console/value", read(get(keys::download)))
-        .route("/console/leases", read(get(leases::page)))
-        .route("/console/recovery", read(get(recovery::page)))
-        .route("/console/backups", read(get(backups::page)))
-        .route("/console/events", read(get(events::page)))
-        .route("/console/users", read(get(users::page)))
-        .route("/console/admin", form(get(admin::page).post(admin::page)))
-        .route("/console/login", form(get(login::page).post(login::log_in)))
-        .route("/console/logout", allowing(post(login::log_out), "POST, OPTIONS"))
-        .route("/console/{file}", read(get(file)))
+        .route("/", read(BoxedHandler::new(overview::page)))
+        .route("/console", read(BoxedHandler::new(async || Redirect::to("console/overview"))))
+        .route("/console/overview", read(BoxedHandler::new(overview::page)))
+        .route("/console/state", read(BoxedHandler::new(overview::fragment)))
+        .route("/console/members", read(BoxedHandler::new(members::page)))
+        .route("/console/keys", read(BoxedHandler::new(keys::page)))
+        .route("/console/value", read(BoxedHandler::new(keys::download)))
+        .route("/console/leases", read(BoxedHandler::new(leases::page)))
+        .route("/console/recovery", read(BoxedHandler::new(recovery::page)))
+        .route("/console/backups", read(BoxedHandler::new(backups::page)))
+        .route("/console/events", read(BoxedHandler::new(events::page)))
+        .route("/console/users", read(BoxedHandler::new(users::page)))
+        .route(
+            "/console/admin",
+            form(BoxedHandler::new(admin::page), BoxedHandler::new(admin::page)),
+        )
+        .route(
+            "/console/login",
+            form(BoxedHandler::new(login::page), BoxedHandler::new(login::log_in)),
+        )
+        .route(
+            "/console/logout",
+            allowing(post(BoxedHandler::new(login::log_out)), "POST, OPTIONS"),
+        )
+        .route("/console/{file}", read(BoxedHandler::new(file)))
         .layer(from_fn(frame::around_page))
 }
 

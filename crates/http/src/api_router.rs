@@ -22,8 +22,14 @@ use http::{
 use mainstay_service::Priority;
 
 use crate::{
-    conditions::Honours, key_text::ByteFields, problem::Problem, response, route_layer::RouteRules,
-    route_table, state::SharedState,
+    boxed_handler::{BoxedHandler, ResponseFuture},
+    conditions::Honours,
+    key_text::ByteFields,
+    problem::Problem,
+    response,
+    route_layer::RouteRules,
+    route_table,
+    state::SharedState,
 };
 
 /// The methods of a probe.
@@ -59,13 +65,13 @@ pub(crate) struct RouteDeclaration {
 }
 
 /// A handler whose arguments and result describe themselves.
-pub(crate) trait ApiHandler<T>: Handler<T, SharedState> {
+pub(crate) trait ApiHandler<T>: Handler<T, SharedState, Future = ResponseFuture> {
     #[cfg(test)]
     fn describe(description: &mut describe::OpenApiOperation<'_>);
 }
 
 #[cfg(not(test))]
-impl<T, H: Handler<T, SharedState>> ApiHandler<T> for H {}
+impl<T, H: Handler<T, SharedState, Future = ResponseFuture>> ApiHandler<T> for H {}
 
 impl ApiRouter {
     /// Adds a path with all its operations.
@@ -140,7 +146,7 @@ impl RouteOperation {
             #[cfg(test)]
             describe: H::describe,
         };
-        Self { router: axum::routing::on(filter, handler), declaration }
+        Self { router: axum::routing::on(filter, BoxedHandler::new(handler)), declaration }
     }
 
     /// Adds a layer that puts `value` into the extensions of requests.
@@ -209,7 +215,8 @@ pub(crate) fn probe<T: 'static>(
 ) -> RouteOperation {
     let mut operation = get(handler.clone(), id, summary);
     operation.declaration.rules.is_lenient = true;
-    let router = operation.router.options(handler.layer(from_fn(options_of_probe)));
+    let options = BoxedHandler::new(handler).layer(from_fn(options_of_probe));
+    let router = operation.router.options(options);
     RouteOperation { router, ..operation }
 }
 

@@ -27,6 +27,7 @@
 mod api_router;
 pub mod archive_listing;
 mod body_reader;
+mod boxed_handler;
 mod conditions;
 mod dispatch;
 mod dry_run;
@@ -60,6 +61,7 @@ mod site_drain;
 mod state;
 
 pub use api_router::allowing;
+pub use boxed_handler::BoxedHandler;
 pub use dispatch::{Dispatcher, Pages, TrailingSlash};
 pub use examiner::{Examined, Examiner};
 pub use extract::{Context, Path, Query, RequestInfo, query::percent_decode};

@@ -11,6 +11,7 @@ use serde_json::{Map, Value, json};
 
 use super::ApiHandler;
 use crate::{
+    boxed_handler::ResponseFuture,
     extract::{
         Context, Json, NoFields, Path, Query,
         query::{Base64Bytes, BoundedNumber, RawBytes},
@@ -56,7 +57,8 @@ macro_rules! api_handler {
     ($($argument:ident)*) => {
         impl<F, R, M, $($argument: DescribeInOpenApi),*> ApiHandler<(M, $($argument,)*)> for F
         where
-            F: Handler<(M, $($argument,)*), SharedState> + FnOnce($($argument),*) -> R,
+            F: Handler<(M, $($argument,)*), SharedState, Future = ResponseFuture>,
+            F: FnOnce($($argument),*) -> R,
             R: Future<Output: DescribeResponseInOpenApi>,
         {
             fn describe(operation: &mut OpenApiOperation<'_>) {
