@@ -30,6 +30,13 @@ struct ResourceUsage {
     remedy: &'static str,
 }
 
+/// A resource whose use or limit a node could not report.
+struct UnknownUsage {
+    resource: &'static str,
+    reason: &'static str,
+    remedy: &'static str,
+}
+
 pub(super) async fn check(client: &Client) -> anyhow::Result<Vec<Finding>> {
     let each = PerMemberResults::call(client, None, async |member| {
         let before = member.capacity().await?.value;
@@ -45,20 +52,33 @@ pub(super) async fn check(client: &Client) -> anyhow::Result<Vec<Finding>> {
 
 /// A finding for each resource of each node, and a last one for the nearest limit.
 fn judge(readings: &[(String, (Capacity, Capacity))]) -> Vec<Finding> {
-    let mut usages = Vec::new();
+    let (mut usages, mut unknown) = (Vec::new(), Vec::new());
     for (node, (before, now)) in readings {
         let all = [
             writes(before, now),
             memory(now),
-            Some(quota(before, now)),
+            Ok(quota(before, now)),
             disk(now),
-            Some(connections(now)),
+            Ok(connections(now)),
         ];
-        usages.extend(all.into_iter().flatten().map(|usage| (node, usage)));
+        for usage in all {
+            match usage {
+                Ok(usage) => usages.push((node, usage)),
+                Err(UnknownUsage { resource, reason, remedy }) => {
+                    unknown.push(Finding::warn(
+                        resource,
+                        node,
+                        format!("unknown: {reason}"),
+                        remedy,
+                    ));
+                }
+            }
+        }
     }
+    let limit = if unknown.is_empty() { "the nearest limit" } else { "the nearest known limit" };
     let nearest = usages.iter().max_by(|(_, one), (_, other)| one.share.total_cmp(&other.share));
     let first = nearest.map(|(node, ResourceUsage { resource, share, .. })| {
-        let found = format!("{resource}: the nearest limit, at {:.0} %", 100.0 * share);
+        let found = format!("{resource}: {limit}, at {:.0} %", 100.0 * share);
         Finding::ok("first", node, found)
     });
     let findings =
@@ -66,7 +86,7 @@ fn judge(readings: &[(String, (Capacity, Capacity))]) -> Vec<Finding> {
             let found = format!("{:.0} %: {detail}", 100.0 * share);
             Finding::judged(CAPACITY_SHARE.judge(share), resource, node, found, remedy)
         });
-    findings.chain(first).collect()
+    findings.chain(unknown).chain(first).collect()
 }
 
 /// The growth of a number per second; `None` if the node restarted between the readings.
@@ -75,9 +95,15 @@ fn rate(before: &Capacity, now: &Capacity, number: fn(&Capacity) -> f64) -> Opti
     (seconds > 0.0).then(|| (number(now) - number(before)) / seconds)
 }
 
-fn writes(before: &Capacity, now: &Capacity) -> Option<ResourceUsage> {
-    let share = rate(before, now, |it| it.busy_ms / 1_000.0)?.clamp(0.001, 1.0);
-    let writes = rate(before, now, |it| it.applied_index as f64)?;
+fn writes(before: &Capacity, now: &Capacity) -> Result<ResourceUsage, UnknownUsage> {
+    let busy = rate(before, now, |it| it.busy_ms / 1_000.0);
+    let rates = busy.zip(rate(before, now, |it| it.applied_index as f64));
+    let (busy, writes) = rates.ok_or(UnknownUsage {
+        resource: "writes",
+        reason: "the node restarted during the observation",
+        remedy: "run this command again",
+    })?;
+    let share = busy.clamp(0.001, 1.0);
     let detail = if writes < WRITES_PER_SECOND_MIN {
         format!("{writes:.0} a second, too few to estimate the limit")
     } else {
@@ -85,18 +111,23 @@ fn writes(before: &Capacity, now: &Capacity) -> Option<ResourceUsage> {
     };
     let remedy = "spread clients over all members, limit the busiest with mainstay protection, or \
                   use faster processors; see docs/runbook/tuning.md";
-    Some(ResourceUsage { resource: "writes", share, detail, remedy })
+    Ok(ResourceUsage { resource: "writes", share, detail, remedy })
 }
 
 /// A node that installs a snapshot holds twice what its store has in memory, which is at most the
 /// size of the store and that of the process.
-fn memory(now: &Capacity) -> Option<ResourceUsage> {
-    let (used, limit) = (now.memory_bytes? as f64, now.memory_bytes_max?.max(1) as f64);
+fn memory(now: &Capacity) -> Result<ResourceUsage, UnknownUsage> {
+    let (used, limit) = now.memory_bytes.zip(now.memory_bytes_max).ok_or(UnknownUsage {
+        resource: "memory",
+        reason: "the node reads its memory use and limit from /proc, which its system lacks",
+        remedy: "watch the memory of the process with the tools of that system",
+    })?;
+    let (used, limit) = (used as f64, limit.max(1) as f64);
     let peak = used + used.min(now.store_bytes as f64);
     let detail =
         format!("{} now and {} while catching up, of {}", size(used), size(peak), size(limit));
     let remedy = "give the node more memory, or delete keys and compact";
-    Some(ResourceUsage { resource: "memory", share: peak / limit, detail, remedy })
+    Ok(ResourceUsage { resource: "memory", share: peak / limit, detail, remedy })
 }
 
 fn quota(before: &Capacity, now: &Capacity) -> ResourceUsage {
@@ -111,12 +142,17 @@ fn quota(before: &Capacity, now: &Capacity) -> ResourceUsage {
 }
 
 /// Beside what it holds now, the disk needs room for the next snapshot and the longest log.
-fn disk(now: &Capacity) -> Option<ResourceUsage> {
-    let (store, free) = (now.store_bytes as f64, now.disk_free_bytes?.max(1) as f64);
+fn disk(now: &Capacity) -> Result<ResourceUsage, UnknownUsage> {
+    let free = now.disk_free_bytes.ok_or(UnknownUsage {
+        resource: "disk",
+        reason: "the node could not read the free space of its disk",
+        remedy: "run mainstay doctor, and check the disk on that machine",
+    })?;
+    let (store, free) = (now.store_bytes as f64, free.max(1) as f64);
     let needed = store + (LOG_BYTES_KEPT.max(2.0 * store) - now.log_bytes as f64).max(0.0);
     let detail = format!("log and snapshots may grow by {}, of {} free", size(needed), size(free));
     let remedy = "make room on its disk; see docs/runbook/full-disk.md";
-    Some(ResourceUsage { resource: "disk", share: needed / free, detail, remedy })
+    Ok(ResourceUsage { resource: "disk", share: needed / free, detail, remedy })
 }
 
 fn connections(now: &Capacity) -> ResourceUsage {
@@ -188,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn near_limits_warn_or_fail_and_a_restarted_node_has_no_rates() {
+    fn near_limits_warn_or_fail_and_unknown_values_are_named() {
         let now = Capacity {
             uptime_ms: 5.0,
             memory_bytes_max: None,
@@ -200,7 +236,10 @@ mod tests {
             "ok quota 10 %: 100 MiB of 1.0 GiB",
             "fail disk 150 %: log and snapshots may grow by 300 MiB, of 200 MiB free",
             "warn connections 80 %: 800 of 1000",
-            "ok first disk: the nearest limit, at 150 %",
+            "warn writes unknown: the node restarted during the observation",
+            "warn memory unknown: the node reads its memory use and limit from /proc, which its \
+             system lacks",
+            "ok first disk: the nearest known limit, at 150 %",
         ];
         assert_eq!(lines(now), expected);
     }
