@@ -14,9 +14,10 @@ use rustix::{
 
 use crate::clock::is_simulated;
 
-/// The upper bound for the raised limit of open files. Containers may allow a billion, and some
-/// programs allocate tables of this size.
-const OPEN_FILES_WANTED: u64 = 1 << 20;
+/// The limits of open files that are tried, in this order. The first is not higher, because
+/// containers may allow a billion, and some programs allocate tables of this size. The second is
+/// `OPEN_MAX` of macOS, which reports no hard limit but may reject a higher soft limit.
+const OPEN_FILES_WANTED: [u64; 2] = [1 << 20, 10_240];
 
 /// The open files reserved for other uses than clients: log, snapshots, history, peers, standard
 /// streams, and connections that are accepted only to be refused.
@@ -31,10 +32,12 @@ const OPEN_FILES_RESERVED_PART: u64 = 16;
 /// Raises the soft limit of open files towards the hard limit. Returns the resulting limit.
 pub fn raise_open_files_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let wanted = maximum.unwrap_or(u64::MAX).min(OPEN_FILES_WANTED);
-    if current.is_some_and(|current| current < wanted) {
-        // Some systems have a lower limit than they report; the soft limit then stays as it is.
-        let _refused = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum });
+    for wanted in OPEN_FILES_WANTED.map(|wanted| wanted.min(maximum.unwrap_or(u64::MAX))) {
+        if current.is_none_or(|current| current >= wanted)
+            || setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum }).is_ok()
+        {
+            break;
+        }
     }
     open_files_max()
 }
@@ -197,7 +200,7 @@ mod tests {
     #[test]
     fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
         let hard = getrlimit(Resource::Nofile).maximum.unwrap_or(u64::MAX);
-        assert!(raise_open_files_limit() >= hard.min(OPEN_FILES_WANTED));
+        assert!(raise_open_files_limit() >= hard.min(OPEN_FILES_WANTED[0]));
     }
 
     #[test]
