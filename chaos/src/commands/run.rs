@@ -44,7 +44,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
         let (seconds, first) = (duration.as_secs(), list.first_seed());
         output::print_line(format_args!("runs begin for {seconds} s, with seeds from {first} on"));
     }
-    let program = std::env::current_exe().context("find this program")?;
+    let program = mainstay_process::program_path().context("find this program")?;
     let runner = Runner {
         arguments,
         progress: Progress::start(list.len()).context("show the progress")?,

@@ -27,7 +27,7 @@ use std::{
 use clap::ValueEnum as _;
 use mainstay_process::{
     ReapResult, Signal, adopt_orphans, descendants, die_with_parent, leave_session, on_one_thread,
-    reap, send_signal, signal_at_parent_death,
+    program_path, reap, send_signal, signal_at_parent_death,
 };
 use mainstay_world::{Instant, sleep, sleep_until, timeout};
 use tokio::{
@@ -125,7 +125,7 @@ impl ProcessTree {
 /// This program, also if its file was replaced meanwhile by an upgrade.
 pub(crate) fn own_program() -> io::Result<PathBuf> {
     let running = PathBuf::from("/proc/self/exe");
-    if running.exists() { Ok(running) } else { env::current_exe() }
+    if running.exists() { Ok(running) } else { program_path() }
 }
 
 /// Runs the supervisor, if this process was started as one.

@@ -22,11 +22,11 @@ use mainstay_kv::KeyValue;
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
-    process::{Child, ChildStdout, Command},
+    process::{Child, ChildStdout},
 };
 
 pub use self::child::run_archive_reader;
-use crate::{Sites, restore::shortage::restore_shortage};
+use crate::{Sites, own_command::own_command, restore::shortage::restore_shortage};
 
 /// How a node starts the child process.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -125,7 +125,7 @@ impl ArchiveReaderOptions {
         };
         let request = serde_json::to_vec(&request)?;
         DirBuilder::new().recursive(true).mode(0o700).create(&self.scratch)?;
-        let mut command = Command::new(&self.program);
+        let mut command = own_command(&self.program);
         command.arg("read-archive").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn()?;
         let mut input = child.stdin.take().expect("is piped");

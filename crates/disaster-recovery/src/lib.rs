@@ -40,6 +40,7 @@ mod encryption;
 mod kept_writes;
 mod offline;
 mod offline_check;
+mod own_command;
 mod pair;
 pub mod quorum_loss;
 mod restore;

@@ -8,6 +8,7 @@ mod descendants;
 mod event_loop;
 mod log;
 mod os;
+mod program_path;
 mod rotated_file;
 
 pub use background_writer::{BackgroundWriter, ReportDropped};
@@ -18,6 +19,7 @@ pub use os::{
     ReapResult, Signal, adopt_orphans, cpu_time, die_with_parent, leave_session, reap, send_signal,
     signal_at_parent_death, survive_file_size_limits, use_small_pages,
 };
+pub use program_path::program_path;
 pub use rotated_file::RotatedFile;
 
 /// mimalloc suits the many small allocations of requests, and memory that one thread frees and

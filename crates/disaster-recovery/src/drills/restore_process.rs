@@ -7,7 +7,8 @@ use std::{
 use mainstay_api::Drill;
 use mainstay_world::{Instant, wall_clock_ms, whole_ms};
 use serde_json::Value;
-use tokio::process::Command;
+
+use crate::own_command::own_command;
 
 /// The longest time for a restore: 64 GiB at 5 MB/s.
 const RESTORE_MAX: Duration = Duration::from_secs(4 * 3_600);
@@ -66,7 +67,7 @@ impl RestoreProcess<'_> {
         // The restore keeps its temporary files in the nearest directory that exists.
         let made = DirBuilder::new().recursive(true).mode(0o700).create(self.scratch);
         made.map_err(|error| DrillFailure::Scratch(self.scratch.to_path_buf(), error))?;
-        let mut command = Command::new(self.program);
+        let mut command = own_command(self.program);
         command
             .args(["restore", "--low-priority", "--yes", "--output", "json", "--name", "drill"])
             .args(["--from", self.from, "--cluster", &self.cluster_id.to_string(), "--into"])

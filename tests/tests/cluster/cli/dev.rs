@@ -3,6 +3,7 @@
 mod faults;
 mod members;
 pub(crate) mod scenario;
+mod without_proc;
 mod workflows;
 
 use std::{
@@ -12,8 +13,8 @@ use std::{
 };
 
 use mainstay_tests::{
-    Client, ClusterPermit, CommandLine, LogPipe, NoResponse, Process, Signal, cluster_permit,
-    free_port_range, send, temporary_directory, until,
+    Client, ClusterPermit, CommandLine, CommandOutput, LogPipe, NoResponse, Process, Signal,
+    cluster_permit, free_port_range, send, temporary_directory, until,
 };
 use serde_json::Value;
 
@@ -120,6 +121,14 @@ impl Dev {
         let before = std::mem::take(&mut self.nodes);
         self.process = run(&self.commands, &self.base_port);
         self.has_started(&before).await;
+    }
+
+    /// Runs a subcommand of `dev` on this cluster.
+    async fn order(&self, words: &str) -> CommandOutput {
+        let directory = self.commands.directory().join("data").display().to_string();
+        let words: Vec<_> =
+            ["dev", "--data-dir", &directory].into_iter().chain(words.split(' ')).collect();
+        self.commands.run(&words).await
     }
 
     /// Waits until a line of the output contains all of `words`.

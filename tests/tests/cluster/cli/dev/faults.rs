@@ -2,18 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use mainstay_tests::{CommandOutput, Signal, until};
+use mainstay_tests::{Signal, until};
 
 use super::{Dev, leader_of, writes};
-
-impl Dev {
-    async fn order(&self, words: &str) -> CommandOutput {
-        let directory = self.commands.directory().join("data").display().to_string();
-        let words: Vec<_> =
-            ["dev", "--data-dir", &directory].into_iter().chain(words.split(' ')).collect();
-        self.commands.run(&words).await
-    }
-}
 
 #[tokio::test]
 async fn a_leader_that_is_cut_off_is_replaced_and_catches_up_after_the_heal() {

@@ -58,7 +58,7 @@ async fn run_job(script: &str, prepare: impl FnOnce(&Path) -> Vec<(&'static str,
 }
 
 /// The simulator of this build, if the programs that the jobs need are there.
-fn simulator() -> Option<PathBuf> {
+pub(super) fn simulator() -> Option<PathBuf> {
     or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3"))?;
     or_skip(find_program("MAINSTAY_TEST_CURL", "curl"))?;
     let chaos = Some(Path::new(PROGRAM).with_file_name("chaos")).filter(|path| path.is_file());

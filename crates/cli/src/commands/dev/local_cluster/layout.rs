@@ -450,7 +450,7 @@ pub(super) fn write_whole(file: &Path, content: &impl Serialize) -> anyhow::Resu
 /// How to call this program in a shell: by its name if `PATH` contains its directory, otherwise by
 /// its path.
 pub(super) fn program() -> String {
-    let Ok(program) = std::env::current_exe() else { return "mainstay".to_owned() };
+    let Ok(program) = mainstay_process::program_path() else { return "mainstay".to_owned() };
     let name = program.file_name().unwrap_or_default().to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
     if std::env::split_paths(&path).any(|directory| directory.join(&name) == program) {

@@ -209,7 +209,7 @@ fn spawn(plan: &NodeConfig, layout: &DevClusterLayout) -> anyhow::Result<Child> 
     let log = layout.log(plan);
     let output = open_log(&log).with_context(|| format!("open {}", log.display()))?;
     let errors = output.try_clone().with_context(|| format!("open {}", log.display()))?;
-    let program = std::env::current_exe().context("find this program")?;
+    let program = mainstay_process::program_path().context("find this program")?;
     let mut command = Command::new(program);
     command
         .args(arguments(plan, layout))
