@@ -22,6 +22,9 @@ use crate::{
     watchdog,
 };
 
+const UNOPTIMISED: &str = "chaos: this binary is not optimised, so simulations are several times \
+    slower; build it with `cargo build --profile sim -p mainstay-chaos`";
+
 /// Runs the program: parses the arguments of the process, and runs the command.
 #[must_use]
 pub fn main() -> ExitCode {
@@ -29,7 +32,12 @@ pub fn main() -> ExitCode {
         print_error(&error.into());
         return ExitCode::from(2);
     }
-    let outcome = match Arguments::parse().command {
+    let command = Arguments::parse().command;
+    let simulates = matches!(command, Command::Run(_) | Command::Replay(_) | Command::Shrink(_));
+    if simulates && env!("MAINSTAY_OPT_LEVEL") == "0" {
+        output::print_error(UNOPTIMISED);
+    }
+    let outcome = match command {
         Command::List { all } => {
             list::list(all);
             Ok(ExitCode::SUCCESS)

@@ -183,7 +183,6 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("scenario", &["world", "client", "node"]),
     ("process", &[]),
     ("test-support", &[]),
-    ("shared-features", &["api"]),
     ("canary", &["world", "checkers", "client"]),
     ("bench", &["world", "checkers", "client", "etcd-protocol", "process"]),
     (
@@ -205,7 +204,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "checkers",
         ],
     ),
-    ("tests", &["world", "node", "cli", "checkers", "test-support"]),
+    ("tests", &["api", "world", "node", "cli", "checkers", "test-support"]),
     (
         "chaos",
         &[
@@ -225,7 +224,6 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
             "client",
             "etcd-protocol",
             "process",
-            "shared-features",
         ],
     ),
 ];

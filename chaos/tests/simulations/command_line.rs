@@ -8,7 +8,7 @@ use std::{
 
 use mainstay_process::{Signal, send_signal};
 
-use crate::{CHAOS, chaos_in};
+use crate::{CHAOS, UNOPTIMISED, chaos_in};
 
 #[test]
 fn a_closed_pipe_is_no_error() {
@@ -21,6 +21,15 @@ fn a_closed_pipe_is_no_error() {
 }
 
 #[test]
+fn only_an_unoptimised_build_warns_that_it_is_slow() {
+    let output = Command::new(CHAOS).args(["run", "no-such-file.toml"]).output();
+    let errors = String::from_utf8(output.expect("the program starts").stderr).expect("is text");
+    let warnings = errors.lines().filter(|line| line.starts_with(UNOPTIMISED)).count();
+    assert_eq!(warnings, usize::from(env!("MAINSTAY_OPT_LEVEL") == "0"), "{errors}");
+}
+
+#[test]
+#[ignore = "second tier"]
 fn runs_for_a_duration_use_random_seeds_and_write_junit_xml() {
     let directory = tempfile::tempdir().expect("a directory");
     let (junit, json) = (directory.path().join("runs.xml"), directory.path().join("runs.json"));
@@ -42,6 +51,7 @@ fn runs_for_a_duration_use_random_seeds_and_write_junit_xml() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn scenarios_that_a_time_limit_leaves_out_are_named() {
     let directory = tempfile::tempdir().expect("a directory");
     let (code, text) = chaos_in(directory.path(), "run --for 1s --seeds 1..1 --json runs.json");
@@ -56,6 +66,7 @@ fn scenarios_that_a_time_limit_leaves_out_are_named() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn every_named_file_runs_although_the_time_is_up() {
     let directory = tempfile::tempdir().expect("a directory");
     let names: Vec<_> = (0..6).map(|number| format!("file-{number}.toml")).collect();
@@ -73,6 +84,7 @@ fn every_named_file_runs_although_the_time_is_up() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_long_run_prints_progress_to_a_pipe_and_its_summary_after_an_interrupt() {
     let directory = tempfile::tempdir().expect("a directory");
     let words = "run --scenario jitter-for-an-hour,steady --seeds 1..1000 --junit runs.xml";
@@ -80,10 +92,9 @@ fn a_long_run_prints_progress_to_a_pipe_and_its_summary_after_an_interrupt() {
     run.args(words.split(' ')).current_dir(directory.path());
     let mut run =
         run.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
-    let mut progress = String::new();
-    io::BufReader::new(run.stderr.as_mut().expect("is piped"))
-        .read_line(&mut progress)
-        .expect("is text");
+    let errors = io::BufReader::new(run.stderr.as_mut().expect("is piped"));
+    let progress = errors.lines().map_while(Result::ok).find(|it| !it.starts_with(UNOPTIMISED));
+    let progress = progress.expect("it prints its progress");
     send_signal(run.id(), Signal::Interrupt).expect("it runs");
     let output = run.wait_with_output().expect("it exits");
 
@@ -122,6 +133,7 @@ fn a_killed_command_leaves_valid_reports_with_every_failure_that_it_has_printed(
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_stale_read_is_in_its_time_line_and_its_page_shows_both_calls() {
     let directory = tempfile::tempdir().expect("a directory");
     let replay = |seed| {

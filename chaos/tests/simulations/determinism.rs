@@ -32,6 +32,7 @@ fn a_seed_gives_the_same_run_in_a_new_process_and_after_other_runs() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn different_seeds_give_different_runs() {
     let [one, two] = [1, 2].map(|seed| clean_run("swarm", seed));
     assert_ne!(one.trace_hash, two.trace_hash);

@@ -43,12 +43,17 @@ fn plan(scenario: &str, seed: u64, planted: Option<&'static str>) -> RunPlan {
     RunPlan { scenario, seed, planted, log: false }
 }
 
-/// Runs the program in `directory`. Returns its exit code, and its output followed by its errors.
+/// How the line begins with which an unoptimised build warns that it is slow.
+const UNOPTIMISED: &str = "chaos: this binary is not optimised";
+
+/// Runs the program in `directory`. Returns its exit code, and its output followed by its errors,
+/// without the warning of an unoptimised build.
 fn chaos_in(directory: &Path, words: &str) -> (i32, String) {
     let output = Command::new(CHAOS).args(words.split(' ')).current_dir(directory).output();
     let output = output.expect("the program starts");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("is text");
-    (output.status.code().expect("it exits"), text)
+    let lines = text.split_inclusive('\n').filter(|line| !line.starts_with(UNOPTIMISED));
+    (output.status.code().expect("it exits"), lines.collect())
 }
 
 fn execute(plan: &RunPlan) -> RunJson {

@@ -46,6 +46,7 @@ fn distance_is_no_fault_and_shows_in_the_latency() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn neither_the_founding_of_a_distant_cluster_nor_the_end_of_the_run_is_measured() {
     let (code, text) = run("topology.zones = { a = 1, b = 1, c = 1 }
         topology.round_trips = { a-b = '10ms', a-c = '150ms', b-c = '150ms' }
@@ -56,6 +57,7 @@ fn neither_the_founding_of_a_distant_cluster_nor_the_end_of_the_run_is_measured(
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_cluster_forms_and_fails_over_at_900_ms_by_default_and_at_180_ms_with_the_profile_wan() {
     for (round_trip, profile) in [("900ms", "lan"), ("180ms", "wan")] {
         let (code, text) = run(&format!(
@@ -74,6 +76,7 @@ fn milliseconds(text: &str, key: &str) -> f64 {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_majority_stays_away_for_as_long_as_its_step_says_whatever_ends_meanwhile() {
     let pairs = [
         ("partition", "partition"),
@@ -99,6 +102,7 @@ fn a_majority_stays_away_for_as_long_as_its_step_says_whatever_ends_meanwhile() 
 }
 
 #[test]
+#[ignore = "second tier"]
 fn delays_add_up_and_show_only_in_the_latency_with_faults() {
     let (code, text) = run("step = [
             { at = '1s', fault = 'client-delay', by = '200ms', for = '4s' },
@@ -112,6 +116,7 @@ fn delays_add_up_and_show_only_in_the_latency_with_faults() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_reads_of_a_node_that_is_cut_off_from_its_clients_are_measured() {
     let (code, text) =
         run("step = [{ at = '1s', fault = 'client-partition', on = 'n2', for = '2s' }]");
@@ -133,6 +138,7 @@ fn no_figure_of_a_generated_file_is_below_what_the_file_implies() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_step_without_an_effect_gets_a_warning_and_fails_the_run() {
     let (code, text) = run("[[step]]\nfault = 'kill'\non = 'node 1'\nfor = '2s'
         [[step]]\nat = '1s'\nfault = 'pause'\non = 'n2'\nfor = '1s'");
@@ -143,6 +149,7 @@ fn a_step_without_an_effect_gets_a_warning_and_fails_the_run() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_zone_with_a_majority_fails_in_either_order_and_the_page_starts_with_the_answer() {
     for (zones, nodes) in [("office = 1, dc = 2", "n2, n3"), ("dc = 2, office = 1", "n1, n2")] {
         let directory = directory_with(&format!(
@@ -207,6 +214,7 @@ fn a_seed_that_aims_at_the_rto_has_the_slowest_store_and_a_standby_that_notices_
 }
 
 #[test]
+#[ignore = "second tier"]
 fn shrink_writes_what_it_has_when_the_time_is_up_with_all_that_the_seed_chose() {
     let directory = directory_with(
         "step = [{ at = '20s', fault = 'kill', on = 'all', for = '3s' }]

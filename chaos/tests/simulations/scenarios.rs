@@ -7,17 +7,8 @@ use mainstay_chaos::scenarios::{self, AnyScenario};
 
 use crate::{assert_no_violation, clean_run};
 
-/// The scenarios of the first tier: the cheap ones, and one with two sites.
-const FIRST_TIER: &str = "\
-    isolate-the-leader one-way-cuts shaky-links paused-leader restart-storm power-loss-of-all \
-    stalled-disk cascading-failures etcd-steady etcd-crashes etcd-alone etcd-partitions steady \
-    crash-points failed-sync-then-power-loss io-errors slow-disks slow-leader-links stale-reads \
-    lost-disk bit-rot damaged-logs damaged-snapshot only-the-archive-has-it no-sound-copy \
-    damaged-holder damaged-sole-member directory-put-back diverged-follower no-majority \
-    repair-store repair-observed repairs-in-turn repair-with-few-voters memory-exhaustion \
-    rolling-upgrade upgrade-from-release members-by-force etcd-young-leaders etcd-swarm \
-    waiters-at-slow-nodes archive-damage sites-without-witness swarm file-swarm lock-swarm \
-    interrupted-waiters lost-site continents";
+/// The scenarios of the first tier: a few short ones, because that build is not optimised.
+const FIRST_TIER: &str = "one-way-cuts damaged-logs etcd-alone";
 
 /// The scenarios that only `scripts/long-run.sh scenarios` runs, besides those that take an hour.
 const THIRD_TIER: &str = "sites-idle sites-swarm-at-three-nodes";
@@ -53,6 +44,7 @@ fn two_rare_sequences_around_a_stalled_disk_have_no_violation() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

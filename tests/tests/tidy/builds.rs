@@ -1,4 +1,4 @@
-//! Checks that one build serves `cargo run`, the simulator and the tests (ADR 34), and that no
+//! Checks that one build serves `cargo run` and the first tier of tests (ADR 34), and that no
 //! manifest leaves a test out of it.
 
 use std::{
@@ -10,19 +10,19 @@ use crate::tidy::{manifests, read, relative, root, walk};
 
 /// Cargo compiles a package again for other features, and with it all that depends on it.
 #[test]
-fn cargo_run_and_the_simulator_need_the_same_features_as_the_tests() {
+fn the_tests_reuse_the_libraries_that_cargo_run_has_built() {
+    // proptest and criterion add features to these. Of our libraries, only the last three use them.
+    const BUILT_TWICE: [&str; 3] = ["regex-automata v", "regex-syntax v", "zerocopy v"];
     let of_tests = features("--edges normal,build,dev --workspace");
-    for selection in ["--edges normal,build", "--edges normal,build --package mainstay-chaos"] {
-        let packages = features(selection);
-        assert!(packages.len() > 100, "{packages:?}");
-        for (name, builds) in packages {
-            assert!(
-                builds.is_subset(&of_tests[&name]),
-                "{name} has {builds:?} with {selection}, but {:?} in the tests; add the missing \
-                 features to crates/shared-features",
-                of_tests[&name]
-            );
-        }
+    let packages = features("--edges normal,build");
+    assert!(packages.len() > 100, "{packages:?}");
+    for (name, builds) in packages {
+        assert!(
+            builds.is_subset(&of_tests[&name]) || BUILT_TWICE.iter().any(|it| name.starts_with(it)),
+            "{name} has {builds:?} in `cargo run`, but {:?} in the tests; name the missing features \
+             under [dependencies] in tests/Cargo.toml",
+            of_tests[&name]
+        );
     }
 }
 

@@ -70,6 +70,7 @@ fn a_killed_leader_is_replaced_long_before_its_lease_ends() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_successor_of_a_leader_without_power_reports_the_silence_and_the_phases_of_its_election() {
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let [old, ..] = begin(driver)?;
@@ -89,6 +90,7 @@ fn the_successor_of_a_leader_without_power_reports_the_silence_and_the_phases_of
 }
 
 #[test]
+#[ignore = "second tier"]
 fn no_node_reports_a_missing_leader_after_it_has_heard_the_new_one() {
     /// The longest time until the first append of a new leader has arrived.
     const HEARD_WITHIN_MS: u64 = 20;
@@ -108,6 +110,7 @@ fn no_node_reports_a_missing_leader_after_it_has_heard_the_new_one() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_write_with_a_key_that_was_forwarded_to_a_killed_leader_is_retried_by_the_follower() {
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         for _round in 0..3 {
@@ -140,6 +143,7 @@ fn a_write_with_a_key_that_was_forwarded_to_a_killed_leader_is_retried_by_the_fo
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_voter_that_the_leader_alone_cannot_reach_gets_a_leader_that_reaches_it() {
     const SERVED_MS: u64 = 2_000;
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -164,6 +168,7 @@ fn a_voter_that_the_leader_alone_cannot_reach_gets_a_leader_that_reaches_it() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_leader_without_a_quorum_hands_over_to_the_voter_that_still_reaches_all() {
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let [old, between, _] = begin(driver)?;
@@ -186,6 +191,7 @@ fn a_leader_without_a_quorum_hands_over_to_the_voter_that_still_reaches_all() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_new_leader_finds_in_few_round_trips_that_a_distant_follower_needs_a_snapshot() {
     const ROUND_TRIP_MS: u64 = 200;
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -217,6 +223,7 @@ fn a_new_leader_finds_in_few_round_trips_that_a_distant_follower_needs_a_snapsho
 }
 
 #[test]
+#[ignore = "second tier"]
 fn voters_that_are_close_to_each_other_wait_for_a_distant_candidate() {
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let [old, target, near] = begin(driver)?;
@@ -239,6 +246,7 @@ fn voters_that_are_close_to_each_other_wait_for_a_distant_candidate() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_node_that_is_saving_its_vote_does_not_depose_the_candidate() {
     /// Longer than the second in rank waits for the first.
     const SYNC_MS: u64 = 90;
@@ -272,6 +280,7 @@ fn a_node_that_is_saving_its_vote_does_not_depose_the_candidate() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_node_that_joins_causes_no_election() {
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         let [leader, ..] = begin(driver)?;
@@ -285,6 +294,7 @@ fn a_node_that_joins_causes_no_election() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_disputing_leader_hands_over_if_it_has_purged_what_the_third_voter_needs() {
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         driver.set_repair_mode(RepairMode::Off);

@@ -179,6 +179,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
+    #[ignore = "second tier"]
     fn any_buckets_are_read_as_they_were_written(
         buckets in btree_map(
             "[a-z]{1,40}",

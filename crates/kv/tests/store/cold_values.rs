@@ -152,6 +152,7 @@ fn compare_snapshots(cold: &mut ColdStore) {
 
 proptest! {
     #[test]
+    #[ignore = "second tier"]
     fn a_store_whose_values_go_cold_at_random_agrees_with_one_in_memory(
         steps in steps(120),
         queries in vec(query(), 12),

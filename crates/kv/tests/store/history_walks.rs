@@ -105,6 +105,7 @@ struct ExpectedWalk {
 
 proptest! {
     #[test]
+    #[ignore = "second tier"]
     fn concurrent_walks_and_a_snapshot_each_see_their_own_point_in_time(
         steps in steps(120),
         begins in prop::collection::vec(any::<prop::sample::Index>(), 3),

@@ -246,6 +246,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "second tier"]
     fn a_snapshot_taken_during_writes_has_the_state_at_its_start(
         steps in steps(120),
         begin in any::<prop::sample::Index>(),
@@ -289,6 +290,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "second tier"]
     fn a_new_epoch_agrees_with_the_model_and_with_its_own_snapshot(
         before in steps(60),
         after in steps(60),
@@ -333,6 +335,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "second tier"]
     fn an_import_agrees_with_the_model_and_with_its_own_snapshot(
         commands in prop_oneof![import(), following_import()],
         after in steps(40),
@@ -370,6 +373,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "second tier"]
     fn a_deletion_prepared_in_slices_equals_an_unprepared_one(
         steps in steps(120),
         few in 0..3_usize,

@@ -165,7 +165,7 @@ mod long_run {
     use super::check;
 
     #[test]
-    #[ignore = "third tier"]
+    #[ignore = "long run"]
     fn the_properties_hold_for_three_nodes_with_three_changes() {
         check(3, 3);
     }

@@ -167,6 +167,7 @@ async fn a_history_that_cannot_be_read_is_left_alone_and_kept_in_memory() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_directory_stays_small_under_a_flood_of_short_or_long_records() {
     for (count, len) in [(100_000, 160), (20_000, 1_200)] {
         let path = temporary();
@@ -300,6 +301,7 @@ proptest! {
     })]
 
     #[test]
+    #[ignore = "second tier"]
     fn after_garbage_or_truncation_no_record_is_wrong_and_new_ones_are_stored(
         file: Index,
         at: Index,

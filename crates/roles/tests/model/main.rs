@@ -113,6 +113,7 @@ fn check(faults: u8, orders: u8, delays: u8) -> BTreeSet<(&'static str, &'static
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_properties_hold_and_the_picture_has_exactly_the_changes_of_phase_that_occur() {
     let seen: BTreeSet<_> = [check(2, 1, 0), check(1, 2, 0)].into_iter().flatten().collect();
     // Graphviz gives each arrow the title `from->to`.
@@ -143,19 +144,19 @@ mod long_run {
     use super::check;
 
     #[test]
-    #[ignore = "third tier"]
+    #[ignore = "long run"]
     fn the_properties_hold_with_two_faults_and_two_orders() {
         check(2, 2, 0);
     }
 
     #[test]
-    #[ignore = "third tier"]
+    #[ignore = "long run"]
     fn the_properties_hold_with_three_faults() {
         check(3, 1, 0);
     }
 
     #[test]
-    #[ignore = "third tier"]
+    #[ignore = "long run"]
     fn the_properties_hold_when_anything_can_happen_between_two_calls_of_a_decision() {
         check(2, 1, 1);
     }

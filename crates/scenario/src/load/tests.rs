@@ -85,6 +85,7 @@ fn content(mut file: ScenarioFile) -> ScenarioFile {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn any_changed_file_is_refused_or_is_read_back_as_it_is_written() {
     let sites = format!("{SITES}round_trips = '9ms'\n[[step]]\nfault = 'store-outage'\n");
     let (mut rng, mut accepted) = (Rng::new(1), 0);

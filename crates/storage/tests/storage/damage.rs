@@ -14,6 +14,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "second tier"]
 fn every_prefix_of_a_log_recovers_to_a_prefix_of_its_batches() {
     let (files, name, ends) = eight_batches();
     for len in 0..*ends.last().expect("there are frames") + 1 {
@@ -102,6 +103,7 @@ fn a_lost_segment_is_noticed_even_if_the_last_write_of_the_vote_file_was_torn() 
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_flipped_bit_is_refused_before_the_last_batch_and_never_served_from_the_last() {
     let (files, name, ends) = eight_batches();
     let last_batch_at = ends[ends.len() - 2];

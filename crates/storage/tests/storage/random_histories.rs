@@ -319,6 +319,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn the_histories_cover_every_intended_kind_of_event() {
     let mut sum = Coverage::default();
     for seed in 0..200 {

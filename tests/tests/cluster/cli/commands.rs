@@ -367,7 +367,10 @@ async fn bench_runs_a_load_like_that_of_kubernetes() {
         let line = format!("{common} {line}");
         shell.run(&line.split(' ').collect::<Vec<_>>()).await
     };
-    bench("--keys 30 --preload --seconds 0").await.expect_exit(DONE);
+    let first = bench("--keys 30 --preload --seconds 0").await;
+    let warns = first.expect_exit(DONE).stderr.contains("this binary is not optimised");
+    // The profiles with debug assertions are those that leave the command line unoptimised.
+    assert_eq!(warns, cfg!(debug_assertions), "{}", first.stderr);
     bench("--keys 60 --preload --seconds 0").await.expect_exit(DONE);
     let pods = shell.run(&["get", "bench/pods/", "--prefix", "--count-only"]).await;
     assert_eq!(pods.expect_exit(DONE).stdout.trim(), "60");

@@ -30,6 +30,9 @@ const CONNECTIONS: u32 = 12;
 const VALUE_BYTES_MAX: usize = 1_536 * 1_024;
 const MEASURED_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
+const UNOPTIMISED: &str = "this binary is not optimised, so its results are far below what \
+    Mainstay can do; build it and the nodes with `cargo build --release`";
+
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BenchArguments {
     /// Workload of the clients
@@ -200,6 +203,9 @@ pub(crate) async fn run(
             let needs = format!("{flag} and --mode {} must be used together", mode.name());
             bail!(UsageError(needs));
         }
+    }
+    if env!("MAINSTAY_OPT_LEVEL") == "0" {
+        note(UNOPTIMISED, cluster.output);
     }
     let interrupted = match (plan.mode, arguments.kill_pid, arguments.stop_pid) {
         (LoadMode::FirstWrite, ..) => failover::first_write(&plan).await,

@@ -205,6 +205,7 @@ async fn crashes_after(calls: usize) -> bool {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn a_crash_at_any_step_is_resumed() {
     /// A run mostly waits for the disk and for the nodes to stop.
     const AT_ONCE: usize = 6;

@@ -249,6 +249,7 @@ fn large_revisions_are_split_only_for_watchers_that_request_it() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn an_unread_stream_loses_no_events_and_blocks_no_other_stream() {
     const WRITES: i64 = 1_500;
     with_node(async |node| {
