@@ -53,7 +53,7 @@ async fn dev_runs_restarts_and_ends_its_nodes_and_their_memory_is_reported_as_un
     assert_eq!(restarted.get("k").until_available().await.expect_status(200).text(), "kept");
 
     let capacity = restarted.request("GET", "/v1/capacity").until_available().await.json();
-    assert!(capacity["disk_free_bytes"].as_u64() > Some(0), "{capacity}");
+    assert!(capacity["disk_free_bytes"].is_string(), "{capacity}");
     assert_eq!([&capacity["memory_bytes"], &capacity["memory_bytes_max"]], [&Value::Null; 2]);
     let metrics = restarted.request("GET", "/metrics").response().await.expect_status(200).text();
     for unknown in ["process_resident_memory_bytes", "process_open_fds", "mainstay_memory_limit"] {
