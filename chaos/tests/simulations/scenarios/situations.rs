@@ -46,6 +46,7 @@ fn begin(driver: &mut ScenarioDriver) -> Result<[u32; 3], WaitTimeout> {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_killed_leader_is_replaced_long_before_its_lease_ends() {
     fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         for _round in 0..10 {
