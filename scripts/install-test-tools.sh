@@ -19,6 +19,8 @@
 #   manual         mdbook and lychee for scripts/manual.sh, in the same way
 #   linters        shellcheck, ruff and mypy for scripts/lint-scripts.sh, in the same way; and ESLint
 #                  and TypeScript from npm, at the versions in scripts/javascript/package.json
+#   macos          Rust with the standard library for macOS from conda-forge, and cargo-zigbuild in a
+#                  Python environment, for scripts/check-macos.sh
 #
 # Except for those in Python, a program in PATH is used as it is. If one cannot be installed, the script still
 # installs the others, and then fails.
@@ -98,6 +100,12 @@ install_chromedriver() {
     apt_get install --yes --no-install-recommends chromium chromium-driver >/dev/null
 }
 
+conda_environment() { # DIRECTORY PACKAGE...
+  rm -rf "${tools:?}/$1" &&
+    timeout 900 micromamba create --quiet --yes --prefix "$tools/$1" \
+      --override-channels --channel conda-forge "${@:2}"
+}
+
 from_conda_forge() { # DIRECTORY "PROGRAM..." PACKAGE...
   local program programs prefix=$tools/$1
   read -ra programs <<<"$2"
@@ -106,9 +114,7 @@ from_conda_forge() { # DIRECTORY "PROGRAM..." PACKAGE...
     echo "put micromamba into PATH, or else ${programs[*]}"
     return 1
   }
-  rm -rf "$prefix" &&
-    timeout 900 micromamba create --quiet --yes --prefix "$prefix" \
-      --override-channels --channel conda-forge "${@:3}" &&
+  conda_environment "$1" "${@:3}" &&
     for program in "${programs[@]}"; do ln -sf "$prefix/bin/$program" "$tools/bin"; done
 }
 
@@ -136,6 +142,13 @@ install_javascript_linters() {
 install_linters() {
   from_conda_forge linters "shellcheck ruff mypy" shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0 &&
     install_node && install_javascript_linters
+}
+
+install_macos() {
+  from_pip zig cargo-zigbuild cargo-zigbuild==0.24.1 ziglang==0.15.2 || return
+  # Its programs are not linked into the common directory, where they would replace the usual compiler.
+  [[ -d $tools/macos/lib/rustlib/aarch64-apple-darwin ]] ||
+    conda_environment macos rust=1.96.0 rust-std-aarch64-apple-darwin=1.96.0
 }
 
 (($#)) || set -- etcd moto chromedriver nginx haproxy promtool openapi node

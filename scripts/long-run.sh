@@ -6,12 +6,14 @@
 #
 #   tests         the tests in modules called `long_run`, except the planted bugs; some assert
 #                 real time, and need a quiet machine
-#   properties    the first tier, with a new seed for its property tests
+#   properties    the first two tiers of every crate, with a new seed for the property tests
 #   plants        every planted bug, with up to 50 seeds until it is detected
 #   slow-machine  the first tier beside four busy loops, without and with syncs that take 80 ms longer
 #   releases      the tests of compatibility against the real binaries of the releases, and the
 #                 upgrades of running clusters from the last one
 #   etcd-client   the crate `etcd-client` against real processes, with the lints of its workspace
+#   clients       the test suites of the etcd clients for Node.js and Python
+#   macos         a type check for macOS on Apple silicon
 #   doc           rustdoc for every crate, without warnings
 #   swarm         1,000 swarm seeds
 #   scenarios     every named scenario with 50 seeds
@@ -28,14 +30,16 @@
 # Results and logs go to the directory long-run/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+# shellcheck source=scripts/test-programs.sh
+source scripts/test-programs.sh
 
-PARTS=(tests properties plants slow-machine releases etcd-client doc swarm scenarios damaged-logs
-    fresh recovery jitter maintenance sites failovers load kubernetes)
+PARTS=(tests properties plants slow-machine releases etcd-client clients macos doc swarm scenarios
+    damaged-logs fresh recovery jitter maintenance sites failovers load kubernetes)
 out=long-run
 target=${CARGO_TARGET_DIR:-target}
 
 simulate() { # ARGUMENT...: of `chaos run`
-    cargo run --quiet --release --locked -p mainstay-chaos -- run --jobs "$(nproc)" "$@"
+    cargo run --quiet --profile sim --locked -p mainstay-chaos -- run --jobs "$(nproc)" "$@"
 }
 
 seeds() { # SCENARIO COUNT [ARGUMENT...]
@@ -45,18 +49,18 @@ seeds() { # SCENARIO COUNT [ARGUMENT...]
 run_part() { # NAME
     case "$1" in
         tests)
-            local tools
+            local tools third_tier=(--ignored long_run:: --skip planted_bugs:: --test-threads 1)
             tools=$(scripts/install-test-tools.sh)
-            PATH=$tools:$PATH MAINSTAY_TEST_NO_SKIP=${MAINSTAY_TEST_NO_SKIP:-1} \
-                cargo test --workspace --tests --locked --no-fail-fast \
-                -- --ignored long_run:: --skip planted_bugs:: --test-threads 1
+            export PATH=$tools:$PATH MAINSTAY_TEST_NO_SKIP=${MAINSTAY_TEST_NO_SKIP:-1}
+            test_crates -- "${third_tier[@]}"
+            cargo test-sim --locked --no-fail-fast --test simulations --test system -- "${third_tier[@]}"
             ;;
         properties)
             export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(date +%s)}
             echo "PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
-            cargo test --workspace --locked --no-fail-fast
+            test_crates -- --include-ignored --skip long_run::
             ;;
-        plants) cargo test --workspace --test simulations --locked -- --ignored planted_bugs:: ;;
+        plants) cargo test-sim --test simulations --locked -- --ignored planted_bugs:: ;;
         slow-machine)
             cargo test --workspace --locked --no-run
             for sync_ms in 0 80; do
@@ -65,7 +69,7 @@ run_part() { # NAME
             ;;
         releases)
             local last
-            MAINSTAY_RELEASES=run cargo test --workspace --test system --locked \
+            MAINSTAY_RELEASES=run cargo test-sim --test system --locked \
                 -- --include-ignored compatibility::
             # The first commit in the changelog's table.
             last=$(scripts/build-release.sh "$(grep -m 1 -oE '\| [0-9a-f]{7,} \|' CHANGELOG.md | tr -d '| ')")
@@ -76,6 +80,12 @@ run_part() { # NAME
             scripts/etcd-client.sh clippy --all-targets -- --deny warnings
             scripts/etcd-client.sh test
             ;;
+        clients)
+            scripts/install-test-tools.sh node >/dev/null
+            cargo test-sim --locked --no-run --quiet --test system
+            scripts/check-clients.sh "$target/sim/mainstay_under_test"
+            ;;
+        macos) scripts/check-macos.sh ;;
         doc) RUSTDOCFLAGS="--deny warnings" cargo doc --workspace --no-deps --locked --keep-going ;;
         swarm) seeds swarm 1000 ;;
         scenarios) simulate --scenario all --seeds 1..50 --json "$out/scenarios.json" ;;

@@ -1,0 +1,25 @@
+#!/usr/bin/env bash
+# Type-checks the workspace with its tests for macOS on Apple silicon. A warning fails the check.
+#
+#   scripts/check-macos.sh
+#
+# It runs on Linux, and nothing is linked or executed. The compiler with the standard library for
+# macOS, and zig for the C code of dependencies, are installed below the target directory; this needs
+# micromamba.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+TRIPLE=aarch64-apple-darwin
+tools=$(dirname "$(scripts/install-test-tools.sh macos)")
+export PATH=$tools/macos/bin:$tools/zig/bin:$PATH
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/macos CARGO_INCREMENTAL=0
+# Build scripts run on this machine, and conda-forge's compiler expects its own linker for them.
+export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=cc
+
+output=$(cargo-zigbuild check --target "$TRIPLE" --workspace --all-targets --locked --quiet 2>&1) ||
+    { echo "$output" >&2 && exit 1; }
+if grep --quiet '^warning' <<<"$output"; then
+    echo "$output" >&2
+    exit 1
+fi
+echo "the workspace and its tests type-check for $TRIPLE with $(rustc --version), without warnings"
