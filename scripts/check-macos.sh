@@ -16,9 +16,11 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/macos CARGO_INCREMENTAL=0
 # Build scripts run on this machine, and conda-forge's compiler expects its own linker for them.
 export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=cc
 
-output=$(cargo-zigbuild check --target "$TRIPLE" --workspace --all-targets --locked --quiet 2>&1) ||
-    { echo "$output" >&2 && exit 1; }
-if grep --quiet '^warning' <<<"$output"; then
+# The C code of mimalloc needs headers of Apple's SDK, so this setting skips its build script.
+without_mimalloc="target.$TRIPLE.mimalloc.rustc-link-lib=[]"
+
+if ! output=$(cargo-zigbuild check --target "$TRIPLE" --config "$without_mimalloc" \
+    --workspace --all-targets --locked --keep-going --quiet 2>&1) || grep --quiet '^warning' <<<"$output"; then
     echo "$output" >&2
     exit 1
 fi

@@ -9,7 +9,7 @@ use std::{
     fmt,
     fs::{File, OpenOptions},
     io,
-    os::unix::process::{CommandExt as _, ExitStatusExt as _},
+    os::unix::process::ExitStatusExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
 };
@@ -182,6 +182,8 @@ pub fn send(id: u32, signal: Signal) {
 fn die_with_this_thread(command: &mut Command) {
     #[cfg(target_os = "linux")]
     {
+        use std::os::unix::process::CommandExt as _;
+
         let die = || {
             #[expect(unsafe_code, reason = "the system call has no safe form")]
             // SAFETY: prctl with these arguments touches no memory.

@@ -4,12 +4,7 @@
 //! It does not wait for a leader, because the other nodes of a new cluster may be started only after
 //! this unit. Without `NOTIFY_SOCKET` in the environment, nothing is sent.
 
-use std::{
-    env,
-    ffi::OsStr,
-    io,
-    os::unix::{ffi::OsStrExt as _, net::UnixDatagram},
-};
+use std::{env, ffi::OsStr, io, os::unix::net::UnixDatagram};
 
 use tracing::debug;
 
@@ -55,7 +50,7 @@ fn send(address: &OsStr, message: &str) -> io::Result<()> {
     // A full socket must not block the node.
     socket.set_nonblocking(true)?;
     #[cfg(target_os = "linux")]
-    if let Some(name) = address.as_bytes().strip_prefix(b"@") {
+    if let Some(name) = address.as_encoded_bytes().strip_prefix(b"@") {
         use std::os::{linux::net::SocketAddrExt as _, unix::net::SocketAddr};
         return socket
             .send_to_addr(message.as_bytes(), &SocketAddr::from_abstract_name(name)?)
