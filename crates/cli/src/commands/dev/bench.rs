@@ -31,7 +31,7 @@ const VALUE_BYTES_MAX: usize = 1_536 * 1_024;
 const MEASURED_TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 const UNOPTIMISED: &str = "this binary is not optimised, so its results are far below what \
-    Mainstay can do; build it and the nodes with `cargo build --release`";
+    Mainstay can do; run it and the nodes from `cargo build --release -p mainstay-cli`";
 
 #[derive(Debug, Clone, Args)]
 pub(crate) struct BenchArguments {
