@@ -10,7 +10,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 TRIPLE=aarch64-apple-darwin
-tools=$(dirname "$(scripts/install-test-tools.sh macos)")
+programs=$(scripts/install-test-tools.sh macos)
+tools=$(dirname "$programs")
 export PATH=$tools/macos/bin:$tools/zig/bin:$PATH
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/macos CARGO_INCREMENTAL=0
 # Build scripts run on this machine, and conda-forge's compiler expects its own linker for them.

@@ -49,11 +49,12 @@ seeds() { # SCENARIO COUNT [ARGUMENT...]
 run_part() { # NAME
     case "$1" in
         tests)
-            local tools third_tier=(--ignored long_run:: --skip planted_bugs:: --test-threads 1)
+            local tools failed=0 third_tier=(--ignored long_run:: --skip planted_bugs:: --test-threads 1)
             tools=$(scripts/install-test-tools.sh)
             export PATH=$tools:$PATH MAINSTAY_TEST_NO_SKIP=${MAINSTAY_TEST_NO_SKIP:-1}
-            test_crates -- "${third_tier[@]}"
+            test_crates -- "${third_tier[@]}" || failed=$?
             cargo test-sim --locked --no-fail-fast --test simulations --test system -- "${third_tier[@]}"
+            return "$failed"
             ;;
         properties)
             export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(date +%s)}

@@ -12,7 +12,7 @@ test_crates() { # ARGUMENT...: of `cargo test`
     names=$(cargo metadata --no-deps --format-version 1 | python3 -c '
 import json, sys
 targets = (it for package in json.load(sys.stdin)["packages"] for it in package["targets"])
-print(*{it["name"] for it in targets if it["kind"] == ["test"]} - {"simulations", "system"})')
+print(*{it["name"] for it in targets if it["kind"] == ["test"]} - {"simulations", "system"})') || return
     for name in $names; do programs+=(--test "$name"); done
     cargo test --workspace --locked --no-fail-fast "${programs[@]}" "$@"
 }
