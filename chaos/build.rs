@@ -1,16 +1,14 @@
 //! Records the commit and the compiler version, because a seed reproduces a run only with both.
 //! It also records the level of optimisation, so that a slow build can say so.
 
-#[path = "../crates/cli/build/commit.rs"]
-mod commit;
+#[path = "../crates/cli/build/facts.rs"]
+mod facts;
 
 use std::process::Command;
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
-    commit::pass_on("..", 40);
-    let level = std::env::var("OPT_LEVEL").unwrap_or_default();
-    println!("cargo:rustc-env=MAINSTAY_OPT_LEVEL={level}");
+    facts::pass_on("..", 40);
     let compiler = std::env::var("RUSTC").unwrap_or_else(|_unset| "rustc".to_owned());
     let version = Command::new(compiler).arg("--version").output();
     let version = version.ok().and_then(|output| String::from_utf8(output.stdout).ok());

@@ -1,5 +1,5 @@
-//! Passes the commit of the build to a program, as `MAINSTAY_COMMIT`; `chaos` uses this file, too. It
-//! is empty if the commit is not known, as in an archive of the sources.
+//! Passes two facts about the build to a binary: `MAINSTAY_COMMIT` and `MAINSTAY_OPT_LEVEL`. `chaos`
+//! uses this file, too. The commit is empty if it is not known, as in an archive of the sources.
 //!
 //! The files in `.git` are read directly, since the build machine may not have `git`.
 
@@ -8,10 +8,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Passes the first `digits` of the commit. `root` leads from the package to the repository.
+/// The commit is cut to its first `digits`. `root` leads from the package to the repository.
 pub(crate) fn pass_on(root: &str, digits: usize) {
     let commit = commit(root).unwrap_or_default();
     println!("cargo:rustc-env=MAINSTAY_COMMIT={}", commit.get(..digits).unwrap_or(&commit));
+    let level = env::var("OPT_LEVEL").unwrap_or_default();
+    println!("cargo:rustc-env=MAINSTAY_OPT_LEVEL={level}");
 }
 
 fn commit(root: &str) -> Option<String> {
