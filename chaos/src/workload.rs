@@ -31,7 +31,7 @@ use mainstay_world::{self as world, Net, NodeClock, Rng, Scope};
 
 use self::{
     admin_client::{AdminClient, AdminQueue},
-    permission_revoker::PermissionRevoker,
+    permission_revoker::{PermissionRevoker, Right},
     recording_client::RecordingClient,
 };
 use crate::{
@@ -196,8 +196,9 @@ impl Clients {
         if workload.has_auth {
             self.count_one();
             let record = self.record.clone();
+            let right = if workload.revokes_root_role { Right::RootRole } else { Right::Key };
             let revoker =
-                PermissionRevoker::new(self.host_count, &self.net, record, control.clone());
+                PermissionRevoker::new(right, self.host_count, &self.net, record, control.clone());
             world::spawn(revoker.run(Duration::from_millis(workload.revoker_pause_ms)));
         }
         if self.record.lock().roles.topology != Topology::OneCluster {

@@ -1,12 +1,12 @@
 //! An administrator who grants and revokes a permission, and the user who tries to use it.
 //!
-//! As soon as a revocation is acknowledged, the user sends a write and a read through every node.
-//! None may succeed, however far behind the node is and whoever leads.
+//! As soon as a revocation is acknowledged, the user sends requests that need the permission through
+//! every node. None may succeed, however far behind the node is and whoever leads.
 
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use mainstay_client::{
     AuthChange, CallError, Client, ClientOptions, Credentials, ErrorCode, GetRequest, KeyAccess,
     Password, Permission, PutRequest, command::KeyRange,
@@ -36,8 +36,18 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(800);
 /// The pause between two attempts of the administrator.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// What the user is granted and then loses.
+#[derive(Clone, Copy)]
+pub(super) enum Right {
+    /// Reading and writing a key.
+    Key,
+    /// Administration, of which much does not go through the log.
+    RootRole,
+}
+
 /// Grants and revokes a permission in turn, and checks that each revocation holds at once.
 pub(super) struct PermissionRevoker {
+    right: Right,
     root: Client,
     /// A client of the user for each node.
     user: Vec<Client>,
@@ -47,6 +57,7 @@ pub(super) struct PermissionRevoker {
 
 impl PermissionRevoker {
     pub(super) fn new(
+        right: Right,
         host_count: u32,
         net: &Arc<dyn Net>,
         record: SharedRunRecord,
@@ -69,6 +80,7 @@ impl PermissionRevoker {
         };
         let all: Vec<u32> = (0..host_count).collect();
         Self {
+            right,
             root: client(ROOT, &all),
             user: all.iter().map(|node| client(USER, &[*node])).collect(),
             record,
@@ -83,7 +95,7 @@ impl PermissionRevoker {
             if enabled_after.replace(losses) != Some(losses) {
                 self.enable().await;
             }
-            self.change(self.permission(true)).await;
+            self.change(self.right.grant()).await;
             // Waits until the permission works, so that later refusals are due to the revocation.
             while !self.control.is_stopped()
                 && self.losses() == losses
@@ -91,7 +103,7 @@ impl PermissionRevoker {
             {
                 world::sleep(PAUSE).await;
             }
-            if self.change(self.permission(false)).await {
+            if self.change(self.right.revocation()).await {
                 self.require_refusals(losses).await;
             }
             if !think.is_zero() {
@@ -128,16 +140,6 @@ impl PermissionRevoker {
         }
     }
 
-    fn permission(&self, granted: bool) -> AuthChange {
-        let (role, range) = (ROLE.to_owned(), KeyRange::key(Bytes::from_static(KEY)));
-        if granted {
-            let permission = Permission { range, access: KeyAccess::ReadWrite };
-            AuthChange::GrantPermission { role, permission }
-        } else {
-            AuthChange::RevokePermission { role, keys: range }
-        }
-    }
-
     /// Repeats a change until it is acknowledged; returns false if the clients stop before.
     async fn change(&self, change: AuthChange) -> bool {
         while !self.control.is_stopped() {
@@ -166,18 +168,54 @@ impl PermissionRevoker {
         }
     }
 
-    /// Writes and reads the key through all nodes at once. Returns for each node whether either
-    /// call succeeded.
+    /// Uses the right through all nodes at the same time. Returns for each node whether that worked.
     async fn attempts(&self) -> Vec<bool> {
         wait_while_quiet(&self.record).await;
-        let key = Bytes::from_static(KEY);
-        join_all(self.user.iter().map(|client| async {
-            let written = client.put(PutRequest::new(key.clone(), key.clone()));
-            let read = client.get(GetRequest::new(key.clone()));
-            let (written, read) = futures_util::future::join(written, read).await;
-            written.is_ok() || read.is_ok()
-        }))
-        .await
+        join_all(self.user.iter().map(|client| self.right.is_usable_by(client))).await
+    }
+}
+
+impl Right {
+    fn grant(self) -> AuthChange {
+        match self {
+            Self::Key => {
+                let range = KeyRange::key(Bytes::from_static(KEY));
+                let permission = Permission { range, access: KeyAccess::ReadWrite };
+                AuthChange::GrantPermission { role: ROLE.to_owned(), permission }
+            }
+            Self::RootRole => {
+                AuthChange::GrantRole { user: USER.to_owned(), role: ROOT.to_owned() }
+            }
+        }
+    }
+
+    fn revocation(self) -> AuthChange {
+        match self {
+            Self::Key => {
+                let keys = KeyRange::key(Bytes::from_static(KEY));
+                AuthChange::RevokePermission { role: ROLE.to_owned(), keys }
+            }
+            Self::RootRole => {
+                AuthChange::RevokeRole { user: USER.to_owned(), role: ROOT.to_owned() }
+            }
+        }
+    }
+
+    /// Sends two requests that need this right, and returns whether either succeeded.
+    async fn is_usable_by(self, client: &Client) -> bool {
+        match self {
+            Self::Key => {
+                let key = Bytes::from_static(KEY);
+                let write = client.put(PutRequest::new(key.clone(), key.clone()));
+                let (written, read) = join(write, client.get(GetRequest::new(key))).await;
+                written.is_ok() || read.is_ok()
+            }
+            Self::RootRole => {
+                let list = client.refusals(0..=u64::MAX, None, 1);
+                let (scrubbed, listed) = join(client.scrub(), list).await;
+                scrubbed.is_ok() || listed.is_ok()
+            }
+        }
     }
 }
 

@@ -60,8 +60,11 @@ pub(crate) enum GrpcHandler {
     ),
 }
 
-type ServerStream =
-    fn(&Arc<ApiState>, RequestContext, Bytes) -> Result<ResponseStream<OutgoingMessage>, Status>;
+type ServerStream = for<'a> fn(
+    &'a Arc<ApiState>,
+    RequestContext,
+    Bytes,
+) -> BoxFuture<'a, Result<ResponseStream<OutgoingMessage>, Status>>;
 type Unary = for<'a> fn(
     &'a Arc<ApiState>,
     RequestContext,
@@ -130,12 +133,10 @@ impl GrpcHandler {
             }
             Self::ServerStream(handler) => {
                 let requires_leader = requires_leader(request.headers());
-                let service = service_fn(|request: tonic::Request<Bytes>| {
-                    let responses = limits
-                        .check(request.get_ref())
-                        .and_then(|()| handler(api, context.clone(), request.into_inner()))
-                        .map(|all| until_leaderless(all, api, requires_leader));
-                    ready(responses.map(tonic::Response::new))
+                let service = service_fn(|request: tonic::Request<Bytes>| async {
+                    limits.check(request.get_ref())?;
+                    let responses = handler(api, context.clone(), request.into_inner()).await?;
+                    Ok(tonic::Response::new(until_leaderless(responses, api, requires_leader)))
                 });
                 grpc.server_streaming(service, request).await
             }

@@ -100,6 +100,11 @@ pub struct Workload {
     pub has_auth: bool,
     /// The pause between two revocations in milliseconds.
     pub revoker_pause_ms: u64,
+    /// Whether the role `root` is granted and revoked, instead of a permission for a key. This needs
+    /// a run in which every node reaches the leader: any other node trusts its own copy of the roles.
+    /// Files cannot set it.
+    #[serde(skip)]
+    pub revokes_root_role: bool,
 }
 
 impl Default for Workload {
@@ -128,6 +133,7 @@ impl Default for Workload {
             has_local_readers: false,
             has_auth: false,
             revoker_pause_ms: 0,
+            revokes_root_role: false,
         }
     }
 }

@@ -336,3 +336,18 @@ fn a_disputing_leader_hands_over_if_it_has_purged_what_the_third_voter_needs() {
         ..PLAIN
     });
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_follower_that_lags_behind_rejects_an_administrator_who_has_just_lost_the_role() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [_leader, lagging, _other] = begin(driver)?;
+        let delay = driver.inject_by(Fault::Delay, &[lagging], 60..=60);
+        driver.run_ms(5_000);
+        driver.end(delay);
+        Ok(())
+    }
+    let workload =
+        |_rng: &mut _| Workload { has_auth: true, revokes_root_role: true, ..Workload::default() };
+    play(Scenario { spec: |_rng| ClusterSpec::default(), script, workload, ..PLAIN });
+}

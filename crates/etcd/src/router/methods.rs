@@ -29,11 +29,11 @@ macro_rules! unary_of_any_size {
     };
 }
 
-/// Adapts a `fn(api, context, Request) -> Result<ResponseStream<Response>, Status>`.
+/// Adapts an `async fn(api, context, Request) -> Result<ResponseStream<Response>, Status>`.
 macro_rules! server_stream {
     ($function:path) => {
         GrpcHandler::ServerStream(|api, context, message| {
-            $function(api, context, decode(message)?).map(encoded)
+            Box::pin(async move { $function(api, context, decode(message)?).await.map(encoded) })
         })
     };
 }

@@ -75,7 +75,7 @@ pub(crate) async fn leader(
     }
 }
 
-pub(crate) fn observe(
+pub(crate) async fn observe(
     api: &Arc<ApiState>,
     context: RequestContext,
     request: LeaderRequest,

@@ -66,7 +66,7 @@ pub(crate) async fn list(
     Ok(HealthListResponse { statuses })
 }
 
-pub(crate) fn watch(
+pub(crate) async fn watch(
     api: &Arc<ApiState>,
     _context: RequestContext,
     request: HealthCheckRequest,

@@ -7,7 +7,7 @@
 //! This node may not have applied a change of permissions yet. So a request that seems to be denied
 //! is checked again after the node has caught up with the leader. A write is proposed with the auth
 //! revision of its check, which `apply` verifies; a linearizable read is checked after its read
-//! index.
+//! index. Administration often bypasses the log, so the node catches up before that check, too.
 
 use std::{
     collections::BTreeMap,
@@ -52,6 +52,9 @@ const CUT_OFF_AFTER: Duration = Duration::from_secs(60);
 
 /// How often the node checks whether it is cut off.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// How long administration waits for this node to catch up, in addition to the time of a commit.
+const ADMINISTRATION_WAIT: Duration = Duration::from_secs(1);
 
 /// The permissions as this node knows them.
 pub(crate) struct Authorizer {
@@ -178,11 +181,15 @@ impl Authorizer {
     }
 
     /// As [`Self::authorize_now`]; a denied request is checked again once this node has caught up.
+    /// For administration, the node also tries to catch up before the first check.
     pub(crate) async fn authorize(
         &self,
         context: &RequestContext,
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
+        if matches!(access, Access::Administer) {
+            Box::pin(self.try_to_catch_up(context)).await;
+        }
         match self.authorize_now(context, access) {
             Ok(caller) => Ok(caller),
             // Boxed: rare, and it keeps the futures of requests small.
@@ -193,6 +200,14 @@ impl Authorizer {
     /// Waits until this node knows all permissions that were changed before the call.
     pub(crate) async fn catch_up(&self, context: &RequestContext) -> Result<(), ServiceError> {
         self.log.read_index(context.deadline).await.map_err(ServiceError::from)
+    }
+
+    /// As [`Self::catch_up`], but gives up soon, because operators must be able to administer a node
+    /// that has no quorum or cannot apply the log.
+    async fn try_to_catch_up(&self, context: &RequestContext) {
+        let now = Instant::now();
+        let wait = context.wait_max(now).min(ADMINISTRATION_WAIT + self.log.commit_time());
+        let _caught_up = self.log.read_index(now + wait).await;
     }
 
     async fn authorize_after_catch_up(

@@ -167,8 +167,8 @@ impl Service {
     /// # Errors
     /// [`ServiceError::Overloaded`] if there are too many readers;
     /// [`Refusal::Importing`](mainstay_kv::Refusal::Importing) during an import.
-    pub fn history(&self, context: &RequestContext) -> Result<HistoryReader, ServiceError> {
-        self.0.pipeline.authorize_now(context, "history", Access::Administer)?;
+    pub async fn history(&self, context: &RequestContext) -> Result<HistoryReader, ServiceError> {
+        self.0.pipeline.authorize(context, "history", Access::Administer).await?;
         self.0.pipeline.record_allowed("history", context, None);
         HistoryReader::begin(self.replica(), Arc::clone(&self.0.pipeline.in_flight))
     }
@@ -182,7 +182,7 @@ impl Service {
         context: &RequestContext,
         query: RefusalQuery,
     ) -> Result<Vec<RefusedRequest>, ServiceError> {
-        self.0.pipeline.authorize_now(context, "refusals", Access::Administer)?;
+        self.0.pipeline.authorize(context, "refusals", Access::Administer).await?;
         self.0.pipeline.record_allowed("refusals", context, None);
         let history = Arc::clone(&self.0.pipeline.history);
         Ok(mainstay_world::offload(move || query.run(history.as_ref())).await)

@@ -209,11 +209,8 @@ async fn a_job_that_waits_for_a_paused_member_is_cancelled_through_another_node(
 async fn a_node_asks_the_other_members_as_the_user_who_asked_it() {
     let cluster = Cluster::three(PROGRAM).await;
     enable_for_root_and_ann(cluster[0].client()).await;
-    let authorization = format!("Basic {}", mainstay_tests::base64("root:top"));
-    // After a linearizable read, the node knows that authentication is enabled.
-    let read = cluster[1].client().get("app/a").header("authorization", &authorization);
-    read.until_available().await.expect_status(200);
     let scrub = cluster[1].client().request("POST", &format!("/v1/cluster/scrub?{WAIT}"));
+    let authorization = format!("Basic {}", mainstay_tests::base64("root:top"));
     let job = scrub.header("authorization", &authorization).until_available().await.json();
     assert_eq!((&job["state"], &job["user"]), (&"succeeded".into(), &"root".into()), "{job}");
 }

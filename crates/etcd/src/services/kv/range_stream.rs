@@ -50,7 +50,7 @@ struct RangeCursor {
 /// # Errors
 /// As `Range`; ranges with an order or a filter are not supported. Without an order, each message
 /// is sorted by itself, as in etcd.
-pub(crate) fn stream(
+pub(crate) async fn stream(
     api: &Arc<ApiState>,
     context: RequestContext,
     request: RangeRequest,

@@ -41,12 +41,12 @@ const SLICE_BYTES: u64 = 64 * 1024;
 ///
 /// # Errors
 /// Too many snapshots are being sent, or an import is running.
-pub(crate) fn stream(
+pub(crate) async fn stream(
     api: &Arc<ApiState>,
     context: RequestContext,
     _request: SnapshotRequest,
 ) -> Result<ResponseStream<SnapshotResponse>, Status> {
-    let history = api.service.history(&context).map_err(|error| match error {
+    let history = api.service.history(&context).await.map_err(|error| match error {
         ServiceError::Overloaded { .. } => error::too_many_snapshots(),
         other => error::from_service(other),
     })?;
