@@ -5,7 +5,7 @@
 #
 # PROGRAM is the `mainstay` binary. By default, both suites run:
 #
-#   etcd3     the client for Node.js, over gRPC with TLS; needs node, npm, openssl and python3
+#   etcd3     the client for Node.js, over gRPC with TLS; needs openssl and python3
 #   etcd3gw   the client for Python, over the JSON gateway; needs Python 3.11 or later
 #
 # The suites come from the clients' published packages, which are installed once below the target
@@ -15,12 +15,6 @@
 
 set -euo pipefail
 
-# The first package of each list is the client. etcd3 1.0.2 is the last release whose package
-# contains the tests. They use cockatiel 1, so they cannot run against a later etcd3.
-ETCD3_PACKAGES=(etcd3@1.0.2 @grpc/grpc-js@1.14.7 cockatiel@1.1.1 bignumber.js@9.3.1
-  mocha@10.8.2 chai@4.5.0 chai-as-promised@7.1.2 chai-subset@1.6.0 sinon@9.2.4)
-ETCD3GW_PACKAGES=(etcd3gw==2.8.0 requests==2.34.2 urllib3==2.8.1 futurist==3.5.0
-  oslotest==6.2.0 testtools==2.9.2 fixtures==4.3.2)
 SUITES=(etcd3 etcd3gw)
 
 reject() { # MESSAGE
@@ -44,30 +38,11 @@ cd "$(dirname "$0")/.."
 # shellcheck source=scripts/measuring.sh
 source scripts/measuring.sh
 
-tools=$(realpath -m "${CARGO_TARGET_DIR:-target}/tools")
-PATH=$tools/bin:$PATH
+programs=$(scripts/install-test-tools.sh "$@")
+tools=$(dirname "$programs")
+PATH=$programs:$PATH
 # Nodes and suites do not inherit the environment, which may name a proxy or a real cluster.
 isolated=(env --ignore-environment "PATH=$PATH")
-
-# ---- installation -------------------------------------------------------------------------------
-
-from_npm() { # DIRECTORY PACKAGE...
-  timeout 600 npm install --prefix "$1" --loglevel error --save-exact --ignore-scripts \
-    --no-audit --no-fund "${@:2}"
-}
-
-from_pip() { # DIRECTORY PACKAGE...
-  python3 -m venv "$1" &&
-    timeout 600 "$1/bin/pip" install --quiet --disable-pip-version-check --no-compile "${@:2}"
-}
-
-install_once() { # INSTALLER DIRECTORY PACKAGE...
-  [[ -f $2/installed && $(<"$2/installed") == "${*:3}" ]] && return
-  rm -rf "$2"
-  mkdir -p "$2"
-  "$@" || fail "could not install $3"
-  echo "${*:3}" >"$2/installed"
-}
 
 # ---- a node and a run ---------------------------------------------------------------------------
 
@@ -150,8 +125,7 @@ replace() { # OLD NEW FILE...: each file must contain OLD
 suite_etcd3() {
   local modules=$tools/etcd3/node_modules sources=$directory/src/test
   local tls=("$sources"/certs/{certs/etcd0.localhost.crt,private/etcd0.localhost.key,certs/ca.crt})
-  version=${ETCD3_PACKAGES[0]##*@}
-  install_once from_npm "$tools/etcd3" "${ETCD3_PACKAGES[@]}"
+  version=$(npm pkg get version --prefix "$modules/etcd3" | tr -d '"')
 
   # The compiled tests expect the layout of the client's repository, with src/ beside proto/.
   cp -R "$modules"/etcd3/{lib/src,proto} "$directory"
@@ -179,8 +153,7 @@ suite_etcd3() {
 }
 
 suite_etcd3gw() {
-  version=${ETCD3GW_PACKAGES[0]##*=}
-  install_once from_pip "$tools/etcd3gw" "${ETCD3GW_PACKAGES[@]}"
+  version=$("$tools/etcd3gw/bin/pip" show etcd3gw | sed -n 's/^Version: //p')
   start_node
   run_tests TOOZ_TEST_HTTP_URL="http://$address" TOOZ_TEST_ETCD_PORT="${address##*:}" \
     "$tools/etcd3gw/bin/python" -I -m unittest discover --verbose --buffer etcd3gw.tests

@@ -12,7 +12,7 @@ cd "$(dirname "$0")/.."
 TRIPLE=aarch64-apple-darwin
 programs=$(scripts/install-test-tools.sh macos)
 tools=$(dirname "$programs")
-export PATH=$tools/macos/bin:$tools/zig/bin:$PATH
+export PATH=$tools/cross-rust/bin:$tools/zig/bin:$PATH
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/macos CARGO_INCREMENTAL=0
 # Build scripts run on this machine, and conda-forge's compiler expects its own linker for them.
 export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=cc

@@ -21,6 +21,10 @@
 #                  and TypeScript from npm, at the versions in scripts/javascript/package.json
 #   macos          Rust with the standard library for macOS from conda-forge, and cargo-zigbuild in a
 #                  Python environment, for scripts/check-macos.sh
+#   aarch64        the same Rust, and Debian's C compiler and emulator for scripts/check-aarch64.sh;
+#                  the C compiler is installed on the system, which needs root
+#   etcd3, etcd3gw the packages of these etcd clients, for scripts/check-clients.sh
+#   strace         Debian's package for scripts/slow-machine.sh, installed on the system
 #
 # Except for those in Python, a program in PATH is used as it is. If one cannot be installed, the script still
 # installs the others, and then fails.
@@ -48,11 +52,25 @@ from_debian() { # DIRECTORY PROGRAMS PACKAGE...: PROGRAMS is a pattern of paths 
   find "$prefix" -path "$prefix/$2" -exec ln -sf {} "$tools/bin" ';'
 }
 
-from_pip() { # DIRECTORY PROGRAM PACKAGE...
-  [[ -x "$tools/bin/$2" ]] && return
+# Does nothing if the directory already has exactly these packages.
+install_once() { # INSTALLER DIRECTORY PACKAGE...
+  local list=$tools/$2/installed
+  [[ -f $list && $(<"$list") == "${*:3}" ]] && return
+  rm -rf "${tools:?}/$2" && mkdir "$tools/$2" && "$@" && echo "${*:3}" >"$list"
+}
+
+python_environment() { # DIRECTORY PACKAGE...
   python3 -m venv "$tools/$1" &&
-    timeout 600 "$tools/$1/bin/pip" install --quiet --disable-pip-version-check --no-compile "${@:3}" &&
-    ln -sf "$tools/$1/bin/$2" "$tools/bin"
+    timeout 600 "$tools/$1/bin/pip" install --quiet --disable-pip-version-check --no-compile "${@:2}"
+}
+
+npm_packages() { # DIRECTORY [PACKAGE...]: by default, those in its package.json
+  timeout 600 npm install --prefix "$tools/$1" --loglevel error --save-exact --ignore-scripts \
+    --no-audit --no-fund "${@:2}"
+}
+
+from_pip() { # DIRECTORY PROGRAM PACKAGE...
+  install_once python_environment "$1" "${@:3}" && ln -sf "$tools/$1/bin/$2" "$tools/bin"
 }
 
 install_etcd() {
@@ -135,7 +153,7 @@ install_javascript_linters() {
   local prefix=$tools/javascript
   [[ -x "$tools/bin/eslint" ]] && cmp --silent scripts/javascript/package.json "$prefix/package.json" && return
   mkdir -p "$prefix" && cp scripts/javascript/package.json "$prefix" &&
-    timeout 600 npm install --prefix "$prefix" --silent --ignore-scripts --no-audit --no-fund &&
+    npm_packages javascript &&
     ln -sf "$prefix"/node_modules/.bin/{eslint,tsc} "$tools/bin"
 }
 
@@ -144,11 +162,52 @@ install_linters() {
     install_node && install_javascript_linters
 }
 
+# Its programs are not linked into the common directory, where they would replace the usual compiler.
+install_cross_rust() {
+  [[ -d $tools/cross-rust/lib/rustlib/src ]] ||
+    conda_environment cross-rust {rust,rust-src,rust-std-aarch64-apple-darwin}=1.96.0
+}
+
 install_macos() {
-  from_pip zig cargo-zigbuild cargo-zigbuild==0.24.1 ziglang==0.15.2 || return
-  # Its programs are not linked into the common directory, where they would replace the usual compiler.
-  [[ -d $tools/macos/lib/rustlib/aarch64-apple-darwin ]] ||
-    conda_environment macos rust=1.96.0 rust-std-aarch64-apple-darwin=1.96.0
+  from_pip zig cargo-zigbuild cargo-zigbuild==0.24.1 ziglang==0.15.2 && install_cross_rust
+}
+
+install_aarch64() {
+  command -v aarch64-linux-gnu-gcc >/dev/null ||
+    apt_get install --yes --no-install-recommends gcc-aarch64-linux-gnu libc6-dev-arm64-cross >/dev/null ||
+    return
+  [[ -x $tools/bin/qemu-aarch64-static ]] ||
+    from_debian qemu usr/bin/qemu-aarch64-static qemu-user-static || return
+  install_cross_rust && build_standard_library aarch64-unknown-linux-gnu
+}
+
+# Adds a target to the compiler of `install_cross_rust`, from the sources that come with it.
+build_standard_library() { # TARGET
+  local prefix=$tools/cross-rust
+  local libraries=$prefix/lib/rustlib/$1/lib
+  compgen -G "$libraries/libtest-*.rlib" >/dev/null && return
+  PATH=$prefix/bin:$PATH RUSTC_BOOTSTRAP=1 RUSTFLAGS="-Zforce-unstable-if-unmarked --cap-lints allow" \
+    CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=cc \
+    CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc __CARGO_DEFAULT_LIB_METADATA=sysroot \
+    cargo build --quiet --release --locked --target "$1" --target-dir "$prefix/build" \
+    --manifest-path "$prefix/lib/rustlib/src/rust/library/sysroot/Cargo.toml" --features backtrace &&
+    mkdir -p "$libraries" && cp "$prefix/build/$1"/release/deps/*.rlib "$libraries"
+}
+
+# etcd3 1.0.2 is the last release whose package contains the tests. They use cockatiel 1, so they
+# cannot run against a later etcd3.
+install_etcd3() {
+  install_node && install_once npm_packages etcd3 etcd3@1.0.2 @grpc/grpc-js@1.14.7 cockatiel@1.1.1 \
+    bignumber.js@9.3.1 mocha@10.8.2 chai@4.5.0 chai-as-promised@7.1.2 chai-subset@1.6.0 sinon@9.2.4
+}
+
+install_etcd3gw() {
+  install_once python_environment etcd3gw etcd3gw==2.8.0 requests==2.34.2 urllib3==2.8.1 \
+    futurist==3.5.0 oslotest==6.2.0 testtools==2.9.2 fixtures==4.3.2
+}
+
+install_strace() {
+  command -v strace >/dev/null || apt_get install --yes --no-install-recommends strace >/dev/null
 }
 
 (($#)) || set -- etcd moto chromedriver nginx haproxy promtool openapi node

@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Runs the first tier of tests for aarch64 Linux on an x86-64 machine, under qemu-user.
+#
+#   scripts/check-aarch64.sh [ARGUMENT...]      the arguments are those of `cargo test`
+#
+# It needs Debian, root and micromamba to install its tools, and Linux 6.7 or later. Emulation is
+# slow, so the tests are built in the profile `sim`.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+TRIPLE=aarch64-unknown-linux-gnu
+programs=$(scripts/install-test-tools.sh aarch64)
+export PATH=${programs%/bin}/cross-rust/bin:$PATH
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/aarch64
+# conda-forge's compiler expects linkers of its own.
+export CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_LINKER=cc
+export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
+export QEMU_LD_PREFIX=/usr/aarch64-linux-gnu
+
+# Tests start further processes, so the kernel must hand every aarch64 binary to the emulator. It is
+# registered in a user namespace, which leaves the rest of the machine as it is.
+description=${programs%/bin}/qemu/usr/lib/binfmt.d/qemu-aarch64.conf
+registration=$(grep '^:' "$description" | cut -d : -f 1-6):$programs/qemu-aarch64-static:PF
+# shellcheck disable=SC2016 # the inner shell expands them
+unshare --map-root-user --mount bash -ec '
+    mount -t binfmt_misc none /proc/sys/fs/binfmt_misc
+    echo "$1" >/proc/sys/fs/binfmt_misc/register
+    exec "${@:2}"' - "$registration" \
+    cargo test --workspace --locked --no-fail-fast --profile sim --target "$TRIPLE" "$@"
