@@ -1,9 +1,19 @@
-# Selects the test programs of the second and third tiers; to be sourced by bash.
+# How `.ci/run` and the long run build and select test programs, so that they share one build. To be
+# sourced by bash.
 #
-# The programs `simulations` and `system` run whole clusters, so these tiers build them optimised,
-# with `cargo test-sim`. All other test programs are those that the first tier has built.
+# The programs `simulations` and `system` run whole clusters, so the second and third tiers build them
+# optimised, with `cargo test-sim`. All other test programs are those that the first tier has built.
 
 # shellcheck shell=bash
+
+# Incremental compilation slows down the first build of a crate.
+export CARGO_INCREMENTAL=0
+# The compiler's allocator is jemalloc. With huge pages, it takes about a tenth less time.
+export MALLOC_CONF=thp:always,metadata_thp:always
+export MAINSTAY_TEST_NO_SKIP=${MAINSTAY_TEST_NO_SKIP:-1}
+
+# Runs a cargo command that compiles and lints the workspace in one pass.
+linting() { RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/clippy-driver "$@"; }
 
 # Runs `cargo test` for all test programs except `simulations` and `system`. They are named one by
 # one, because `--exclude` would change the features of dependencies, which are then compiled again.

@@ -8,6 +8,7 @@ mod compatibility;
 mod conformance;
 mod environment;
 mod free_ports;
+mod long_run_budget;
 mod openapi;
 mod tidy;
 

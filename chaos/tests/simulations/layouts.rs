@@ -94,8 +94,8 @@ impl Layout {
     }
 }
 
-fn assert_right_verdicts(count: usize) {
-    let mut rng = Rng::new(1);
+fn assert_right_verdicts(count: usize, seed: u64) {
+    let mut rng = Rng::new(seed);
     // A file with a warning has a step without an effect, which fails it for another reason.
     let layouts = std::iter::repeat_with(|| Layout::any(&mut rng))
         .filter(|layout| layout.file().warnings.is_empty());
@@ -120,7 +120,7 @@ fn assert_right_verdicts(count: usize) {
 #[test]
 #[ignore = "second tier"]
 fn of_six_layouts_exactly_those_fail_that_can_lose_their_quorum() {
-    assert_right_verdicts(6);
+    assert_right_verdicts(6, 1);
 }
 
 #[test]
@@ -149,7 +149,9 @@ fn reordering_the_zones_and_the_targets_of_a_file_gives_the_same_run() {
 mod long_run {
     #[test]
     #[ignore = "long run"]
-    fn of_200_layouts_exactly_those_fail_that_can_lose_their_quorum() {
-        super::assert_right_verdicts(200);
+    fn of_20_layouts_exactly_those_fail_that_can_lose_their_quorum() {
+        // The long run repeats this test with fresh seeds.
+        let seed = std::env::var("MAINSTAY_LAYOUT_SEED");
+        super::assert_right_verdicts(20, seed.map_or(1, |text| text.parse().expect("is a number")));
     }
 }

@@ -10,7 +10,7 @@ use crate::{assert_no_violation, clean_run};
 /// The scenarios of the first tier: a few short ones, because that build is not optimised.
 const FIRST_TIER: &str = "one-way-cuts damaged-logs etcd-alone";
 
-/// The scenarios that only `scripts/long-run.sh scenarios` runs, besides those that take an hour.
+/// The scenarios that only `scripts/long-run.sh` runs, besides those that take an hour.
 const THIRD_TIER: &str = "sites-idle sites-swarm-at-three-nodes";
 
 #[test]
