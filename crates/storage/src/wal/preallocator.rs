@@ -98,7 +98,13 @@ impl Preallocator {
 
     /// Holds the space of a full segment, in a spare one and in the files of the reserve.
     async fn ensure_spare_and_reserve(&mut self) -> Result<(), FileError> {
-        self.ensure_spare().await?;
+        match self.ensure_spare().await {
+            // The unfinished file was deleted, perhaps with the whole directory. It had no entries.
+            Err(gone) if gone.source.kind() == io::ErrorKind::NotFound => {
+                self.ensure_spare().await?
+            }
+            outcome => outcome?,
+        }
         // The writer may have taken the spare segment already, and then wakes this task again.
         let Some(spare_len) = self.shared.state().spare.as_ref().map(|spare| spare.len) else {
             return Ok(());

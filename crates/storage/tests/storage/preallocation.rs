@@ -38,6 +38,22 @@ fn a_spare_segment_is_filled_slowly_unless_the_log_needs_it() {
 }
 
 #[test]
+fn a_spare_segment_that_is_deleted_while_it_is_filled_is_made_again() {
+    run_process(async {
+        let disk = FaultyDisk::new(1);
+        let (storage, _) = open_as(&disk, OURS, StorageOptions::default()).await.expect("opens");
+        sleep(Duration::from_millis(3)).await;
+        let spare = disk.directory().files().into_keys().find(|name| name.ends_with(".tmp"));
+        disk.lane("side").remove(&spare.expect("is being filled")).await.expect("is removed");
+        for index in 1..=16 {
+            let entry = LogEntry { index, term: 1, payload: vec![1; 1 << 18].into() };
+            append(&storage, vec![entry]).await.expect("is stored");
+        }
+        assert_eq!(read_all(&storage).await.len(), 16);
+    });
+}
+
+#[test]
 fn the_files_of_a_new_log_are_small_and_a_start_makes_room_by_the_length_of_the_log() {
     let disk = FaultyDisk::new(1);
     let largest = || {
