@@ -16,7 +16,11 @@ use crate::wait::{WAIT_TIMEOUT, until};
 /// If the system cannot create the client.
 #[must_use]
 pub fn http_client() -> reqwest::Client {
-    client_builder().build().expect("a client without TLS needs nothing that could be missing")
+    let builder = client_builder();
+    // Otherwise every client would parse all of the machine's certificate authorities.
+    #[cfg(feature = "programs")]
+    let builder = builder.tls_certs_only([]);
+    builder.build().expect("a client without TLS needs nothing that could be missing")
 }
 
 fn client_builder() -> reqwest::ClientBuilder {

@@ -8,10 +8,10 @@ use std::{
     ffi::OsStr,
     fmt,
     fs::{File, OpenOptions},
-    io,
     os::unix::process::ExitStatusExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
+    sync::LazyLock,
 };
 
 use crate::wait::until;
@@ -68,7 +68,7 @@ impl Process {
         stdout: &Path,
         stderr: &Path,
     ) -> Self {
-        let mut command = Command::new(program);
+        let mut command = dying_with_this_thread(program);
         command.args(arguments).stdin(input).stdout(append_to(stdout)).stderr(append_to(stderr));
         let args = format!("{command:?}");
         // The environment of the tests may contain variables for another cluster.
@@ -77,7 +77,6 @@ impl Process {
                 command.env_remove(name);
             }
         }
-        die_with_this_thread(&mut command);
         let child = command
             .spawn()
             .unwrap_or_else(|error| panic!("{} does not start: {error}", program.display()));
@@ -178,26 +177,18 @@ pub fn send(id: u32, signal: Signal) {
     }
 }
 
-/// Makes the kernel kill the process when the thread that started it ends.
-fn die_with_this_thread(command: &mut Command) {
-    #[cfg(target_os = "linux")]
-    {
-        use std::os::unix::process::CommandExt as _;
-
-        let die = || {
-            #[expect(unsafe_code, reason = "the system call has no safe form")]
-            // SAFETY: prctl with these arguments touches no memory.
-            let set = unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
-            if set == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
-        };
-        #[expect(unsafe_code, reason = "the only way to be told apart from a dead parent")]
-        // SAFETY: between fork and exec only one system call runs, which allocates nothing.
-        unsafe {
-            command.pre_exec(die);
-        }
+/// A command whose process the kernel kills when the thread that started it ends, if the system has
+/// `setpriv`. Setting that up with `pre_exec` would need a slow fork of the large test process.
+fn dying_with_this_thread(program: &Path) -> Command {
+    fn through_setpriv(program: &Path) -> Command {
+        let mut command = Command::new("setpriv");
+        command.args(["--pdeathsig", "KILL"]).arg(program);
+        command
     }
-    #[cfg(not(target_os = "linux"))]
-    let _ended_by_its_handle_only = command;
+    static HAS_SETPRIV: LazyLock<bool> = LazyLock::new(|| {
+        through_setpriv(Path::new("true")).output().is_ok_and(|output| output.status.success())
+    });
+    if *HAS_SETPRIV { through_setpriv(program) } else { Command::new(program) }
 }
 
 fn append_to(path: &Path) -> File {
@@ -214,7 +205,6 @@ fn text(path: &Path) -> String {
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return String::new();
     }
-    let bytes = std::fs::read(path)
-        .unwrap_or_else(|error: io::Error| panic!("{}: {error}", path.display()));
+    let bytes = std::fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     String::from_utf8_lossy(&bytes).into_owned()
 }
