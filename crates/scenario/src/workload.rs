@@ -102,7 +102,6 @@ pub struct Workload {
     pub revoker_pause_ms: u64,
     /// Whether the role `root` is granted and revoked, instead of a permission for a key. This needs
     /// a run in which every node reaches the leader: any other node trusts its own copy of the roles.
-    /// Files cannot set it.
     #[serde(skip)]
     pub revokes_root_role: bool,
 }
