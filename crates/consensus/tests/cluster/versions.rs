@@ -341,7 +341,7 @@ async fn append(directory: &Path, payload: Bytes, committed: bool) -> u64 {
     if committed {
         storage.save_committed(LogPosition { index: index + 1, term });
     }
-    storage.shutdown().await;
+    storage.close().await;
     index + 1
 }
 

@@ -43,7 +43,7 @@ async fn acknowledged_data_survives_a_restart() {
         storage.purge(at(200, 4));
         storage.save_committed(at(400, 4));
         append(&storage, vec![entry(501, 4)]).await.expect("appends");
-        storage.shutdown().await;
+        storage.close().await;
     }
     let (log, side) = lanes(&directory);
     let options = StorageOptions::default();

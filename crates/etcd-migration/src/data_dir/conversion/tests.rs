@@ -278,14 +278,6 @@ async fn values_beyond_the_cache_go_to_value_files_also_those_of_another_member(
     join_all(running.iter().map(|node| Scope::production().run(node.shutdown()))).await;
 }
 
-fn remove_all_but(directory: &Path, kept: &[&str]) {
-    for entry in fs::read_dir(directory).expect("lists").map(|entry| entry.expect("is there")) {
-        if !kept.iter().any(|name| entry.file_name() == *name) {
-            fs::remove_file(entry.path()).expect("is removed");
-        }
-    }
-}
-
 #[tokio::test]
 async fn a_member_that_lost_its_files_does_not_convert_again_beside_running_ones() {
     let mut nodes = cluster(&[9, 9], |_| ()).await;
@@ -293,9 +285,13 @@ async fn a_member_that_lost_its_files_does_not_convert_again_beside_running_ones
     Scope::production().run(running[0].shutdown()).await;
     let node = &mut nodes[0];
     node.listener = Some(RealNet.bind("127.0.0.1:0").await.expect("binds"));
-    remove_all_but(node.path(), &["member", files::MARKER]);
+    // The stopped node may still be preparing a spare segment, so the test leaves its directory.
+    let abandoned = std::mem::replace(&mut node.directory, temporary_directory());
+    for kept in ["member", files::MARKER] {
+        fs::rename(abandoned.path().join(kept), node.path().join(kept)).expect("is moved");
+    }
     assert!(matches!(node.inspect(true).await, Err(ConversionError::Lost { .. })));
-    remove_all_but(node.path(), &["member"]);
+    fs::remove_file(node.path().join(files::MARKER)).expect("is removed");
     let refused = node.convert(node.disk()).await;
     assert!(matches!(refused, Err(ConversionError::AlreadyRunning { .. })), "{refused:?}");
 }

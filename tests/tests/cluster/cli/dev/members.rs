@@ -29,7 +29,9 @@ impl Dev {
             fs::remove_file(self.commands.directory().join(name)).expect("it exists");
         }
         self.process = run(&self.commands, &self.base_port);
-        self.expect_output(&["up after", " leads"]).await;
+        // If the election takes long, the leader is named on a later line.
+        self.expect_output(&["up after"]).await;
+        self.expect_output(&[" leads"]).await;
         let response = self.nodes[1].client().get("k").until_available().await;
         response.expect_status(200);
     }

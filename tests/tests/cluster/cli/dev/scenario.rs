@@ -50,7 +50,7 @@ async fn a_command_runs_beside_steps_that_overlap_and_a_bound_that_is_exceeded_f
         export MAINSTAY_TIMEOUT=1m; {PROGRAM} put k v >&2; {PROGRAM} get k"
     );
     let played = play(text, &["sh", "-c", &script]).await;
-    assert_eq!(played.expect_exit(1).stdout, "v\n");
+    assert_eq!(played.expect_exit(1).stdout, "v\n", "{}", played.stderr);
     let failures: Vec<_> =
         played.stderr.lines().filter(|line| line.starts_with("FAILED")).collect();
     assert!(matches!(failures[..], [one] if one.contains("write_pause is")), "{}", played.stderr);
