@@ -21,7 +21,7 @@ simulation_totals() {
 
 # ---- checks that always run whole ---------------------------------------------------------------
 
-define_part releases 10
+define_part releases 12
 part_releases() {
     local commit last
     MAINSTAY_RELEASES=run summarised_by test_counts \
@@ -35,10 +35,10 @@ part_releases() {
     covered "upgraded a running pair of sites from $commit"
 }
 
-define_part etcd-client 3
+define_part etcd-client 2
 part_etcd_client() { MAINSTAY=$mainstay summarised_by test_counts linting scripts/etcd-client.sh test; }
 
-define_part clients 2
+define_part clients 1
 part_clients() { summarised_by last_line scripts/check-clients.sh "$mainstay"; }
 
 define_part macos 3
@@ -58,7 +58,7 @@ part_properties() {
         linting test_crates -- --include-ignored --skip long_run::
 }
 
-define_part plants 6
+define_part plants 7
 part_plants() {
     summarised_by test_counts \
         cargo test-sim --test simulations --locked -- --ignored planted_bugs::long_run::
@@ -75,7 +75,7 @@ use_test_tools() {
 define_part system 10
 part_system() { sample_third_tier cargo test-sim --locked --test system; }
 
-define_part crates 6
+define_part crates 7
 part_crates() { sample_third_tier linting test_crates; }
 
 # Runs one test at a time, because some assert real time.
@@ -99,7 +99,7 @@ first_tier_beside_busy_loops() { # DELAY
         linting scripts/slow-machine.sh "${1%% *}" cargo test --workspace --locked --no-fail-fast
 }
 
-define_part kubernetes 14
+define_part kubernetes 10
 part_kubernetes() {
     local names
     # CI runs these three.
@@ -152,5 +152,5 @@ part_scenarios() { simulate all; }
 define_part damaged-logs 1
 part_damaged_logs() { simulate damaged-logs; }
 
-define_part swarm 6
+define_part swarm 8
 part_swarm() { simulate swarm; }

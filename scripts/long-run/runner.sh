@@ -49,7 +49,7 @@ summarised_by() { # FILTER COMMAND...
 # Calls FUNCTION for one item after the other while the part has time, and at least for one. The seed
 # decides the order, so that runs on a slow machine leave out different items.
 sample() { # PLURAL_NOUN FUNCTION ITEM...
-    local item items ran=0 failed=() left_out=()
+    local item items status ran=0 failed=() left_out=()
     mapfile -t items < <(shuffled "${@:3}")
     for item in "${items[@]}"; do
         if ((ran > 0)) && ! has_time; then
@@ -57,9 +57,12 @@ sample() { # PLURAL_NOUN FUNCTION ITEM...
             continue
         fi
         echo "==> $item"
-        # In the background, because `set -e` has no effect in a function whose result is tested.
-        "$2" "$item" &
-        wait $! || failed+=("$item")
+        # With `||` instead, `set -e` would have no effect inside the function.
+        set +e
+        (set -e; "$2" "$item")
+        status=$?
+        set -e
+        ((status == 0)) || failed+=("$item")
         ran=$((ran + 1))
     done
     covered "ran $ran of ${#items[@]} $1"
