@@ -75,6 +75,10 @@ async fn a_primary_that_was_replaced_without_knowing_it_gets_no_command_and_acce
     let force = serde_json::json!({ "force": true });
     let refusal = runner.client("n2").post("/v1/dr/pair/leave", &force).response().await;
     refusal.expect_problem(409, "site_order_refused");
+    // The failover was forced, so site b may have renewed its permit just before site a took it. It
+    // then serves until its next renewal fails.
+    let read = format!("(mainstay get a {AT_B} 2>&1 || true) | grep disaster_recovery");
+    runner.succeeds(&read).await;
     is_refused(&runner, &format!("mainstay put a b {AT_B}"), "disaster_recovery").await;
 }
 
