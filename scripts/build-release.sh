@@ -3,8 +3,8 @@
 #
 #   scripts/build-release.sh COMMIT
 #
-# The binary is not optimised, because it is only asked for answers, not measured. It is kept in
-# target/releases, so a second call returns immediately.
+# The binary is only asked for answers, not measured, so it is built with today's unoptimised profile.
+# It is kept in target/releases, so a second call returns immediately.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -17,9 +17,15 @@ if [[ ! -x $binary ]]; then
     source=$(mktemp -d)
     trap 'rm -rf "$source"' EXIT
     git archive "$commit" | tar -x -m -C "$source"
+    # The profiles are the last sections of each manifest. A release's own would optimise single
+    # packages, and would keep the releases from sharing their compiled dependencies.
+    {
+        git show "$commit:Cargo.toml" | sed '/^\[profile\./,$d'
+        sed -n '/^\[profile\./,$p' Cargo.toml
+    } >"$source/Cargo.toml"
     (
         cd "$source"
-        CARGO_TARGET_DIR=$releases/build CARGO_PROFILE_DEV_OPT_LEVEL=0 CARGO_INCREMENTAL=0 \
+        CARGO_TARGET_DIR=$releases/build CARGO_INCREMENTAL=0 \
             cargo build --quiet --locked -p mainstay-cli --bin mainstay
     )
     mv "$releases/build/debug/mainstay" "$binary"
