@@ -99,16 +99,19 @@ impl<'a> SegmentReplay<'a> {
         if let Some(last) = archive.newest_segment(before).await? {
             return Ok(Some((first, last)));
         }
-        // Retention never deletes the newest segment, and a site's record follows the first one.
+        // A site's record is written after the first segment, so it must be read before the tail.
+        let has_had_segments =
+            before > 0 || !SiteRecord::list(archive, archive.cluster_id()).await?.is_empty();
+        // Retention never deletes the newest segment.
         let is_the_end = match archive.tail(0).await? {
+            // The cluster has added segments since the first search.
+            Some(tail) if tail.number >= first => return Ok(Some((first, tail.number))),
             // Earlier versions begin at 1 again when all segments are gone.
             Some(tail) if tail.to.position.index > self.state.last.index => {
                 return Ok(Some((tail.unbroken_since, tail.number)));
             }
             Some(tail) => tail.number == before,
-            None => {
-                before == 0 && SiteRecord::list(archive, archive.cluster_id()).await?.is_empty()
-            }
+            None => !has_had_segments,
         };
         planted!(archive.buggify(), RestoreAssumesEnd, return Ok(None));
         if is_the_end { Ok(None) } else { Err(RestoreFailureCause::EndUnknown) }

@@ -2,6 +2,7 @@
 
 mod cold_values;
 mod encrypted;
+mod growing_archive;
 mod role_changes;
 mod survey;
 

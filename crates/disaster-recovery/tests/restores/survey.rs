@@ -18,11 +18,13 @@ use crate::{
     CLUSTER, Recorded, encrypted::encrypt, point, role_changes::RoleChange, segment_name, small,
 };
 
-/// A store that takes 30 ms for each call.
-struct DistantStore(Arc<MemoryObjectStore>);
+pub(crate) const CALL_TIME: Duration = Duration::from_millis(30);
+
+/// A store that takes [`CALL_TIME`] for each call.
+pub(crate) struct DistantStore(pub(crate) Arc<MemoryObjectStore>);
 
 async fn delayed<T>(call: impl Future<Output = T>) -> T {
-    sleep(Duration::from_millis(30)).await;
+    sleep(CALL_TIME).await;
     call.await
 }
 
