@@ -139,7 +139,7 @@ impl Node {
         self.process.as_mut().unwrap_or_else(|| panic!("{name} does not run"))
     }
 
-    /// Sends a signal to the process without waiting.
+    /// Sends a signal to the process, as [`Process::signal`] does.
     pub fn signal(&self, signal: Signal) {
         if let Some(process) = &self.process {
             process.signal(signal);

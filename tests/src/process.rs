@@ -8,6 +8,7 @@ use std::{
     ffi::OsStr,
     fmt,
     fs::{File, OpenOptions},
+    mem::MaybeUninit,
     os::unix::process::ExitStatusExt as _,
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
@@ -90,8 +91,14 @@ impl Process {
     }
 
     /// Sends a signal. It is ignored if the process has ended.
+    ///
+    /// With [`Signal::Stop`], it returns only when all threads have stopped. On a busy machine they
+    /// run on for a moment, and could change files that the test is about to copy or delete.
     pub fn signal(&self, signal: Signal) {
         send(self.child.id(), signal);
+        if signal == Signal::Stop {
+            wait_until_stopped_or_ended(self.child.id());
+        }
     }
 
     /// The exit status, if the process has ended.
@@ -174,6 +181,17 @@ pub fn send(id: u32, signal: Signal) {
     // SAFETY: no pointers are passed.
     unsafe {
         libc::kill(id, number);
+    }
+}
+
+/// A child cannot ignore SIGSTOP, so this needs no time limit. It leaves the exit status to [`Child`].
+fn wait_until_stopped_or_ended(child_id: u32) {
+    let mut state = MaybeUninit::<libc::siginfo_t>::uninit();
+    let options = libc::WSTOPPED | libc::WEXITED | libc::WNOWAIT;
+    #[expect(unsafe_code, reason = "the standard library cannot wait for a stop")]
+    // SAFETY: `state` has room for what the call writes, and is never read.
+    unsafe {
+        libc::waitid(libc::P_PID, child_id, state.as_mut_ptr(), options);
     }
 }
 
