@@ -21,7 +21,7 @@ simulation_totals() {
 
 # ---- checks that always run whole ---------------------------------------------------------------
 
-define_part releases 12
+define_part releases 10
 part_releases() {
     local commit last
     MAINSTAY_RELEASES=run summarised_by test_counts \
@@ -119,7 +119,7 @@ simulate() { # SCENARIO,...
         --jobs "$(nproc)" --json "$out/$part.json" --junit "$out/$part.xml" --report "$out/$part"
 }
 
-define_part hours 4
+define_part hours 6
 part_hours() { simulate long; }
 
 define_part layouts 2
