@@ -161,7 +161,7 @@ mod tests {
             storage.append((first..end).map(tick).collect(), Box::new(on_synced));
             assert!(synced.await.expect("it is told"), "the batch is on disk");
         }
-        storage.shutdown().await;
+        storage.close().await;
         let storage = open(&disk).await;
         let committed = storage.committed().expect("it was noted").index;
         let reads_before = reads.0.load(Ordering::Relaxed);
