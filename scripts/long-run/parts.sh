@@ -2,7 +2,7 @@
 # after runner.sh. The caller sets `out`, `seed`, and the paths of the binaries `mainstay` and `chaos`.
 #
 # The minutes add up to 100. Parts that cannot be shortened come first, and those that can stop at any
-# moment come last, so that the run ends on time.
+# moment come last, so that the run ends on time. The minutes of long items are those of a slow machine.
 
 # shellcheck shell=bash disable=SC2154 # the caller sets variables
 
@@ -21,11 +21,15 @@ simulation_totals() {
 
 # ---- checks that always run whole ---------------------------------------------------------------
 
-define_part releases 10
+define_part releases 9
 part_releases() {
-    local commit last
     MAINSTAY_RELEASES=run summarised_by test_counts \
         cargo test-sim --test system --locked -- --include-ignored compatibility::
+}
+
+define_part upgrades 1
+part_upgrades() {
+    local commit last
     # The first commit in the changelog's table.
     commit=$(grep -m 1 -oE '\| [0-9a-f]{7,} \|' CHANGELOG.md | tr -d '| ')
     last=$(scripts/build-release.sh "$commit")
@@ -73,9 +77,14 @@ use_test_tools() {
 # ---- lists of checks, which run while there is time ---------------------------------------------
 
 define_part system 10
+define_long_items 13 the_workflow_for_github_builds_the_programs_from_a_git_url
 part_system() { sample_third_tier cargo test-sim --locked --test system; }
 
 define_part crates 7
+define_long_items 8 the_properties_hold_with_two_faults_and_two_orders
+define_long_items 2 the_properties_hold_with_three_faults \
+    the_properties_hold_when_anything_can_happen_between_two_calls_of_a_decision \
+    the_properties_hold_for_three_nodes_with_three_changes
 part_crates() { sample_third_tier linting test_crates; }
 
 # Runs one test at a time, because some assert real time.
@@ -89,6 +98,8 @@ sample_third_tier() { # COMMAND...: that runs test programs
 run_one_test() { "${test_command[@]}" -- --ignored --exact "$1"; }
 
 define_part slow-machine 10
+define_long_items 8 "0 ms per sync"
+define_long_items 25 "80 ms per sync"
 part_slow_machine() {
     use_test_tools
     scripts/install-test-tools.sh strace
@@ -100,6 +111,7 @@ first_tier_beside_busy_loops() { # DELAY
 }
 
 define_part kubernetes 10
+define_long_items 4 pods swap
 part_kubernetes() {
     local names
     # CI runs these three.
@@ -124,11 +136,12 @@ part_hours() { simulate long; }
 
 define_part layouts 2
 part_layouts() {
-    local round
+    local round began
     for ((round = 0; ; round++)); do
+        began=$(now)
         MAINSTAY_LAYOUT_SEED=$((seed + round)) \
             cargo test-sim --test simulations --locked -- --ignored layouts::long_run::
-        has_time || break
+        (($(seconds_left) >= $(now) - began)) || break
     done
     covered "$((round + 1)) sets of 20 layouts, with MAINSTAY_LAYOUT_SEED from $seed on"
 }

@@ -8,14 +8,23 @@
 
 # A part that takes this much longer than its share is assumed to hang, and is ended.
 OVERRUN_SECONDS_MAX=3600
+# A long item may exceed the share of its part, but the later parts keep this much of their usual time.
+RESERVED_PERCENT=75
 
 parts=()
-declare -A usual_minutes=()
+declare -A usual_minutes=() item_minutes=()
 
 define_part() { # NAME MINUTES: by default, parts run in the order in which they are defined
     parts+=("$1")
     usual_minutes[$1]=$2
 }
+
+define_long_items() { # MINUTES ITEM...: of lists; other items are assumed to take at most about a minute
+    local item
+    for item in "${@:2}"; do item_minutes[$item]=$1; done
+}
+
+minutes_of_item() { echo "${item_minutes[${1##*::}]:-0}"; } # ITEM: a test's module path is ignored
 
 usual_minutes_of() { # PART...
     local name sum=0
@@ -27,7 +36,11 @@ now() { echo "$SECONDS"; }
 
 # ---- for the parts ------------------------------------------------------------------------------
 
-has_time() { (($(now) < part_deadline)); }
+# Whether the part may still start something that takes this long and cannot be interrupted.
+has_time_for() { # SECONDS
+    local end=$(($(now) + $1))
+    (($(now) < part_deadline && (end <= part_deadline || end <= reserved_from)))
+}
 
 seconds_left() { # at least 1
     local left=$((part_deadline - $(now)))
@@ -46,13 +59,15 @@ summarised_by() { # FILTER COMMAND...
     return "$failed"
 }
 
-# Calls FUNCTION for one item after the other while the part has time, and at least for one. The seed
-# decides the order, so that runs on a slow machine leave out different items.
+# Calls FUNCTION for each item for which the part has time, and at least for one. The seed decides the
+# order of equally long items, so that runs on a slow machine leave out different ones.
 sample() { # PLURAL_NOUN FUNCTION ITEM...
-    local item items status ran=0 failed=() left_out=()
-    mapfile -t items < <(shuffled "${@:3}")
+    local item items minutes status ran=0 failed=() left_out=()
+    mapfile -t items < <(shortest_first "${@:3}")
     for item in "${items[@]}"; do
-        if ((ran > 0)) && ! has_time; then
+        minutes=$(minutes_of_item "$item")
+        if ((ran > 0)) && ! has_time_for $((minutes * 60)); then
+            ((minutes == 0)) || item+=" (about $minutes min)"
             left_out+=("$item")
             continue
         fi
@@ -71,10 +86,10 @@ sample() { # PLURAL_NOUN FUNCTION ITEM...
     ((ran > 0 && ${#failed[@]} == 0))
 }
 
-shuffled() { # ITEM...: prints one on each line
+shortest_first() { # ITEM...: prints one on each line
     local item
     for item; do
-        printf '%s\t%s\n' "$(sha256sum <<<"$seed $item")" "$item"
+        printf '%04d %s\t%s\n' "$(minutes_of_item "$item")" "$(sha256sum <<<"$seed $item")" "$item"
     done | sort | cut -f 2
 }
 
@@ -83,19 +98,25 @@ shuffled() { # ITEM...: prints one on each line
 # Each part gets a share of the time that is still left, in proportion to its usual minutes. So later
 # parts get what an earlier one has not used, and make up for one that took longer.
 run_parts() { # MINUTES PART...
-    local minutes=$1 started failed=() part share verdict interrupted=""
+    local minutes=$1 started deadline failed=() incomplete=() interrupted=""
+    local part share reserved_from verdict
     shift
     started=$(now)
+    deadline=$((started + minutes * 60))
     trap 'interrupted=yes' INT TERM HUP
     while (($#)) && [[ -z $interrupted ]]; do
         part=$1
-        share=$(((started + minutes * 60 - $(now)) * usual_minutes[$part] / $(usual_minutes_of "$@")))
+        share=$(((deadline - $(now)) * usual_minutes[$part] / $(usual_minutes_of "$@")))
         shift
+        reserved_from=$((deadline - $(usual_minutes_of "$@") * 60 * RESERVED_PERCENT / 100))
         run_part $((share > 0 ? share : 0))
         [[ $verdict == passed ]] || failed+=("$part")
+        ! grep --quiet "left out for lack of time" "$out/$part.covered" || incomplete+=("$part")
+        rm "$out/$part.covered"
     done
     trap - INT TERM HUP
     report "The run took $(as_minutes $(($(now) - started))) of a budget of $minutes min."
+    ((${#incomplete[@]} == 0)) || report "These parts need more minutes to cover everything: ${incomplete[*]}."
     (($# == 0)) || report "These parts did not run: $*."
     ((${#failed[@]} == 0)) || report "These parts did not pass: ${failed[*]}. Their logs are in $out/."
     (($# + ${#failed[@]} == 0)) && report "Every part passed."
@@ -129,7 +150,6 @@ run_part() { # SECONDS: runs `part`, and sets `verdict`
     report "$part: $verdict after $(as_minutes $(($(now) - began)))"
     [[ -s $out/$part.covered ]] || covered "it has reported no coverage"
     report "$(sed 's/^/    /' "$out/$part.covered")"
-    rm "$out/$part.covered"
 }
 
 report() { echo "$1" | tee -a "$out/summary.txt"; }

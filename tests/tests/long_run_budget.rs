@@ -66,11 +66,47 @@ fn a_list_names_what_it_has_left_out_and_the_seed_varies_that() {
         ));
         assert!(passed, "{summary:?}");
         assert_eq!(summary[1], "ran 2 of 3 checks");
+        assert_eq!(summary[4], "These parts need more minutes to cover everything: list.");
         summary[2].strip_prefix("left out for lack of time: ").expect("names it").to_owned()
     };
     let first = left_out(1);
     assert_eq!(left_out(1), first);
     assert!((2..=10).any(|seed| left_out(seed) != first));
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_long_item_may_exceed_its_share_but_never_takes_the_time_that_is_reserved_for_searches() {
+    // The list has a share of 4 minutes, and 12 of the 20 minutes are reserved for the search.
+    let left_out = "left out for lack of time: module::long (about 8 min)";
+    for (long_minutes, last_of_list, search_minutes) in
+        [(7, "ran 2 of 2 checks", 12), (8, left_out, 19)]
+    {
+        for seed in 1..=4 {
+            let (passed, summary) = run(&format!(
+                "seed={seed}; define_part list 4; define_part search 16
+                define_long_items {long_minutes} long
+                check() {{ if [[ $1 == short ]]; then spend 60; else spend {long_minutes}*60; fi; }}
+                part_list() {{ sample checks check short module::long; }}
+                part_search() {{ spend $(seconds_left); covered seeds; }}
+                run_parts 20 list search"
+            ));
+            let expected =
+                [last_of_list, &format!("search: passed after {search_minutes} min 0 s")];
+            assert!(passed && summary.windows(2).any(|lines| lines == expected), "{summary:?}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn every_test_that_is_named_as_a_long_item_exists() {
+    // Only the names of tests have underscores.
+    let (all_found, files) = run(r#"source scripts/long-run/parts.sh
+        for name in "${!item_minutes[@]}"; do
+            [[ $name != *_* ]] || grep -rlF "fn $name()" crates tests/tests
+        done"#);
+    assert!(all_found && !files.is_empty(), "{files:?}");
 }
 
 #[test]
