@@ -194,6 +194,20 @@ fn plain_writes_lose_a_whole_archive_interval_and_the_page_names_the_remedy_and_
 
 #[test]
 #[ignore = "second tier"]
+fn followers_are_not_healthy_while_their_leader_rejects_writes_for_lack_of_the_archive() {
+    for ack in ["after", "bounded"] {
+        let directory = directory_with(&format!(
+            "options = {{ archive = 'x', archive_ack = '{ack}' }}
+            step = [{{ fault = 'store-outage', on = 'all', for = '25s' }}]"
+        ));
+        // The rule `failure-is-reported` compares each node's health with what its clients get.
+        let (code, text) = chaos_in(directory.path(), "run my.toml --seeds 1..3");
+        assert_eq!(code, 0, "{ack}: {text}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_seed_that_aims_at_the_rto_has_the_slowest_store_and_a_standby_that_notices_late() {
     let rto_ms = |seed: u64, store_latency: &str| {
         let directory = directory_with(&format!(

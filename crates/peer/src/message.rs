@@ -152,7 +152,7 @@ pub enum PeerRequest {
     /// A connection of the sender has fallen silent, so the receiver should test its links, too. The
     /// response is that to a ping.
     TestLinks,
-    /// As [`Self::HeartbeatWithFaults`], from a node that has lossy links or has seen its leader crash.
+    /// As [`Self::HeartbeatWithFaults`], from a node that has anything to say in a [`LinkReport`].
     HeartbeatWithLinks(HeartbeatRequest, FaultReport, LinkReport),
 }
 

@@ -228,6 +228,11 @@ impl SharedStore {
         &self.inner.gate
     }
 
+    /// Whether the write gate is open now.
+    pub fn is_gate_open(&self) -> bool {
+        self.gate().is_open(&self.site(), self.format().now())
+    }
+
     /// The format that the store follows.
     pub fn format(&self) -> ActiveFormatVersion {
         self.inner.format.clone()

@@ -71,7 +71,7 @@ pub const PROGRESS_SINCE: u16 = 7;
 /// The first protocol in which a link can be tested with large messages.
 pub const LINK_TESTS_SINCE: u16 = 7;
 
-/// The first protocol whose heartbeats report lossy links and the crash of a leader.
+/// The first protocol whose heartbeats report lossy links, a leader's crash and a closed write gate.
 pub const LINK_REPORTS_SINCE: u16 = 7;
 
 /// The first replicated format under which every member reads reservations and peer URLs in member

@@ -18,7 +18,7 @@ use std::{
     sync::{Arc, atomic::AtomicU64},
 };
 
-use mainstay_consensus::{Log, Replica};
+use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_kv::Command;
 use mainstay_world::{History, World};
 
@@ -45,6 +45,7 @@ pub(crate) struct Pipeline {
     pub(crate) in_flight: Arc<InFlightCounters>,
     pub(crate) log: Log,
     pub(crate) replica: Replica,
+    pub(crate) cluster: Cluster,
     pub(crate) sampler: WriteSampler,
     pub(crate) fallback: StaleFallback,
     pub(crate) history: Arc<dyn History>,
@@ -57,6 +58,7 @@ impl Pipeline {
     pub(crate) fn new(
         log: Log,
         replica: Replica,
+        cluster: Cluster,
         world: &World,
         in_flight: Arc<InFlightCounters>,
     ) -> Self {
@@ -71,6 +73,7 @@ impl Pipeline {
             sampler: WriteSampler::new(Arc::clone(log.recorder())),
             log,
             replica,
+            cluster,
             fallback: StaleFallback::default(),
             history: Arc::clone(&world.history),
             refusals: RefusalLog::new(),

@@ -42,7 +42,6 @@ use crate::{
 pub struct Service(Arc<ServiceState>);
 
 struct ServiceState {
-    cluster: Cluster,
     pipeline: Arc<Pipeline>,
     keep_alives: KeepAliveBatcher,
     hub: Arc<WatchHub>,
@@ -71,7 +70,7 @@ impl Service {
         let hub = Arc::new(WatchHub::new(source, Arc::clone(&in_flight), slices, buggify));
         // Not restarted: watches could miss the changes that it was dispatching.
         mainstay_world::spawn_critical_job("watch-hub", Arc::clone(&hub).run());
-        let pipeline = Arc::new(Pipeline::new(log, replica, world, in_flight));
+        let pipeline = Arc::new(Pipeline::new(log, replica, cluster, world, in_flight));
         let (weak, changes) = (Arc::downgrade(&hub), pipeline.replica.auth_changes());
         mainstay_world::spawn_restarted("watch-permissions", move || {
             wake_watches(weak.clone(), changes.clone())
@@ -90,7 +89,6 @@ impl Service {
             locks: SharedQueues::new(pipeline.replica.clone(), Arc::clone(&hub)),
             body_budget: BodyBudget::new(pipeline.replica.memory_limit()),
             lock_waits: WaitDurations::default(),
-            cluster,
             pipeline,
             keep_alives,
             hub,
@@ -152,6 +150,6 @@ impl Service {
     }
 
     fn cluster(&self) -> &Cluster {
-        &self.0.cluster
+        &self.0.pipeline.cluster
     }
 }

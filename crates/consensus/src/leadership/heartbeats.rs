@@ -3,8 +3,8 @@
 //! A heartbeat is a call: its response reports the peer's state and bounds how stale this node's
 //! store may be. A node whose storage failed for good sends none, because it can neither vote nor
 //! lead, and the others detect missing heartbeats fastest. Heartbeats also report that the disk is
-//! nearly full, how many voters the node does not hear, how many of its links are lossy, and that
-//! its leader has crashed.
+//! nearly full, how many voters the node does not hear, how many of its links are lossy, that its
+//! leader has crashed, and that a leader's write gate is closed.
 //!
 //! On a leader this task also triggers openraft's heartbeats, which renew the leader lease. So both
 //! kinds leave in one write, and openraft's timer, which fires five times a period, can be off.
@@ -85,6 +85,7 @@ impl HeartbeatTask {
                 lossy: peers.lossy_links(),
                 has_seen_crash: has_ended_lease
                     && leadership.leader.is_some_and(|leader| peers.links.has_crashed(leader)),
+                is_gate_closed: leadership.leads && self.is_closed_primary(),
             };
             let beat = self.heartbeat(leadership, election);
             let oldest_sync = Duration::from_millis(beat.oldest_sync_ms);
@@ -132,6 +133,14 @@ impl HeartbeatTask {
         let starting_now = Reporting { term: election.term, since: Instant::now() };
         let reported_for = reporting.get_or_insert(starting_now).since.elapsed();
         (reported_for < REPORT_FOR).then_some(election)
+    }
+
+    /// Whether this site is the primary, and this node's write gate is closed nevertheless. The
+    /// followers know the site's role from the log, but not how this node's calls to the archive and
+    /// the witness have ended.
+    fn is_closed_primary(&self) -> bool {
+        let store = &self.node.store;
+        store.gate().rules().is_primary(&store.site()) && !store.is_gate_open()
     }
 
     /// Whether this node may send fewer heartbeats: it hears a leader on time, has no faults to

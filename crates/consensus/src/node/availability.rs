@@ -41,6 +41,13 @@ impl NodeState {
         agreement.is_disputed() || leader.is_some_and(|leader| agreement.is_disputed_at(leader))
     }
 
+    /// Whether this node follows a leader that has just reported its write gate as closed.
+    pub(super) fn is_leaders_gate_closed(&self) -> bool {
+        let leader = self.signals.leadership.borrow().leader;
+        let reported = leader.and_then(|leader| self.running()?.detector.peer_health(leader));
+        reported.is_some_and(|health| health.is_recent() && health.links.is_gate_closed)
+    }
+
     /// Why the log does not advance on this node; `None` if no problem is known. It is also `None`
     /// if the storage has failed, the store is damaged, or the voters' stores differ without a
     /// majority ("disputed"), because those conditions have reports of their own.

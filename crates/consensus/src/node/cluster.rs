@@ -57,6 +57,14 @@ impl Cluster {
         self.core.local_identity().epoch.max(self.core.store.site().chain.epoch)
     }
 
+    /// Whether the site takes the writes that are sent to this node: its own write gate is open, and
+    /// so is the leader's, which decides. A follower calls the archive rarely, so its own gate may
+    /// stay open for a minute after the archive has failed.
+    #[must_use]
+    pub fn site_takes_writes(&self) -> bool {
+        self.core.store.is_gate_open() && !self.core.is_leaders_gate_closed()
+    }
+
     /// Identifies the history that this cluster holds: the id of the cluster that began it. Both
     /// sites of a pair have the same one. It is 0 at a standby that has no data yet.
     #[must_use]

@@ -170,10 +170,11 @@ impl Replica {
         self.store.gate()
     }
 
-    /// Whether the site takes writes, as far as this node knows.
+    /// Whether this node's write gate is open.
+    /// [`Cluster::site_takes_writes`](crate::Cluster::site_takes_writes) also considers the leader's.
     #[must_use]
     pub fn is_site_open(&self) -> bool {
-        self.gate().is_open(&self.site(), self.store.format().now())
+        self.store.is_gate_open()
     }
 
     /// Whether this node knows of a second site, that is, of another cluster that can take over

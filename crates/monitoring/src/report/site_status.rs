@@ -61,7 +61,7 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
         // Both sites count the epochs of their chains, whatever those of their clusters are.
         epoch: if site.chain.id == 0 { own.epoch } else { site.chain.epoch },
         revision: replica.read(Store::revision),
-        open: replica.is_site_open(),
+        open: sites.cluster().site_takes_writes(),
         leads: own.leader == Some(own.node_id),
         failover: failover.to_string(),
         permit_ms: (is_primary && gate.rules().has_witness).then(|| whole_ms(permit)),

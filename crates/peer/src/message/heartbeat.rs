@@ -44,6 +44,8 @@ pub struct LinkReport {
     pub lossy: u64,
     /// Whether the leader of its term has crashed, so that it has ended the leader lease.
     pub has_seen_crash: bool,
+    /// Whether it leads the primary site, and rejects writes because its write gate is closed.
+    pub is_gate_closed: bool,
 }
 
 /// What a node reports about its disk space.

@@ -175,9 +175,9 @@ fn the_other_calls_have_golden_bytes() {
             PeerRequest::HeartbeatWithLinks(
                 beat.clone(),
                 FaultReport::default(),
-                LinkReport { lossy: 2, has_seen_crash: true },
+                LinkReport { lossy: 2, has_seen_crash: true, is_gate_closed: false },
             ),
-            &[28, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0, 0, 0, 0, 2, 1],
+            &[28, 9, 1, 50, 0, 0, 3, 1, 3, 8, 0, 0, 0, 0, 2, 1, 0],
         ),
         (
             PeerRequest::HeartbeatWithFaults(beat, FaultReport { disk_pressure, unheard: 1 }),

@@ -171,9 +171,9 @@ impl Pipeline {
         context: &RequestContext,
         command: &Command,
     ) -> Result<WriteResult<Outcome>, ServiceError> {
-        let Self { log, replica, .. } = self;
+        let Self { log, replica, cluster, .. } = self;
         replica.check_store()?;
-        let closed = (!replica.is_site_open()).then_some(ReadOnlyReason::DisasterRecovery);
+        let closed = (!cluster.site_takes_writes()).then_some(ReadOnlyReason::DisasterRecovery);
         match closed.or_else(|| log.read_only_reason()) {
             Some(ReadOnlyReason::DiskReserve) if frees_space(command) => {}
             Some(reason) => return Err(RequestRejection::ReadOnly { reason }.into()),

@@ -90,7 +90,7 @@ impl Service {
             (store.settings().read_only, store.import_source().is_some(), store.space().full)
         });
         let consensus = self.log().read_only_reason();
-        let is_site_open = self.replica().is_site_open();
+        let is_site_open = self.cluster().site_takes_writes();
         ReadOnlyConditions { consensus, is_site_open, is_read_only, is_importing, is_full }
     }
 
