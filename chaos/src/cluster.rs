@@ -334,8 +334,7 @@ impl Cluster {
     /// The number of voters according to the leader; `None` without a leader.
     #[must_use]
     pub fn voters(&self) -> Option<usize> {
-        let status = self.hosts[at(self.leader()?)].consensus()?.cluster.status();
-        Some(status.members.values().filter(|member| member.voter).count())
+        Some(self.hosts[at(self.leader()?)].consensus()?.cluster.voter_ids().len())
     }
 
     /// Sets the supported protocol and format versions of the node, from its next start on.

@@ -147,6 +147,7 @@ impl Host {
                 Some(order) = waiting.recv() => match order {
                     HostCommand::SetRate { per_mille } => clock.set_rate(per_mille_to_rate(per_mille)),
                     HostCommand::ReadStatus(response) => {
+                        #[expect(clippy::disallowed_methods, reason = "it runs on the node's clock")]
                         let status = async { self.consensus().map(|consensus| consensus.cluster.status()) };
                         let status = Scope::simulated(seed, Arc::clone(&clock)).run(status).await;
                         let _is_awaited = response.send(status);

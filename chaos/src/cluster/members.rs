@@ -4,7 +4,10 @@
 //! A host keeps its number, machine and clock; the node id changes with the data directory. Changes
 //! of the membership itself are requested by the scenario's operator, not here.
 
-use mainstay_consensus::{BootstrapMode, MemberStatus};
+use std::collections::BTreeMap;
+
+use mainstay_consensus::BootstrapMode;
+use mainstay_peer::member_record::MemberRecord;
 
 use super::{Cluster, at};
 use crate::{
@@ -76,11 +79,10 @@ impl Cluster {
         self.record.lock().configurations(cluster)
     }
 
-    /// The members according to the leader; `None` without a leader.
+    /// The members according to the leader, by id; `None` without a leader.
     #[must_use]
-    pub fn members(&self) -> Option<Vec<MemberStatus>> {
-        let status = self.hosts[at(self.leader()?)].consensus()?.cluster.status();
-        Some(status.members.values().cloned().collect())
+    pub fn members(&self) -> Option<BTreeMap<u64, MemberRecord>> {
+        Some(self.hosts[at(self.leader()?)].consensus()?.cluster.member_records())
     }
 
     /// Whether the node is a member with an intact disk: it was not removed, and its disk was

@@ -69,10 +69,10 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn reserved_id(driver: &ScenarioDriver, node: u32) -> Option<u64> {
     let committed = driver.configurations().first()?.members();
     let members = driver.members()?;
-    let reserved = members.iter().find(|member| {
-        member.record.is_unclaimed() && member.record.peer_address == peer_address(node)
-    });
-    reserved.map(|member| member.id).filter(|id| committed.contains(id))
+    let reserved = members
+        .iter()
+        .find(|(_id, record)| record.is_unclaimed() && record.peer_address == peer_address(node));
+    reserved.map(|(id, _record)| *id).filter(|id| committed.contains(id))
 }
 
 /// Repeats a call about `node` through other nodes until its effect `is_done`.
