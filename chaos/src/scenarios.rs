@@ -193,6 +193,7 @@ const SCENARIOS: &[Scenario] = &[
     repair::FEW_VOTERS,
     repair::DIRECTORY,
     falling_behind::SCENARIO,
+    falling_behind::RETURNING,
     cold_values::SCENARIO,
     large_work::SCENARIO,
     overload::STACK_UNDER_LOAD,

@@ -1,13 +1,13 @@
-//! A follower responds but falls further and further behind. The others must not keep the log for
-//! it without limit.
+//! A follower is behind while the leader purges its log. The leader must not keep the log for it
+//! without limit, and the purges must not delay a follower whose entries are still there.
 
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
-use super::{Scenario, busy};
+use super::{Scenario, busy, default_workload};
 use crate::{
     checkers::Rule,
-    cluster::ClusterSpec,
+    cluster::{ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
     timeline::FaultKind,
     workload::AdminOp,
@@ -16,10 +16,21 @@ use crate::{
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "falling-behind",
     summary: "a follower's disk is too slow for the load; the size of the leader's log must stay limited",
-    spec,
+    spec: with_slow_disk,
     workload: |_rng| busy(1_200),
     script,
 };
+
+pub(super) const RETURNING: Scenario = Scenario {
+    name: "return-during-purges",
+    summary: "a former leader returns while the new one purges its log every second; it must catch up promptly",
+    spec,
+    workload: default_workload,
+    script: return_during_purges,
+};
+
+/// The time limit for a restarted node to catch up. The leader retries every 500 ms.
+const CAUGHT_UP_WITHIN_MS: u64 = 1_500;
 
 /// The minimum size of the log that is kept, in bytes.
 const LOG_BYTES_MIN: u64 = 32 * 1024;
@@ -37,6 +48,12 @@ const SECONDS: u64 = 40;
 
 fn spec(_rng: &mut Rng) -> ClusterSpec {
     ClusterSpec { log_bytes_min: LOG_BYTES_MIN, ..ClusterSpec::default() }
+}
+
+/// A sync of the follower's disk takes about a second. The nodes measure that, and allow such a disk
+/// more time before they stop counting its node.
+fn with_slow_disk(rng: &mut Rng) -> ClusterSpec {
+    ClusterSpec { slowest: SlowestTimes { round_trip_ms: 0, sync_ms: 1_000 }, ..spec(rng) }
 }
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -64,4 +81,26 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     }
     driver.end(slow);
     driver.wait_for_writes(10)
+}
+
+fn return_during_purges(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let first = driver.begin()?;
+    driver.wait("first purge", 60_000, |driver| {
+        driver.state(first).is_some_and(|state| state.purged.is_some())
+    })?;
+    for _round in 0..6 {
+        // The next leader does not know where this node's log ends, so it begins at its oldest entry.
+        let node = driver.wait_for_leader()?;
+        driver.kill_process(node);
+        let away_ms = driver.rng().between(1_500..=2_500);
+        driver.run_ms(away_ms);
+        let leader = driver.wait_for_leader()?;
+        let wanted = driver.state(leader).and_then(|state| state.applied);
+        driver.restart(node);
+        driver.wait("catch-up of the former leader", CAUGHT_UP_WITHIN_MS, |driver| {
+            driver.state(node).is_some_and(|state| state.applied >= wanted)
+        })?;
+        driver.wait_for_writes(5)?;
+    }
+    Ok(())
 }

@@ -45,6 +45,12 @@ fn two_rare_sequences_around_a_stalled_disk_have_no_violation() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_returning_node_catches_up_whenever_the_leader_purges_its_log() {
+    assert_no_violation((1..=5).map(|seed| ("return-during-purges", seed)).collect());
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

@@ -257,9 +257,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             // would show that it has lost data.
             let acked_before = follower.acknowledged.of(follower.id);
             let purged = self.storage.purged().map_or(0, |purged| purged.index);
-            let responses = log_stream::run(&mut self.connection, links, link, purged, input)
-                .await
-                .map_err(stream_error)?;
+            let is_probing = !acked_before.is_known_in(term);
+            let responses =
+                log_stream::run(&mut self.connection, links, link, purged, is_probing, input)
+                    .await
+                    .map_err(stream_error)?;
             // For tracing writes: records up to which index this follower has synced the log.
             let recorder = &self.recorder;
             let synced = LogTraceEvent::SyncedBy(self.link.node_id);

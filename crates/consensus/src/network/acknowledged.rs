@@ -1,6 +1,7 @@
 //! What each follower has acknowledged to this leader, to notice a log that has gone back.
 //!
-//! openraft then sends the entries again; this only serves to tell the operator, once.
+//! openraft then sends the entries again; this serves to tell the operator, once. It also shows which
+//! followers this leader still has to probe.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -17,6 +18,13 @@ pub(crate) struct FollowerLog {
     last: Option<Acknowledgement>,
     /// How often the log has gone back.
     detected_losses: u64,
+}
+
+impl FollowerLog {
+    /// Whether the follower has acknowledged any entry to the leader of `term`.
+    pub(crate) fn is_known_in(self, term: u64) -> bool {
+        self.last.is_some_and(|last| last.term == term)
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -14,6 +14,10 @@
 //! openraft purges no entry that a stream may still send, and a stream to a follower that responds
 //! never ends by itself. One that falls ever further behind would keep the whole log, so the stream
 //! ends when retention gives up the entries that it needs.
+//!
+//! A purge does not end a probe, the first append to a follower that has acknowledged nothing in this
+//! term. The leader does not know where that follower's log ends, and probes at its own oldest entry.
+//! Under steady writes that entry is purged every second, so the follower might never get to respond.
 
 use std::{io, sync::Arc, time::Duration};
 
@@ -91,18 +95,21 @@ struct LogStreamState<'a> {
     force_purge: watch::Receiver<u64>,
     /// The last entry that the peer is known to have, or that it cannot be sent any more.
     matched: u64,
+    /// Whether the next response to an append is that to a probe.
+    is_probing: bool,
     has_ended: bool,
 }
 
 /// Pipelines `requests` to a follower, and returns the stream of their outcomes. It takes the
 /// connection in `idle`, or dials one, and puts it back if the stream ends cleanly. A spawned task
 /// writes the requests, while the returned stream reads the responses. `purged` is the index up to
-/// which the leader's log has been purged.
+/// which the leader's log has been purged. `is_probing` says whether the first request is a probe.
 pub(crate) async fn run<'a, S>(
     idle: &'a mut Option<IdleReplicationConnection>,
     links: &Arc<PeerLinks>,
     current_link: impl Fn() -> PeerLink,
     purged: u64,
+    is_probing: bool,
     requests: S,
 ) -> Result<impl Stream<Item = Result<AppendOutcome, LogStreamError>> + Send + 'a, LogStreamError>
 where
@@ -145,6 +152,7 @@ where
         // The stream fails when entries after `matched` are to be purged. Starting at `purged`
         // keeps a purge from before this stream from failing it.
         matched: purged,
+        is_probing,
         has_ended: false,
     };
     Ok(stream::unfold(session, LogStreamState::next).right_stream())
@@ -205,6 +213,7 @@ impl LogStreamState<'_> {
                 Err(error) => break Err(error),
             }
         };
+        self.is_probing = false;
         // After a conflict or a higher vote the other end closes the connection too.
         self.has_ended = !matches!(outcome, Ok(Ok(_)));
         Some((outcome, self))
@@ -222,6 +231,7 @@ impl LogStreamState<'_> {
         // An append follows the entry `previous`, so this stream needs no entry up to that one.
         self.matched = self.matched.max(awaited.previous.unwrap_or(0));
         let matched = self.matched;
+        let ends_at_purge = !is_ping && !self.is_probing;
         let times = self.link.times();
         // An older follower does not report progress, so it gets time for the whole transfer.
         let transfer_time =
@@ -233,7 +243,7 @@ impl LogStreamState<'_> {
                 // The leader wants to purge entries that this follower still needs, and openraft
                 // purges none while a stream may send them. The wait cannot fail: the channel's
                 // sender lives as long as the node.
-                _purged = self.force_purge.wait_for(|upto| *upto > matched), if !is_ping => {
+                _purged = self.force_purge.wait_for(|upto| *upto > matched), if ends_at_purge => {
                     return Err(LogStreamError::Behind);
                 }
                 frame = world::timeout(silence, self.reader.next()) => frame,
