@@ -128,6 +128,8 @@ fn disputed_leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     })?;
     driver.end(cut);
     require_writes_stopped(driver, &voters);
+    // Long enough for the rule `failure-is-reported`: without the log, the third node serves no reads.
+    driver.run_ms(8_000);
     reload(driver, node, fault)
 }
 

@@ -51,6 +51,19 @@ fn a_returning_node_catches_up_whenever_the_leader_purges_its_log() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_node_that_gets_no_snapshot_during_a_dispute_is_not_ready() {
+    // In both runs, neither disputing voter has the entries that the third node needs.
+    let stuck = 5;
+    // The node gets an append before the leader has responded to one of its heartbeats.
+    let outdated_commit_index = 19;
+    assert_no_violation(vec![
+        ("disputed-leader", stuck),
+        ("disputed-leader", outdated_commit_index),
+    ]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

@@ -110,9 +110,7 @@ impl LogHealth {
         shared.test_forwarding(leadership);
         shared.test_links_after_silence();
         // Faults are logged only while there is a leader whose log this node could keep up with.
-        let has_leader = leadership.leads
-            || shared.leader_link(leadership).is_some_and(|link| link.claims_to_lead());
-        if has_leader {
+        if shared.has_responding_leader(leadership) {
             let fault = shared.fault(&mut state, leadership);
             log_fault(&mut state.logged_fault, fault);
         }
@@ -221,8 +219,11 @@ impl Shared {
         if state.recovery.is_done() {
             return;
         }
+        // The leader's last response to a heartbeat may be from before the outage. Its commit index
+        // would then make this node believe that it has missed nothing.
+        let has_contact = self.has_contact(leadership) && self.has_responding_leader(leadership);
         state.recovery.advance(RecoverySample {
-            has_contact: self.has_contact(leadership),
+            has_contact,
             known_term: leadership.term,
             append_term: self.detector.last_append_term(),
             leader_end: self.leader_end(leadership),
@@ -286,6 +287,11 @@ impl Shared {
     /// The link to the leader; `None` if there is no leader, or this node leads.
     fn leader_link(&self, leadership: KnownLeader) -> Option<PeerLink> {
         self.node.peers.links.find(leadership.leader?)
+    }
+
+    /// Whether this node leads, or its leader has recently responded to a heartbeat as the leader.
+    fn has_responding_leader(&self, leadership: KnownLeader) -> bool {
+        leadership.leads || self.leader_link(leadership).is_some_and(|link| link.claims_to_lead())
     }
 
     /// Whether this follower has had no append for too long, although its leader responds to

@@ -49,13 +49,10 @@ impl NodeState {
     }
 
     /// Why the log does not advance on this node; `None` if no problem is known. It is also `None`
-    /// if the storage has failed, the store is damaged, or the voters' stores differ without a
-    /// majority ("disputed"), because those conditions have reports of their own.
+    /// if the storage has failed or the store is damaged, because those conditions have reports of
+    /// their own that make the node not ready. A dispute only stops writes, so it hides no fault.
     pub(super) fn log_fault(&self) -> Option<LogFault> {
-        if self.is_storage_failed()
-            || self.store.damage().of_store().is_some()
-            || self.is_disputed()
-        {
+        if self.is_storage_failed() || self.store.damage().of_store().is_some() {
             return None;
         }
         let leadership = *self.signals.leadership.borrow();
