@@ -334,7 +334,7 @@ impl Cluster {
     /// The number of voters according to the leader; `None` without a leader.
     #[must_use]
     pub fn voters(&self) -> Option<usize> {
-        Some(self.hosts[at(self.leader()?)].consensus()?.cluster.voter_ids().len())
+        Some(self.hosts[at(self.leader()?)].consensus()?.voter_count())
     }
 
     /// Sets the supported protocol and format versions of the node, from its next start on.

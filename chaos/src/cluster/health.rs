@@ -103,8 +103,8 @@ impl Cluster {
 
     /// A member that has run and now has no process, if the node of `consensus` is a member itself.
     fn lost_member(&self, consensus: &LocalNode) -> Option<u64> {
-        let members = consensus.cluster.member_records();
-        members.get(&consensus.cluster.node_id())?;
+        let members = consensus.member_records();
+        members.get(&consensus.local_identity().node_id)?;
         // A copy of its directory may run on another host.
         let runs = |id| self.all_hosts().any(|it| self.up[at(it)] && self.identity(it) == Some(id));
         let is_down = |id| self.identities.get(&id).is_some_and(|host| !self.up[at(*host)]);

@@ -82,7 +82,7 @@ impl Cluster {
     /// The members according to the leader, by id; `None` without a leader.
     #[must_use]
     pub fn members(&self) -> Option<BTreeMap<u64, MemberRecord>> {
-        Some(self.hosts[at(self.leader()?)].consensus()?.cluster.member_records())
+        Some(self.hosts[at(self.leader()?)].consensus()?.member_records())
     }
 
     /// Whether the node is a member with an intact disk: it was not removed, and its disk was

@@ -86,10 +86,11 @@ impl NodeObserver {
         if let Some(consensus) = consensus {
             // The id changes if the node claims a reservation, before its storage is opened.
             let has_claimed = || {
-                self.started != Some(incarnation) && consensus.cluster.node_id() != self.identity
+                self.started != Some(incarnation)
+                    && consensus.local_identity().node_id != self.identity
             };
             if self.named != Some(incarnation) || has_claimed() {
-                self.identity = consensus.cluster.node_id();
+                self.identity = consensus.local_identity().node_id;
                 self.named = Some(incarnation);
                 seen.kinds.push(EventKind::Named { id: self.identity });
             }

@@ -59,7 +59,7 @@ fn damage(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.bucket().set_quirks(quirks);
     driver.bucket().set(BucketFaults { conflicts: 40, ..BucketFaults::default() });
     driver.begin()?;
-    let cluster_id = driver.consensus(0).map_or(0, |node| node.cluster.cluster_id());
+    let cluster_id = driver.consensus(0).map_or(0, |node| node.local_identity().cluster_id);
     let archive = Archive::new(driver.bucket().for_a_command(), cluster_id)
         .with_buggify(crate::simulated::buggify_hook::buggify_with_bug(driver.spec().planted));
     wait_for_repair(driver, &archive)?;

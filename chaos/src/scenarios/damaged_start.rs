@@ -201,7 +201,7 @@ fn damaged_snapshot(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 fn only_archived(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let entry = entry_behind_the_snapshots(driver)?;
     let leader = driver.wait_for_leader()?;
-    let cluster_id = driver.consensus(leader).map_or(0, |it| it.cluster.cluster_id());
+    let cluster_id = driver.consensus(leader).map_or(0, |it| it.local_identity().cluster_id);
     let archive = ArchivedLogCopy::new(driver.bucket().objects() as Arc<_>);
     // Also the other entries of its frames.
     let is_archived =

@@ -208,7 +208,7 @@ impl<'a> TwoSiteDriver<'a> {
     pub(crate) fn chain(&self, site: u32) -> Chain {
         let chains = self.running(site).map(|node| match node.replica.site().chain {
             Chain { id: 0, .. } => {
-                let id = node.cluster.cluster_id();
+                let id = node.local_identity().cluster_id;
                 Chain { id, epoch: 0, home: id }
             }
             chain => chain,

@@ -29,7 +29,9 @@ mod state;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use mainstay_peer::{handshake::LocalIdentity, message::ClusterAssignment};
+use mainstay_peer::{
+    handshake::LocalIdentity, member_record::MemberRecord, message::ClusterAssignment,
+};
 use mainstay_world::{self as world, BoxFuture};
 use tokio::sync::watch;
 use tracing::warn;
@@ -66,6 +68,20 @@ impl LocalNode {
     #[must_use]
     pub fn local_identity(&self) -> Arc<LocalIdentity> {
         self.cluster.core.local_identity()
+    }
+
+    /// The records of all members, by id. Unlike [`Cluster::status`], this judges nobody's health, and
+    /// so reads no clock.
+    #[must_use]
+    pub fn member_records(&self) -> BTreeMap<u64, MemberRecord> {
+        let membership = self.cluster.core.signals.membership.borrow();
+        membership.records().map(|(id, record)| (*id, record.clone())).collect()
+    }
+
+    /// The number of voters. During a change of voters, both the old and the new ones count.
+    #[must_use]
+    pub fn voter_count(&self) -> usize {
+        self.cluster.core.signals.membership.borrow().voter_ids().count()
     }
 
     /// Stores in the data directory which cluster this node is in, and starts taking part; does

@@ -6,10 +6,7 @@ mod admin;
 pub(crate) mod reports;
 mod status;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::sync::Arc;
 
 use mainstay_peer::member_record::MemberRecord;
 use mainstay_replica::{proposed_options::VoterOptions, versions::Versions};
@@ -33,31 +30,6 @@ impl Cluster {
     #[must_use]
     pub fn term(&self) -> u64 {
         self.core.signals.leadership.borrow().term
-    }
-
-    /// This node's id.
-    #[must_use]
-    pub fn node_id(&self) -> u64 {
-        self.core.local_identity().node_id
-    }
-
-    /// The id of this node's cluster; 0 until it has joined one.
-    #[must_use]
-    pub fn cluster_id(&self) -> u64 {
-        self.core.local_identity().cluster_id
-    }
-
-    /// The records of all members, by id.
-    #[must_use]
-    pub fn member_records(&self) -> BTreeMap<u64, MemberRecord> {
-        let membership = self.core.signals.membership.borrow();
-        membership.records().map(|(id, record)| (*id, record.clone())).collect()
-    }
-
-    /// The ids of the voters. During a change of voters, these are both the old and the new ones.
-    #[must_use]
-    pub fn voter_ids(&self) -> BTreeSet<u64> {
-        self.core.signals.membership.borrow().voter_ids().collect()
     }
 
     /// Notifies about each change of leader, term or role.
@@ -98,7 +70,7 @@ impl Cluster {
     #[must_use]
     pub fn history_id(&self) -> u64 {
         let chain = self.core.store.site().chain;
-        if chain.id == 0 { self.cluster_id() } else { chain.home }
+        if chain.id == 0 { self.status().cluster_id } else { chain.home }
     }
 
     /// The peer protocols and replicated formats that this node supports.
