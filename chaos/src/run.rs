@@ -251,9 +251,8 @@ fn bounds(spec: &ClusterSpec) -> CheckerTolerances {
 /// The second phase of a run: ends all faults and waits for the cluster to recover.
 fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     if driver.control().is_stopped() {
-        // The scenario has ended its clients, to measure an idle cluster. The nodes may still write,
-        // for example to a witness, and their final states must not be read in the middle of that.
-        return driver.wait_for_agreement();
+        // The scenario has ended its clients, to measure an idle cluster.
+        return Ok(());
     }
     driver.heal();
     let (wanted, healed_us) = (driver.acknowledged() + 10, driver.now_us());

@@ -212,7 +212,8 @@ pub(super) const IDLE: Scenario = Scenario {
         // Until the last locks have expired and all nodes have noticed.
         driver.run_ms(100_000);
         require_price(driver, 3.0);
-        Ok(())
+        // The witness's cluster still gets writes, and its stores must not be compared during one.
+        driver.wait_for_agreement()
     },
 };
 
