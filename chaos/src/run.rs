@@ -23,7 +23,7 @@ use crate::{
     },
     cluster::{Cluster, ClusterSpec, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
-    history::History,
+    history::{History, Operation},
     output,
     record::{DrawnSpeeds, PlayedStep, SharedRunRecord},
     scenarios::{AnyScenario, STEPS_EPISODE},
@@ -271,7 +271,13 @@ fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.control().stop();
     driver.record().lock().clients_stopped_us = Some(driver.now_us());
     driver.wait("end of all calls", DRAIN_MS, |driver| driver.control().busy() == 0)?;
-    driver.wait("last write at all sites", DRAIN_MS, has_every_site_all_writes)?;
+    // Not the newest revision that a read has seen: if only a lease has expired, the primary waits a
+    // minute before it archives that.
+    let written =
+        driver.record().lock().history.operations.iter().filter_map(Operation::wrote_at).max();
+    driver.wait("last write at all sites", DRAIN_MS, |driver| {
+        have_standbys_reached(driver, written.unwrap_or(0))
+    })?;
     driver.wait_for_agreement()?;
     driver.control().check();
     while !driver.control().is_checked() {
@@ -283,13 +289,14 @@ fn recover(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.wait_for_agreement()
 }
 
-fn has_every_site_all_writes(driver: &ScenarioDriver) -> bool {
+/// Whether all running nodes of the standby sites have reached `revision`.
+fn have_standbys_reached(driver: &ScenarioDriver, revision: u64) -> bool {
     let topology = driver.spec().topology();
     let at_standby = |node: &u32| {
         topology.serves_clients(*node) && topology.cluster_of(*node) != driver.primary()
     };
     let mut nodes = driver.nodes().filter(at_standby).filter_map(|node| driver.consensus(node));
-    nodes.all(|node| node.replica.read(Store::revision) >= driver.newest_revision())
+    nodes.all(|node| node.replica.read(Store::revision) >= revision)
 }
 
 /// Adds to each violation the episode in which it was found, if any.
