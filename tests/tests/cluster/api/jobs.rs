@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{Client, Cluster, CommandLine, Signal, until};
+use mainstay_tests::{Client, Cluster, CommandLine, Signal, or_skip, until};
 use serde_json::{Value, json};
 
 use crate::{
@@ -159,6 +159,37 @@ async fn the_command_line_lets_a_node_read_an_archive_for_which_it_has_no_key() 
     assert!(run(&["backup", "verify"]).await.expect_exit(1).stdout.starts_with("problem\t"));
     let job = &ask(client, "GET", "/v1/jobs", &Value::Null).await["jobs"][0];
     assert_eq!(job["state"], "failed", "{job}");
+}
+
+/// The runbook has operators set the key file on a workstation, which rarely mounts the archive.
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_node_reads_the_archive_for_a_machine_that_has_the_key_but_not_the_mount() {
+    let (unshare, cluster) = (CommandLine::new("unshare"), with_archive(1).await);
+    let client = cluster[0].client();
+    fill(client, 1, "wanted").await;
+    let time = archive_and_compact(&cluster).await;
+    let directory = cluster.directory().display();
+    let hiding = format!(r#"mount -t tmpfs none '{directory}/archive' && exec "$@""#);
+    let unmounted = ["--mount", "sh", "-c", &hiding, "sh"];
+    let tried = unshare.run(&[&unmounted[..], &["true"]].concat()).await;
+    let can_hide = (tried.exit == 0).then_some(());
+    let Some(()) = or_skip(can_hide.ok_or("hiding a directory needs root".to_owned())) else {
+        return;
+    };
+    let key_file = format!("--archive-key-file={directory}/archive.key");
+    let run = async |words: &[&str]| {
+        let program = [PROGRAM, "--endpoints", client.url()];
+        unshare.run(&[&unmounted[..], &program, words, &[&key_file]].concat()).await
+    };
+
+    let restore = ["restore-keys", "--prefix", "app/", "--time", &time, "--dry-run"];
+    for words in [&["backup", "list"][..], &["backup", "lost-writes"], &restore] {
+        let done = run(words).await;
+        assert!(done.expect_exit(0).stderr.contains("a node of the cluster reads it"), "{words:?}");
+    }
+    let verified = run(&["backup", "verify"]).await;
+    assert!(verified.expect_exit(1).stderr.contains("the key file was not checked"));
 }
 
 #[tokio::test]

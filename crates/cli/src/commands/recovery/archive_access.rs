@@ -20,6 +20,9 @@ use crate::{
 /// How long this machine tries to list the archive before a node is asked instead.
 const LISTING_MAX: Duration = Duration::from_secs(10);
 
+const KEY_NOT_CHECKED: &str = "this machine cannot read the archive, so the key file was not \
+    checked; run the command on a machine that can, or without a key file so that a node reads it";
+
 /// Who reads the archive.
 pub(super) enum ArchiveAccess {
     /// This machine.
@@ -28,12 +31,22 @@ pub(super) enum ArchiveAccess {
     Node,
 }
 
+/// What a command does with the key file, if the user has given one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyUse {
+    /// It only decrypts with it, so a node's key is as good.
+    Decrypt,
+    /// Its success tells the user that this key works, which a node cannot tell.
+    Check,
+}
+
 impl ArchiveAccess {
     /// The access to the archive of the cluster, or to that of `cluster` in the same store.
     pub(super) async fn of_cluster(
         client: &Client,
         cluster: Option<ClusterName>,
         keys: &EncryptionKeys,
+        key_use: KeyUse,
         output: Output,
     ) -> anyhow::Result<Self> {
         let backup = client.backup().await;
@@ -46,19 +59,21 @@ impl ArchiveAccess {
         }
         let mut opening = pin!(open(&url, Some(backup.cluster_id.into()), keys));
         let is_encrypted = backup.keys.first().is_some_and(|writing| writing != CLEAR_ENTRY);
-        let opened =
-            if is_encrypted { None } else { timeout(LISTING_MAX, &mut opening).await.ok() };
-        // Whoever gives a key wants to know that this key works, which a node cannot tell.
         let has_key = keys.names().iter().any(|name| name != CLEAR_ENTRY);
+        let checks_key = has_key && key_use == KeyUse::Check;
+        // Opening only lists the objects. A wrong key is reported later, so no node hides that error.
+        let lacks_key = is_encrypted && !has_key;
+        let opened = if lacks_key { None } else { timeout(LISTING_MAX, &mut opening).await.ok() };
         // A node that is too old for jobs, or a user without the role root, leaves only this machine.
-        if !has_key && !matches!(opened, Some(Ok(_))) && client.jobs().await.is_ok() {
+        if !checks_key && !matches!(opened, Some(Ok(_))) && client.jobs().await.is_ok() {
             note("this machine cannot read the archive, so a node of the cluster reads it", output);
             return Ok(Self::Node);
         }
-        let first = match opened {
-            Some(opened) => opened?,
-            None => opening.await?,
+        let opened = match opened {
+            Some(opened) => opened,
+            None => opening.await,
         };
+        let first = if checks_key { opened.context(KEY_NOT_CHECKED)? } else { opened? };
         let current_chain = backup.chain.and_then(|name| u64::from_str_radix(&name, 16).ok());
         Ok(Self::Direct(ArchiveContents { first, current_chain }))
     }

@@ -20,7 +20,9 @@ use serde_json::json;
 
 use crate::{
     commands::recovery::{
-        archive_access::ArchiveAccess, node_job, progress_bar::RecoveryProgressBar,
+        archive_access::{ArchiveAccess, KeyUse},
+        node_job,
+        progress_bar::RecoveryProgressBar,
     },
     exit::Exit,
     output::{
@@ -50,20 +52,20 @@ pub(crate) struct BackupArguments {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Show what can be restored, and how far the archive is behind
+    /// Show which points in time can be restored, and how far the archive lags behind
     Status,
-    /// List the bases in the archive, from which restores start
+    /// List the base backups in the archive
     List(ArchiveArguments),
-    /// Archive the present state as a base, which makes restores of later points faster
+    /// Write a new base backup to the archive, which speeds up later restores
     Now,
-    /// Read the whole archive and compare every state hash
+    /// Replay the whole archive and verify its checksums
     Verify(ArchiveArguments),
-    /// Show the writes that a former primary had and a failover lost
+    /// Show the writes of a former primary site that were lost in a failover
     LostWrites(ArchiveArguments),
-    /// Make or show a file with keys that encrypt the archive
+    /// Create or inspect the key file that encrypts the archive
     #[command(subcommand)]
     Key(key::KeyCommand),
-    /// List the restore drills of a node, or start one
+    /// List a node's restore drills (test restores of the archive), or start one
     Drills {
         /// Start a drill now, and do not wait for it
         #[arg(long, env = "MAINSTAY_START")]
@@ -104,11 +106,13 @@ pub(crate) async fn run(
     match arguments.command {
         BackupCommand::Status => status(client, output).await,
         BackupCommand::List(archive) => {
-            listing::bases(&archive.open(client, output).await?, client, output).await?;
+            let access = archive.open(client, KeyUse::Decrypt, output).await?;
+            listing::bases(&access, client, output).await?;
             Ok(Exit::Done)
         }
         BackupCommand::LostWrites(archive) => {
-            listing::lost_writes(&archive.open(client, output).await?, client, output).await?;
+            let access = archive.open(client, KeyUse::Decrypt, output).await?;
+            listing::lost_writes(&access, client, output).await?;
             Ok(Exit::Done)
         }
         BackupCommand::Key(command) => key::run(&command, output).map(|()| Exit::Done),
@@ -123,7 +127,7 @@ pub(crate) async fn run(
             Ok(Exit::Done)
         }
         BackupCommand::Verify(archive) => {
-            verify(archive.open(client, output).await?, client, output).await
+            verify(archive.open(client, KeyUse::Check, output).await?, client, output).await
         }
         BackupCommand::Drills { start: true, .. } => {
             let started = client.start_drill().await?.value.started;
@@ -151,11 +155,16 @@ pub(crate) async fn run(
 
 impl ArchiveArguments {
     /// The named archive, or that of the cluster.
-    async fn open(&self, client: &Client, output: Output) -> anyhow::Result<ArchiveAccess> {
+    async fn open(
+        &self,
+        client: &Client,
+        key_use: KeyUse,
+        output: Output,
+    ) -> anyhow::Result<ArchiveAccess> {
         let keys = self.key_file.read()?;
         match &self.from {
             Some(from) => ArchiveAccess::named(from, self.cluster, &keys).await,
-            None => ArchiveAccess::of_cluster(client, self.cluster, &keys, output).await,
+            None => ArchiveAccess::of_cluster(client, self.cluster, &keys, key_use, output).await,
         }
     }
 }

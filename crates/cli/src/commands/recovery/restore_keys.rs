@@ -26,7 +26,7 @@ use mainstay_disaster_recovery::{
 
 use crate::{
     commands::recovery::{
-        archive_access::ArchiveAccess,
+        archive_access::{ArchiveAccess, KeyUse},
         backup::KeyFileArgument,
         node_job,
         progress_bar::RecoveryProgressBar,
@@ -218,10 +218,12 @@ async fn old_pairs(
     let keys = arguments.key_file.read()?;
     let source = match &arguments.from {
         Some(from) => Source::Named(from.clone(), keys),
-        None => match ArchiveAccess::of_cluster(client, None, &keys, output).await? {
-            ArchiveAccess::Direct(contents) => Source::Own(contents.first),
-            ArchiveAccess::Node => return Ok(None),
-        },
+        None => {
+            match ArchiveAccess::of_cluster(client, None, &keys, KeyUse::Decrypt, output).await? {
+                ArchiveAccess::Direct(contents) => Source::Own(contents.first),
+                ArchiveAccess::Node => return Ok(None),
+            }
+        }
     };
     let (is_own, mut reached) = (arguments.from.is_none(), 0);
     if let (Some(wall_ms), Some(prefix)) = (time, arguments.prefix.first()) {
