@@ -114,7 +114,7 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
 
     let done = commands.run(&["recover", "--data-dir", path(&survivor), "--yes"]).await;
     done.expect_exit(0);
-    for wanted in ["What may be lost", "n2 and n3 may know", "serve --name n1", "epoch 2"] {
+    for wanted in ["What may be lost", "data of n2 and n3", "serve --name n1", "epoch 2"] {
         assert!(
             done.stdout.replace("n3 and n2", "n2 and n3").contains(wanted),
             "{wanted}: {}",

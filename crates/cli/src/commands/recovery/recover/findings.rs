@@ -14,7 +14,10 @@ use serde_json::{Value, json};
 
 use crate::{
     commands::recovery::archive_comparison::{ArchiveComparison, ChosenState},
-    output::{format::count_irregular, table::Table},
+    output::{
+        format::{count_irregular, show_time},
+        table::Table,
+    },
 };
 
 /// The information on which the user decides.
@@ -121,10 +124,12 @@ fn losses(findings: &RecoveryReport) -> String {
         ));
     } else {
         say(format!(
-            "What may be lost: every write that the cluster acknowledged after {} of {}.\n\
-             These directories do not show how many that is; {} may know.",
-            place(best.last),
+            "What may be lost: every write that the cluster acknowledged after revision {}.\n\
+             The log of {} ends at {}. Only the data of {} could show\n\
+             whether there were later writes.",
+            findings.revision,
             best.name,
+            place(best.last),
             missing(findings),
         ));
     }
@@ -135,7 +140,8 @@ fn losses(findings: &RecoveryReport) -> String {
     }
     if findings.wall_ms > 0 {
         let age_ms = mainstay_world::wall_clock_ms().saturating_sub(findings.wall_ms);
-        say(format!("The last write there is {} old.", duration(age_ms)));
+        let (time, age) = (show_time(findings.wall_ms), duration(age_ms));
+        say(format!("The last surviving write was made at {time} UTC, {age} ago."));
     }
     if best.torn {
         say(format!(
@@ -169,8 +175,9 @@ fn new_cluster(findings: &RecoveryReport, destination: &Destination) -> String {
     };
     format!(
         "The new cluster: {} as of revision {}, in epoch {}, with a new id and one node, in\n  {}\n\
-         It begins at revision {} or above; everything below reads as compacted, leases get\n\
-         their whole time to live, and sessions and idempotency keys stay.{source}\n",
+         It begins at revision {} or above, higher than any that clients can have seen.\n\
+         Earlier revisions read as compacted. Leases get their whole time to live again, and\n\
+         sessions and idempotency keys are kept.{source}\n",
         count(findings.keys, "key"),
         findings.revision,
         findings.epoch_new,
@@ -213,7 +220,7 @@ pub(crate) fn done(new: &NewCluster, destination: &Destination, is_configured: b
     });
     format!(
         "Cluster {} is in {}: epoch {}, revision {}.\n{}{start}\
-         With the options of one of two sites it starts fenced; mainstay dr status says how to go on.\n\
+         If you run two sites, the new cluster starts fenced; see docs/runbook/fenced-site.md.\n\
          Keep the old files until you are sure that nothing in them is needed.\n",
         new.cluster_id,
         path.display(),
@@ -343,7 +350,8 @@ pub(super) mod tests {
         let text = plan().text();
         for wanted in [
             "index 812 of term 4",
-            "n2 and n3 may know",
+            "acknowledged after revision 100",
+            "Only the data of n2 and n3",
             "add --archive URL",
             "the last 2 entries of the log, which may not be committed",
             "1 key as of revision 100, in epoch 2",
@@ -352,6 +360,12 @@ pub(super) mod tests {
             assert!(text.contains(wanted), "{wanted} is missing in\n{text}");
         }
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
+    }
+
+    #[test]
+    fn the_last_surviving_write_has_a_time_that_can_be_compared_with_logs() {
+        let text = losses(&RecoveryReport { wall_ms: 1_797_701_400_000, ..findings() });
+        assert!(text.contains("was made at 2026-12-19 17:30:00 UTC"), "{text}");
     }
 
     #[test]
