@@ -227,7 +227,11 @@ impl<'a> SiteRules<'a> {
             "Automatic failover is paused. Bring the primary back, or run mainstay dr resume."
                 .to_owned()
         } else {
-            format!("Bring the primary back, or check what a failover to {label} would lose.")
+            format!(
+                "{} does not take over by itself. Bring the primary back, or check what a failover \
+                 would lose.",
+                capitalised(&label)
+            )
         };
         let condition = Condition::new(State::PrimaryLost, Severity::Critical, headline)
             .with_all(age)
@@ -257,6 +261,10 @@ impl<'a> SiteRules<'a> {
             return None;
         }
         let has_standby = self.with_role(SiteRole::Standby).is_some_and(|site| !site.is_lost);
+        // Without a witness, only the other site itself can say whether it follows.
+        let is_standby_unknown = self.deployment.sites.len() == 1
+            && self.deployment.witness.is_none()
+            && self.deployment.unanswered.is_empty();
         let is_recent = age_ms < FAILOVER_SHOWN_MS;
         // A standby that has followed since, and is lost now, is another incident.
         let is_alone = self.deployment.sites.len() == 1
@@ -273,9 +281,16 @@ impl<'a> SiteRules<'a> {
             _ => format!("Up to {} of acknowledged writes may be lost.", duration(rpo_ms)),
         });
         let (severity, headline, standby, advice) = if has_standby {
-            let advice =
-                "Repeat the lost writes that still matter. The roles can stay as they are.";
+            let advice = "List any lost writes with mainstay backup lost-writes, and repeat those that \
+                 still matter. The roles can stay as they are.";
             (Severity::Notice, headline, "The other site stands by again.", advice)
+        } else if is_standby_unknown {
+            (
+                Severity::Notice,
+                format!("{headline}; its standby was not checked"),
+                "Without a witness, this site cannot tell whether the other site follows it.",
+                "Add the nodes of the other site to the endpoints, and ask again.",
+            )
         } else {
             (
                 Severity::Warning,

@@ -390,6 +390,23 @@ fn a_failover_is_a_warning_until_a_standby_follows() {
 }
 
 #[test]
+fn a_new_primary_without_a_witness_does_not_claim_to_know_its_standby() {
+    let views = site("b", "primary", |status| {
+        (status.permit_ms, status.other) = (None, None);
+        status.history.push(SiteHistoryEvent {
+            time_ms: NOW_MS - 3_000,
+            event: "failover".to_owned(),
+            ..SiteHistoryEvent::default()
+        });
+    });
+    let headline = "Failover: site b took over 3 s ago; its standby was not checked";
+    let found = only(&model(&views, &[]), Severity::Notice, headline);
+    assert_says(&found, &["cannot tell", "Add the nodes of the other site"]);
+    let headline = "Failover: site b took over 3 s ago, and has no standby";
+    only(&model(&views, &[1, 2, 3]), Severity::Warning, headline);
+}
+
+#[test]
 fn a_lost_standby_is_a_warning() {
     let views = site("a", "primary", last_report(8_000));
     only(&model(&views, &[4]), Severity::Warning, "No standby follows site a");

@@ -170,11 +170,7 @@ impl LeaseRenewalLoop {
                 if view.site.is_closed() {
                     return Ok(interval);
                 }
-                return Err(WitnessError(format!(
-                    "cluster {claimant} has taken the permit to fail over; if that site is gone for \
-                     good, delete the keys below mainstay/sites/{}/ at the witness",
-                    view.chain.home
-                )));
+                return Err(replaced_by(claimant, is_final, view.chain.home));
             }
             // `Yield` lets the permit expire on purpose, but the leader still has to report.
             step @ (LeaseStep::Renew(_) | LeaseStep::Take | LeaseStep::Yield) => {
@@ -514,4 +510,17 @@ impl LeaseRenewalLoop {
             seen.witness_error = error.map(WitnessError::to_string);
         });
     }
+}
+
+/// Why the primary has stopped its writes for the cluster `claimant`. Only an unfinished failover
+/// may need an operator; after a finished one, the keys at the witness belong to the new primary.
+fn replaced_by(claimant: u64, is_final: bool, pair: u64) -> WitnessError {
+    WitnessError(if is_final {
+        format!("cluster {claimant} has taken over as the primary, so this site takes no writes")
+    } else {
+        format!(
+            "cluster {claimant} has taken the permit to fail over; if that site is gone for good, \
+             delete the keys below mainstay/sites/{pair}/ at the witness"
+        )
+    })
 }
