@@ -1,7 +1,7 @@
 //! The pages of the runbook, embedded so that they are available when other systems are down.
 
 use maud::{Markup, PreEscaped, html};
-use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html::push_html};
+use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd, html::push_html};
 
 use crate::{
     format,
@@ -85,7 +85,7 @@ fn render(markdown: &str) -> Markup {
         Parser::new_ext(markdown, Options::ENABLE_TABLES).filter_map(|event| match event {
             Event::Html(text) | Event::InlineHtml(text) => Some(Event::Text(text)),
             Event::Start(Tag::Link { ref dest_url, .. }) => {
-                is_linked = text(dest_url).is_some();
+                is_linked = dest_url.starts_with('#') || text(dest_url).is_some();
                 file = Some(dest_url.clone());
                 is_linked.then_some(event)
             }
@@ -107,8 +107,27 @@ fn render(markdown: &str) -> Markup {
             event => Some(event),
         });
     let mut html = String::new();
-    push_html(&mut html, events);
+    push_html(&mut html, with_anchors(events.collect()).into_iter());
     PreEscaped(html)
+}
+
+/// Gives each section the anchor that it has in the manual, so that links to it work here too.
+fn with_anchors(mut events: Vec<Event<'_>>) -> Vec<Event<'_>> {
+    // In reverse order, the text of a heading comes before its start.
+    let mut heading = String::new();
+    for event in events.iter_mut().rev() {
+        match event {
+            Event::End(TagEnd::Heading(_)) => heading.clear(),
+            Event::Text(text) | Event::Code(text) => heading.insert_str(0, text),
+            Event::Start(Tag::Heading { level, id, .. }) if *level != HeadingLevel::H1 => {
+                let mut anchor = heading.to_lowercase().replace(' ', "-");
+                anchor.retain(|it| it.is_alphanumeric() || "-_".contains(it));
+                *id = Some(anchor.into());
+            }
+            _other => {}
+        }
+    }
+    events
 }
 
 #[cfg(test)]
@@ -130,6 +149,22 @@ mod tests {
                 assert!(!html.contains(source), "{name} has {source}");
             }
         }
+    }
+
+    #[test]
+    fn every_link_to_a_section_finds_its_heading() {
+        let mut links = 0;
+        for (name, markdown) in PAGES {
+            for rest in render(markdown).0.split("href=\"").skip(1) {
+                let address = rest.split('"').next().unwrap_or_default();
+                let Some((page, anchor)) = address.split_once('#') else { continue };
+                let target = render(text(page).unwrap_or(markdown)).0;
+                assert!(target.contains(&format!(" id=\"{anchor}\"")), "{name}: {address}");
+                links += 1;
+            }
+        }
+        assert!(links > 0);
+        assert_eq!(render("[below](#act)").0, "<p><a href=\"#act\">below</a></p>\n");
     }
 
     #[test]
