@@ -70,7 +70,7 @@ impl Cluster {
     #[must_use]
     pub fn history_id(&self) -> u64 {
         let chain = self.core.store.site().chain;
-        if chain.id == 0 { self.status().cluster_id } else { chain.home }
+        if chain.id == 0 { self.core.local_identity().cluster_id } else { chain.home }
     }
 
     /// The peer protocols and replicated formats that this node supports.
