@@ -24,7 +24,7 @@ const LONG_VERSION: &str = if env!("MAINSTAY_COMMIT").is_empty() {
     concat!(env!("CARGO_PKG_VERSION"), " (", env!("MAINSTAY_COMMIT"), ")")
 };
 
-/// Simulates clusters of the real node program with faults, and checks their guarantees. The same
+/// Simulates Mainstay clusters under injected faults, and checks their guarantees. The same
 /// seed always gives the same run.
 #[derive(Debug, Parser)]
 #[command(name = "chaos", version, long_version = LONG_VERSION, max_term_width = 100)]
@@ -41,15 +41,15 @@ pub(crate) enum Command {
         #[arg(long)]
         all: bool,
     },
-    /// Print a built-in scenario file, as a start for your own
+    /// Print a built-in scenario file, which you can copy and edit
     Show {
         /// The scenario, such as lost-zone or site-failover
         #[arg(value_name = "NAME", value_parser = scenario)]
         scenario: AnyScenario,
     },
-    /// Run scenarios and report violations
+    /// Run scenarios and report any guarantee or bound that was violated
     Run(RunArguments),
-    /// Repeat the run of one seed and print its events
+    /// Replay the run with a given seed and print its events
     Replay(ReplayArguments),
     /// Reduce a failing run to few faults and clients, and write it as a scenario file
     Shrink(ShrinkArguments),

@@ -63,7 +63,7 @@ pub(crate) const VERSION: &str = if env!("MAINSTAY_COMMIT").is_empty() {
     concat!(env!("CARGO_PKG_VERSION"), " (", env!("MAINSTAY_COMMIT"), ")")
 };
 
-/// A Raft-replicated coordination node: keys, leases, watches, transactions.
+/// Mainstay is a Raft-replicated store for keys, leases, locks, watches and transactions.
 #[derive(Debug, Parser)]
 #[command(name = "mainstay", version = VERSION, max_term_width = 100)]
 #[command(after_help = "Begin with `mainstay dev`. `mainstay COMMAND --help` has flags and \
@@ -78,15 +78,15 @@ pub(crate) struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Start a cluster on this machine to try things out
+    /// Start a local cluster for development and testing
     Dev(DevArguments),
     /// Run one node
     Serve(Box<ServeArguments>),
-    /// Run one node with the flags, variables or file of etcd
+    /// Run one node with etcd's flags, environment variables or configuration file
     Etcd(EtcdArguments),
-    /// Check beside a running etcd whether a node can take its place
+    /// Check whether Mainstay can replace the etcd member that runs on this machine
     CheckEtcd(CheckEtcdArguments),
-    /// Give the data directory of a stopped node back to etcd
+    /// Convert the data directory of a stopped node back to etcd's format
     RevertEtcd(RevertEtcdArguments),
     /// Read a key, or all keys with a prefix
     Get(GetArguments),
@@ -98,11 +98,11 @@ pub(crate) enum Command {
     Txn(TxnArguments),
     /// Print the changes of a key, or of all keys with a prefix
     Watch(WatchArguments),
-    /// Show everything about a key: its versions and its lease
+    /// Show a key's versions, who wrote them, its lease and its watchers
     Explain(ExplainArguments),
     /// Run a command while holding a lock
     Lock(LockArguments),
-    /// Run a command while elected, or follow an election
+    /// Run a command after winning an election, or watch who wins it
     Elect(ElectArguments),
     /// Grant, renew, show and revoke leases
     Lease(LeaseArguments),
@@ -122,37 +122,37 @@ pub(crate) enum Command {
     Role(RoleArguments),
     /// Transfer leadership to another node
     Leader(LeaderArguments),
-    /// Show which nodes a node considers alive, and the causes of elections
+    /// Show which peers the failure detector considers alive, and why the leader changed
     Detector(DetectorArguments),
-    /// List the requests that the members have refused, by time and user
+    /// List rejected requests, filtered by time and user
     Refusals(RefusalsArguments),
-    /// List what the members have done about damage to their data
+    /// List the automatic repairs of damaged data on each member
     Repairs(RepairsArguments),
     /// Check the health of every endpoint
     Health(HealthArguments),
-    /// Show uptime, budgets, circuit breakers and alerts, or reset a breaker
+    /// Show uptime, error budgets, circuit breakers and alerts, or reset a breaker
     Reliability(ReliabilityArguments),
-    /// Show or change the limits against overload
+    /// Show or change the rate limits and other overload protection
     Protection(ProtectionArguments),
     /// Diagnose a cluster or a data directory, and recommend actions
     Doctor(DoctorArguments),
-    /// Check linearizability, watches, leases and locks through every node, again and again
+    /// Continuously test linearizability, watches, leases and locks on every node
     Canary(CanaryArguments),
-    /// Verify the memory and files of the members now
+    /// Check every member's memory and files for corruption
     Scrub(ScrubArguments),
-    /// Create a new cluster from the surviving data after the loss of a majority
+    /// Create a new cluster from a surviving node's data after the quorum is lost for good
     Recover(RecoverArguments),
-    /// Print the writes that a member has kept and its cluster has lost
+    /// Print acknowledged writes that the cluster has lost but one member still has
     LostWrites(LostWritesArguments),
-    /// Show, list, verify and test the archive of the cluster
+    /// Inspect, verify and test the cluster's backup archive
     Backup(BackupArguments),
-    /// Show a primary site and its standby, switch over, fail over and fail back
+    /// Manage disaster recovery between two sites: status, switchover, failover and failback
     Dr(DrArguments),
-    /// Save the whole state to a file, or show the content of such a file
+    /// Save the whole store to a snapshot file, or verify such a file
     Snapshot(SnapshotArguments),
-    /// Create a new cluster from a point of an archive, or from a saved snapshot
+    /// Create a new cluster from a backup archive or a snapshot file
     Restore(RestoreArguments),
-    /// Restore the keys with a prefix to an earlier state, in a running cluster
+    /// Restore the keys under a prefix to their earlier values in a running cluster
     RestoreKeys(RestoreKeysArguments),
     /// Import the keys and leases of a running etcd into an empty cluster
     ImportEtcd(ImportEtcdArguments),
@@ -162,7 +162,7 @@ pub(crate) enum Command {
     Bench(BenchArguments),
     /// Write or check the configuration file of a node
     Config(ConfigArguments),
-    /// Print the completion script of a shell
+    /// Print a shell completion script
     Completion(CompletionArguments),
     /// Write the manual pages
     #[command(hide = true)]

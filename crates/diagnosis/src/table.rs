@@ -64,21 +64,24 @@ macro_rules! table {
 }
 
 table! {
-    /// The node is in no cluster.
+    /// The node is not a member of any cluster.
     NotMember "not_member" => Rule::through(&[State::Founding, State::Outsider])
         .fails(Check::Member, Blocks::Everything);
-    /// A founder does not respond; the subject is its name, and the detail its peer address.
+    /// A node in the `bootstrap` list does not respond. The subject is its name, and the detail is
+    /// its peer address.
     FounderMissing "founder_missing" => Rule::through(&[State::Founding]);
-    /// The node has no vote.
+    /// The node is a learner, so it has no vote.
     Learner "learner" => Rule::through(&[State::Joining, State::Replacing])
         .fails(Check::NonLearner, Blocks::Nothing);
-    /// The node knows no leader with a quorum.
+    /// The node does not know of a leader that has a quorum.
     NoLeader "no_leader" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
         .fails(Check::Leader, Blocks::Readiness);
-    /// The leader hears a quorum, but has not committed its entries for several seconds, or its links lose large messages.
+    /// The leader is in contact with a quorum, but it has committed nothing for several seconds, or
+    /// its links drop large messages.
     NotCommitting "not_committing" => Rule::through(&[State::NoQuorum])
         .fails(Check::Leader, Blocks::Readiness);
-    /// The node is in contact with the leader, but gets no entries from it or cannot forward requests to it.
+    /// The node is in contact with the leader, but gets no entries from it or cannot forward
+    /// requests to it.
     CutOff "cut_off" => Rule::through(&[State::MemberCutOff])
         .fails(Check::Leader, Blocks::Readiness)
         .alerts("cut_off", HOLD);
@@ -86,12 +89,13 @@ table! {
     LogBehind "log_behind" => Rule::through(&[State::MemberCutOff, State::Joining])
         .fails(Check::Leader, Blocks::Readiness)
         .alerts("log_behind", CATCH_UP_HOLD);
-    /// The node leads, and cannot send its log to a running member; the subject is that member's name.
+    /// The node is the leader, and cannot send its log to a running member. The subject is that
+    /// member's name.
     ReplicationFailing "replication_failing" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
         .alerts("replication_failing", HOLD);
-    /// A member responds only at its former peer address; the subject is its name.
+    /// A member responds only at its former peer address. The subject is its name.
     FormerAddressInUse "former_address_in_use" => Rule::remark();
-    /// The node runs at another peer address than the one that its cluster has stored.
+    /// The node's peer address differs from the one that its cluster has stored for it.
     PeerAddressChanged "peer_address_changed" => Rule::remark();
     /// The node is shutting down.
     Stopping "stopping" => Rule::own(OwnCondition {
@@ -102,27 +106,29 @@ table! {
     })
     .fails(Check::Running, Blocks::Everything);
 
-    /// The store of the node is damaged.
+    /// The node's store is damaged.
     StoreDamaged "store_damaged" => Rule::through(&[State::Damaged])
         .fails(Check::Storage, Blocks::Everything);
     /// A write or sync has failed, or an entry cannot be applied.
     StorageFailed "storage_failed" => Rule::through(&[State::StorageFailed])
         .fails(Check::Storage, Blocks::Readiness)
         .alerts_read_only();
-    /// Its files are damaged or gone, too, and no other voter has its state: it must not be stopped.
+    /// The node's memory may hold the only copy of the data, because its files are damaged or gone
+    /// and no other voter has its state. Do not stop it.
     OnlyCopy "only_copy" => Rule::through(&[State::StorageFailed]);
-    /// The stores of the voters differ, and no majority agrees.
+    /// The voters' stores differ, and no majority of them agrees on one state.
     Disputed "disputed" => Rule::through(&[State::Disputed])
         .fails(Check::Storage, Blocks::Writes)
         .alerts_read_only();
     /// A client of the etcd API has raised the alarm `CORRUPT`.
     CorruptAlarm "corrupt_alarm" => ETCD_ALARM.fails(Check::Storage, Blocks::Writes);
-    /// A file of the node is damaged, and its store is sound.
+    /// One of the node's files is damaged, but the store in its memory is intact.
     FileDamaged "file_damaged" => Rule::through(&[State::Damaged])
         .fails(Check::Storage, Blocks::Nothing);
-    /// The cluster has recorded that a member has writes which it lost; the subject is its name.
+    /// A member still has writes that the cluster has lost. The subject is the member's name.
     LostWrites "lost_writes" => Rule::through(&[State::LostWrites]);
-    /// A member has asked to leave for a repair, and was not refused; the subject is its id.
+    /// A member has asked to go offline for a repair, and its request was not rejected. The subject
+    /// is its id.
     AwayForRepair "away_for_repair" => Rule::through(&[State::Repairing]);
 
     /// The disks of too many voters are nearly full.
@@ -138,7 +144,7 @@ table! {
         .alerts_read_only();
     /// A client of the etcd API has raised the alarm `NOSPACE`.
     NoSpaceAlarm "nospace_alarm" => ETCD_ALARM.fails(Check::Quota, Blocks::Writes);
-    /// The node is at its limit of memory.
+    /// The node has reached its memory limit.
     Memory "memory" => Rule::own(OwnCondition {
         severity: Severity::Critical,
         headline: "refuses writes for lack of memory",
@@ -156,48 +162,51 @@ table! {
         .fails(Check::Operator, Blocks::Writes)
         .alerts_read_only();
 
-    /// The site is not the primary, or cannot prove that it is. That is normal at a standby.
+    /// The site rejects writes, because it is not the primary or cannot prove that it is. This is
+    /// normal at a standby.
     SiteClosed "site_closed" => Rule::through(&[State::Standby, State::SiteAlarm])
         .fails(Check::Primary, Blocks::Writes);
     /// The node is a standby that has not loaded the primary's data yet.
     StandbyEmpty "standby_empty" => Rule::through(&[State::ChangingRoles])
         .fails(Check::Site, Blocks::Readiness);
-    /// The archive fails or falls behind.
+    /// Writing to the archive fails or is falling behind.
     ArchiveFailing "archive_failing" => Rule::through(&[State::ArchiveAway, State::Forked])
         .fails(Check::Archive, Blocks::Nothing)
         .alerts("archive_behind", HOLD);
     /// The cluster has lost entries that it had committed.
     Forked "forked" => SITE_ALARM;
-    /// The last step of the site's task has failed.
+    /// The background task that manages the site's role failed at its last step.
     SiteError "site_error" => SITE_ALARM;
     /// The last call to the witness has failed.
     WitnessAway "witness_away" => SITE_ALARM;
-    /// The primary has neither its lease at the witness nor its archive.
+    /// The primary can reach neither the witness nor the archive, so it cannot prove that it is
+    /// still the primary.
     RoleUnproven "role_unproven" => SITE_ALARM;
-    /// The primary works without its lease at the witness.
+    /// The primary has no permit from the witness, so each write waits until it is archived.
     NoPermit "no_permit" => SITE_ALARM;
-    /// The primary gives its role up.
+    /// Only the standby can use the archive, so the primary lets its permit expire.
     PrimaryYields "primary_yields" => SITE_ALARM;
-    /// The sites use different stores.
+    /// The two sites do not use the same archive.
     SeparateArchives "separate_archives" => SITE_ALARM;
-    /// The loss of a failover has no bound.
+    /// The primary has acknowledged writes that it could not archive, so nobody knows how much a
+    /// failover would lose.
     UnarchivedWrites "unarchived_writes" => SITE_ALARM;
-    /// The witness has no recent report of a standby.
+    /// No standby has reported to the witness recently.
     NoStandby "no_standby" => SITE_ALARM;
-    /// The standby may take over.
+    /// The primary's permit has expired, so the standby is allowed to take over.
     PermitExpired "permit_expired" => SITE_ALARM;
-    /// The state of the standby is old although the primary reports.
+    /// The standby is far behind, although the primary still reports to the witness.
     StandbyBehind "standby_behind" => SITE_ALARM;
-    /// The witness has no current report of the primary.
+    /// The primary has not reported to the witness recently.
     PrimaryUnreported "primary_unreported" => SITE_ALARM;
-    /// The site cannot archive.
+    /// The site cannot write to the archive.
     Unarchived "unarchived" => SITE_ALARM;
     /// A protection that the options ask for is not in force.
     Unprotected "unprotected" => SITE_ALARM;
-    /// The primary cannot compact the history of the witness.
+    /// The primary cannot compact the witness's history, which therefore keeps growing.
     WitnessGrows "witness_grows" => SITE_ALARM;
 
-    /// A background task has failed lately; the subject is its name.
+    /// A background task has failed recently. The subject is its name.
     TaskFailed "task_failed" => Rule::own(OwnCondition {
         severity: Severity::Warning,
         headline: "has a background task that fails",
@@ -216,14 +225,14 @@ table! {
     .alerts("drill_failed", HOLD);
     /// A certificate expires within two weeks.
     CertificateExpires "certificate_expires" => Rule::remark().alerts("certificate_expires", HOLD);
-    /// An error budget is being spent fast; the subject is its name.
+    /// An error budget is being used up quickly. The subject is its name.
     BudgetBurning "budget_burning" => Rule::remark().alerts("budget_burning", HOLD);
-    /// A circuit breaker is open; the subject is its name.
+    /// A circuit breaker is open. The subject is its name.
     BreakerOpen "breaker_open" => Rule::remark().alerts("breaker_open", HOLD);
-    /// Old versions fill the store, and nothing compacts them.
+    /// Old versions of keys are filling the store, and nothing compacts them.
     HistoryGrows "history_grows" => Rule::remark();
 
-    /// A call for a part of an older node's state has failed; the subject is the part.
+    /// A node of an older release did not return a part of its state. The subject is that part.
     NotChecked "not_checked" => Rule::through(&[State::Unknown]);
 }
 

@@ -21,9 +21,9 @@ pub(crate) struct ConfigArguments {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Print a file with all options of a node, to be completed
+    /// Print a configuration file template that lists every option
     Init,
-    /// Say whether a node could start on this machine with this file, and if not, why
+    /// Check whether a node could start on this machine with this configuration file
     Check {
         /// The file
         file: PathBuf,

@@ -12,10 +12,10 @@ use super::{
 const USAGE: &str = "Usage: etcd [FLAGS]
        mainstay etcd [FLAGS]
 
-Runs a node of Mainstay with the flags of etcd 3.4 to 3.7, their variables (ETCD_DATA_DIR for
---data-dir) or the file of --config-file. Every flag may have the prefix experimental-.
-Mainstay's other options are set as variables (MAINSTAY_ARCHIVE) or in the file that
-MAINSTAY_CONFIG names; `mainstay serve --help` lists them.
+Runs a Mainstay node that is configured like etcd 3.4 to 3.7. It accepts etcd's flags, etcd's
+environment variables (such as ETCD_DATA_DIR for --data-dir) and --config-file. Every flag may have
+the prefix experimental-. Set Mainstay's own options as environment variables (such as
+MAINSTAY_ARCHIVE), or in the file that MAINSTAY_CONFIG names; `mainstay serve --help` lists them.
 
 Example:
   etcd --name n1 --data-dir /var/lib/etcd

@@ -230,18 +230,18 @@ fn site_routes() -> ApiRouter {
     let change_roles =
         |change: RoleChange, id, summary| [site_command(sites::order, id, summary).with(change)];
     let switchover =
-        change_roles(RoleChange::Switchover, "switchOver", "Hands over to the standby");
+        change_roles(RoleChange::Switchover, "switchOver", "Switches over to the standby");
     let failover = change_roles(RoleChange::Failover, "failOver", "Takes over from a lost primary");
     let failback =
-        change_roles(RoleChange::Failback, "failBack", "Hands over to the first primary");
+        change_roles(RoleChange::Failback, "failBack", "Switches back to the original primary");
     let drill = change_roles(RoleChange::Drill, "drillSites", "Switches over and back");
-    let cancel = site_command(sites::cancel, "cancelFailover", "Takes an order back");
+    let cancel =
+        site_command(sites::cancel, "cancelFailover", "Cancels a pending switchover or failover");
     let pause = site_command(sites::pause, "pauseFailover", "Pauses automatic failover");
-    let resume =
-        site_command(sites::resume, "resumeFailover", "Ends a pause of automatic failover");
+    let resume = site_command(sites::resume, "resumeFailover", "Resumes automatic failover");
     let rules = site_command(pair::set, "setPairRules", "Sets rules of the pair");
     let apply =
-        site_command(pair::apply, "applyPairOptions", "Makes the voters' options the rules");
+        site_command(pair::apply, "applyPairOptions", "Takes the rules from the voters' options");
     let witness =
         site_command(pair::move_witness, "moveWitness", "Makes both sites use another witness");
     let check_witness = site_command(
@@ -249,7 +249,7 @@ fn site_routes() -> ApiRouter {
         "checkWitness",
         "Says whether this site can use a witness",
     );
-    let leave = site_command(pair::leave, "leavePair", "Goes on without standby and witness");
+    let leave = site_command(pair::leave, "leavePair", "Continues without a standby or a witness");
     ApiRouter::default()
         .route("/", [get(sites::get, "site", "Describes the role of this site").or(&[409])])
         .route("/switchover", switchover)

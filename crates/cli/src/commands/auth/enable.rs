@@ -25,9 +25,9 @@ pub(crate) struct AuthArguments {
 
 #[derive(Debug, Clone, Copy, Subcommand)]
 enum AuthCommand {
-    /// Ask every client for a user from now on
+    /// Enable authentication, so that every client must identify itself as a user
     Enable,
-    /// Let everybody do everything
+    /// Disable authentication, so that every client has full access
     Disable,
     /// Show whether authentication is enabled
     Status,

@@ -31,7 +31,7 @@ enum RoleCommand {
         #[arg(long, env = "MAINSTAY_IF_MISSING")]
         if_missing: bool,
     },
-    /// Delete a role, also from the users that have it
+    /// Delete a role, and revoke it from all users
     Delete {
         /// The role
         name: String,
@@ -46,7 +46,7 @@ enum RoleCommand {
         #[command(flatten)]
         keys: KeysArguments,
     },
-    /// Remove the permission for exactly these keys
+    /// Revoke a role's permission for exactly this key or range
     RevokePermission {
         /// The role
         role: String,

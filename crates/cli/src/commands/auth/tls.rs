@@ -18,9 +18,9 @@ pub(crate) struct TlsArguments {
 
 #[derive(Debug, Subcommand)]
 enum TlsCommand {
-    /// Make an authority, and certificates for nodes and clients
+    /// Create a certificate authority (CA), and certificates for nodes and clients
     Init(TlsInitArguments),
-    /// Write the list of certificates that nodes refuse, revoked.pem; it replaces the one before
+    /// Write the certificate revocation list revoked.pem, replacing any earlier list
     Revoke(RevokeArguments),
 }
 

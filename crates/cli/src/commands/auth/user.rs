@@ -34,7 +34,7 @@ enum UserCommand {
         #[arg(long, env = "MAINSTAY_IF_MISSING")]
         if_missing: bool,
     },
-    /// Change a password, which ends all logins of the user
+    /// Change a user's password, which also invalidates the user's tokens
     Passwd {
         /// The user
         #[arg(value_name = "NAME[:PASSWORD]")]
@@ -45,7 +45,7 @@ enum UserCommand {
         /// The user
         name: String,
     },
-    /// Give a role to a user
+    /// Grant a role to a user
     GrantRole {
         /// The user
         #[arg(value_name = "USER")]
@@ -53,7 +53,7 @@ enum UserCommand {
         /// The role
         role: String,
     },
-    /// Take a role from a user
+    /// Revoke a role from a user
     RevokeRole {
         /// The user
         #[arg(value_name = "USER")]

@@ -17,7 +17,7 @@ pub(crate) struct LeaderArguments {
 
 #[derive(Debug, Subcommand)]
 enum LeaderCommand {
-    /// Transfer leadership to another node, if that is ready to take over
+    /// Transfer leadership to another node, provided that it is ready to lead
     Transfer {
         /// The name or the id of the node [default: the most suitable one]
         node: Option<String>,

@@ -26,7 +26,7 @@ pub(crate) struct MemberArguments {
 
 #[derive(Debug, Subcommand)]
 enum MemberCommand {
-    /// Add the node that waits at a peer address, as a learner
+    /// Add a running node to the cluster as a learner, given its peer address
     Add {
         /// The node's address for peers
         #[arg(value_name = "HOST:PORT", value_parser = parse_peer_address)]
@@ -35,7 +35,7 @@ enum MemberCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Promote a learner to a voter now; that happens automatically once it keeps up
+    /// Promote a learner to a voter now, without waiting for the automatic promotion
     Promote {
         /// The name or the id of the learner
         #[arg(value_name = "MEMBER")]
@@ -44,7 +44,7 @@ enum MemberCommand {
         #[arg(long)]
         dry_run: bool,
     },
-    /// Remove a member for ever; refused if fewer failures would be tolerated
+    /// Remove a member permanently, unless the cluster would then tolerate fewer failures
     Remove {
         /// The name or the id of the member
         #[arg(value_name = "MEMBER")]

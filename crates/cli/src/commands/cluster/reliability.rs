@@ -21,7 +21,7 @@ pub(crate) struct ReliabilityArguments {
 
 #[derive(Debug, Subcommand)]
 enum ReliabilityCommand {
-    /// Close a circuit breaker, so that its dependency is called again at once
+    /// Close a circuit breaker, so that calls to its dependency resume immediately
     Reset {
         /// The breaker: archive, traces, webhook-1 and so on
         breaker: String,

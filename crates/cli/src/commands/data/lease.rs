@@ -41,7 +41,7 @@ enum LeaseCommand {
         #[arg(long, env = "MAINSTAY_ID_ONLY")]
         id_only: bool,
     },
-    /// End a lease and delete its keys
+    /// Revoke a lease and delete its keys
     Revoke {
         /// The lease, in decimal or as etcdctl prints it
         id: LeaseId,

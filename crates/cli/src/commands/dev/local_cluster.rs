@@ -114,17 +114,17 @@ enum DevCommand {
         #[arg(required = true, value_name = "NAME")]
         targets: Vec<String>,
     },
-    /// Start the dead nodes of the running cluster again
+    /// Restart the stopped nodes of the running cluster
     Restart,
-    /// Flip a byte in the log of a node of the running cluster, as a failing disk does
+    /// Corrupt one byte in a node's Raft log, as a failing disk would
     Damage {
         /// The node by name, or `leader`
         #[arg(value_name = "NAME")]
         target: String,
     },
-    /// Cut nodes of the running cluster off from the others, until `dev heal`
+    /// Cut the given nodes off from the rest of the cluster until `dev heal`
     Partition(LinkArguments),
-    /// Delay the messages between nodes of the running cluster and the others, until `dev heal`
+    /// Delay messages between the given nodes and the rest of the cluster until `dev heal`
     Delay {
         #[command(flatten)]
         links: LinkArguments,
@@ -132,7 +132,7 @@ enum DevCommand {
         #[arg(long, default_value = "100ms", value_name = "TIME", value_parser = parse_duration)]
         by: Duration,
     },
-    /// Pause the processes of nodes of the running cluster, until `dev heal`
+    /// Pause the processes of the given nodes until `dev heal`
     Pause {
         /// Nodes or whole sites by name, or `leader`
         #[arg(required = true, value_name = "NAME")]

@@ -41,11 +41,11 @@ pub(crate) struct DrArguments {
 enum DrCommand {
     /// Show which site is the primary, how far the standby is behind, and what a failover would lose
     Status,
-    /// List failovers, switchovers and drills with their RTO and RPO
+    /// List failovers, switchovers and drills with their downtime (RTO) and data loss (RPO)
     History,
     /// Make the standby the primary, without losing a write
     Switchover(SwitchoverArguments),
-    /// Make the standby the primary in place of a lost one
+    /// Promote the standby to primary after the primary site is lost
     Failover {
         #[command(flatten)]
         rehearsal: DryRunArguments,
@@ -57,11 +57,11 @@ enum DrCommand {
         #[arg(long)]
         yes: bool,
     },
-    /// Switch over to the site that was the first primary
+    /// Switch back to the site that was the primary originally
     Failback(SwitchoverArguments),
-    /// Switch over and back, as a test
+    /// Test both sites by switching over to the standby and back
     Drill(DryRunArguments),
-    /// Take back a switchover or an ordered failover that has not taken effect
+    /// Cancel a switchover or a manual failover that has not taken effect yet
     Cancel {
         #[command(flatten)]
         rehearsal: DryRunArguments,
@@ -69,7 +69,7 @@ enum DrCommand {
         #[arg(long)]
         force: bool,
     },
-    /// Keep the standby from taking over by itself, for maintenance
+    /// Pause automatic failover, for example during maintenance
     Pause {
         /// For how long, up to 24h
         #[arg(default_value = "1h", value_parser = parse_duration)]
@@ -77,9 +77,9 @@ enum DrCommand {
         #[command(flatten)]
         rehearsal: DryRunArguments,
     },
-    /// End a pause
+    /// Resume automatic failover after `dr pause`
     Resume(DryRunArguments),
-    /// Show the stored rules of the archive and of the pair, or change them
+    /// Show or change the archive and failover rules that both sites share
     Pair(pair::PairArguments),
 }
 
@@ -304,7 +304,8 @@ fn history(sites: &[&SiteStatus], output: Output) -> anyhow::Result<Exit> {
     let head = ["TIME (UTC)", "SITE", "EVENT", "EPOCH", "RTO", "RPO", "DETAIL"];
     let mut table = Table::new(&head).with_whole_last_column();
     for (site, event) in events {
-        let beyond = if event.within_targets == Some(false) { "beyond the target: " } else { "" };
+        let beyond =
+            if event.within_targets == Some(false) { "missed its RTO or RPO target: " } else { "" };
         table.row([
             show_time(event.time_ms),
             site,

@@ -42,7 +42,7 @@ pub(crate) struct SnapshotArguments {
 
 #[derive(Debug, Subcommand)]
 enum SnapshotCommand {
-    /// Save the whole state of the cluster in a new file
+    /// Save the cluster's whole store to a new snapshot file
     Save {
         /// The file, which must not exist; '-' for standard output
         file: PathBuf,
@@ -53,7 +53,7 @@ enum SnapshotCommand {
         #[command(flatten)]
         key_file: KeyFileArgument,
     },
-    /// Verify a file, and show whose state it has
+    /// Verify a snapshot file, and show which cluster and revision it holds
     Status {
         /// The file
         file: PathBuf,

@@ -33,7 +33,7 @@ impl KeyFileArgument {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum KeyCommand {
-    /// Make a key file with one new key
+    /// Create a key file with one new key
     New {
         /// The file, which must not exist
         file: PathBuf,
@@ -41,7 +41,7 @@ pub(super) enum KeyCommand {
         #[arg(long, env = "MAINSTAY_ENCRYPTED_ONLY")]
         encrypted_only: bool,
     },
-    /// Add a new key at the end of a key file; it writes once its line is moved to the top
+    /// Append a new key to a key file; move its line to the top to encrypt with it
     Add {
         /// The key file
         file: PathBuf,

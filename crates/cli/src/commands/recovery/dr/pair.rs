@@ -26,7 +26,7 @@ pub(super) struct PairArguments {
 
 #[derive(Debug, Subcommand)]
 enum PairCommand {
-    /// Set rules, without a restart
+    /// Change the rules without restarting any node
     Set {
         /// Of archive_ack, failover, permit_ttl_ms, archive_days and archive_daily_days
         #[arg(required = true, value_name = "RULE=VALUE", value_parser = parse_rule)]
@@ -34,7 +34,7 @@ enum PairCommand {
         #[command(flatten)]
         rehearsal: DryRunArguments,
     },
-    /// Make the options on which all voters of the primary agree the rules
+    /// Take the rules from the primary's configuration, if all its voters have the same options
     Apply(DryRunArguments),
     /// Make both sites use another witness
     MoveWitness {
@@ -44,7 +44,7 @@ enum PairCommand {
         #[command(flatten)]
         rehearsal: DryRunArguments,
     },
-    /// Go on without standby and witness
+    /// Continue as a single site, without a standby or a witness
     Leave {
         #[command(flatten)]
         rehearsal: DryRunArguments,
