@@ -6,6 +6,7 @@
 //! the files `clippy.toml`.
 
 mod builds;
+mod documents;
 mod handles;
 mod imports;
 mod packages;
@@ -329,40 +330,6 @@ fn files_are_named_after_the_domain() {
 }
 
 #[test]
-fn links_in_the_documents_lead_somewhere() {
-    for document in documents() {
-        let text = read(&document);
-        let directory = document.parent().expect("a file is in a directory");
-        for target in links(&text) {
-            let path = target.split('#').next().unwrap_or_default();
-            if path.is_empty() || path.contains("://") || path.starts_with("mailto:") {
-                continue;
-            }
-            assert!(
-                directory.join(path).exists(),
-                "{} links to {target}, which is not there",
-                relative(&document)
-            );
-        }
-    }
-}
-
-#[test]
-fn documents_have_one_title() {
-    for document in documents() {
-        let mut fenced = false;
-        let mut titles = 0;
-        for line in read(&document).lines() {
-            if line.starts_with("```") {
-                fenced = !fenced;
-            }
-            titles += usize::from(!fenced && line.starts_with("# "));
-        }
-        assert_eq!(titles, 1, "{} has {titles} titles", relative(&document));
-    }
-}
-
-#[test]
 fn the_files_for_deployment_and_the_changelog_have_the_version_of_the_workspace() {
     let version = env!("CARGO_PKG_VERSION");
     for (file, wanted) in [
@@ -466,13 +433,6 @@ fn sources() -> impl Iterator<Item = PathBuf> {
         .filter(|path| path.extension().is_some_and(|extension| extension == "rs"))
 }
 
-fn documents() -> Vec<PathBuf> {
-    let mut found: Vec<_> = walk(&root().join("docs"));
-    found.extend(["README.md", "CHANGELOG.md", "CONTRIBUTING.md"].map(|name| root().join(name)));
-    found.retain(|path| path.extension().is_some_and(|extension| extension == "md"));
-    found
-}
-
 fn walk(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut directories = vec![directory.to_path_buf()];
@@ -501,26 +461,4 @@ fn code_lines(text: &str) -> Vec<(usize, &str)> {
         .filter(|(_number, line)| !line.trim_start().starts_with("//"))
         .map(|(number, line)| (number + 1, line))
         .collect()
-}
-
-/// The targets of Markdown links outside code blocks.
-fn links(text: &str) -> Vec<String> {
-    let mut found = Vec::new();
-    let mut fenced = false;
-    for line in text.lines() {
-        if line.starts_with("```") {
-            fenced = !fenced;
-        }
-        if fenced {
-            continue;
-        }
-        let mut rest = line;
-        while let Some(at) = rest.find("](") {
-            rest = &rest[at + 2..];
-            let Some(end) = rest.find(')') else { break };
-            found.push(rest[..end].to_owned());
-            rest = &rest[end..];
-        }
-    }
-    found
 }
