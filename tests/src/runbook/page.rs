@@ -19,6 +19,8 @@ pub struct CommandBlock {
     pub until: bool,
     /// Whether it is repeated for the following nodes of the cluster whose node it names first.
     pub each: bool,
+    /// The name of the process that its last command becomes, if that command keeps running.
+    pub running: Option<String>,
     /// The blocks of configuration since the block before it, which are written first.
     pub(super) configs: Vec<ConfigBlock>,
     /// The block of text after it, in which the page shows what the commands print.
@@ -43,7 +45,7 @@ impl RunbookPage {
     ///
     /// # Panics
     /// If the page does not exist, or a block of commands has other words after `sh` than
-    /// `exit=N,...`, `until` and `each`.
+    /// `exit=N,...`, `running=NAME`, `until` and `each`.
     #[must_use]
     pub fn read(name: &str) -> Self {
         Self::parse(name, &Self::text_of(name))
@@ -90,16 +92,18 @@ impl RunbookPage {
                 exits: vec![0],
                 until: false,
                 each: false,
+                running: None,
                 configs: std::mem::take(&mut configs),
                 shown: String::new(),
                 prints: Vec::new(),
             };
             for word in info.split_whitespace().skip(1) {
-                match word.strip_prefix("exit=") {
-                    Some(codes) => step.exits = codes.split(',').map(exit_code).collect(),
+                match word.split_once('=') {
+                    Some(("exit", codes)) => step.exits = codes.split(',').map(exit_code).collect(),
+                    Some(("running", process)) => step.running = Some(process.to_owned()),
                     None if word == "until" => step.until = true,
                     None if word == "each" => step.each = true,
-                    None => panic!("{name}, line {}: a fence cannot be {word:?}", at + 1),
+                    _other => panic!("{name}, line {}: a fence cannot be {word:?}", at + 1),
                 }
             }
             page.steps.push(step);

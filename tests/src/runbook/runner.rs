@@ -4,6 +4,8 @@
 //! `/etc/mainstay` and `/var/lib/mainstay` are replaced, and `systemctl` starts and stops real
 //! processes of the program under test. Blocks of configuration are written as the page describes them.
 
+mod processes;
+
 use std::{
     collections::BTreeMap,
     fs,
@@ -18,7 +20,7 @@ use crate::{
     cluster::{ClusterPermit, cluster_permit, print_end_of},
     command_line::{CommandLine, CommandOutput},
     free_ports::{free_port, free_port_range},
-    process::{Process, Signal},
+    process::Process,
     runbook::{
         config_block::{ConfigBlock, RepeatedNode},
         page::{CommandBlock, RunbookPage},
@@ -35,6 +37,10 @@ const DEV_NODES: u16 = 9;
 
 /// The variable that gives all nodes the timings with which a slow machine causes no elections.
 const PROFILE: &str = "MAINSTAY_PROFILE=wan";
+
+/// The variables with which a slow machine causes no timeouts of commands.
+const LONG_TIMEOUTS: &str =
+    "export MAINSTAY_TIMEOUT=1m ETCDCTL_DIAL_TIMEOUT=1m ETCDCTL_COMMAND_TIMEOUT=1m\n";
 
 /// A directory with `etc`, `data`, and the program as `bin/mainstay`. curl fails there at an error
 /// status, so that the pages need no flags for that.
@@ -180,10 +186,7 @@ impl RunbookRunner {
         runner.replace_directories();
         for host in 1..=NODES.len() {
             for port in [2379, 2380] {
-                runner.replace(
-                    &format!("10.0.0.{host}:{port}"),
-                    &format!("127.0.0.1:{}", free_port()),
-                );
+                runner.replace_address(&format!("10.0.0.{host}:{port}"));
             }
         }
         let founders = [1, 2, 3].map(|host| format!("\"n{host}=10.0.0.{host}:2380\""));
@@ -236,6 +239,31 @@ impl RunbookRunner {
         self.replacements.push((there.to_owned(), here.to_owned()));
     }
 
+    /// Replaces an address in the pages with a free port on loopback, and returns that address.
+    pub fn replace_address(&mut self, there: &str) -> String {
+        let here = format!("127.0.0.1:{}", free_port());
+        self.replace(there, &here);
+        here
+    }
+
+    /// Makes `program` the one that the commands of the pages call `name`.
+    ///
+    /// # Panics
+    /// If the name is taken.
+    pub fn install(&self, name: &str, program: &Path) {
+        let program = std::path::absolute(program).expect("there is a working directory");
+        std::os::unix::fs::symlink(program, self.file("bin").join(name)).expect("the name is free");
+    }
+
+    /// Sets options in the file of a node, where they take effect at its next start.
+    ///
+    /// # Panics
+    /// If the node does not exist, or `options` is not valid TOML.
+    pub fn set_options(&self, name: &str, options: &str) {
+        let path = self.config_file(name);
+        self.write_options(&path, read_options(&path), options);
+    }
+
     /// A file below the directory in which the commands run; `etc` there is `/etc/mainstay`.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
@@ -248,16 +276,6 @@ impl RunbookRunner {
         self.directory.path().join("data").join(name)
     }
 
-    /// Kills a node, as `kill -9` does.
-    ///
-    /// # Panics
-    /// If the node is not running.
-    pub async fn kill(&mut self, name: &str) {
-        let mut process = self.processes.remove(name).expect("the node runs");
-        process.signal(Signal::Kill);
-        process.end().await;
-    }
-
     /// Executes all steps of the page in order, in a new shell.
     ///
     /// # Panics
@@ -265,68 +283,85 @@ impl RunbookRunner {
     pub async fn follow(&mut self, page: &RunbookPage) {
         self.exports.clear();
         for step in &page.steps {
-            step.configs.iter().for_each(|config| self.write_config(config));
-            if !step.each {
-                self.take(page, step).await;
-                continue;
-            }
-            for node in RepeatedNode::all_after_first_in(&step.commands.join("\n")) {
-                let commands = step.commands.iter().map(|command| node.adapt(command)).collect();
-                self.take(page, &CommandBlock { commands, ..step.clone() }).await;
-            }
+            self.follow_step(&page.name, step).await;
         }
+    }
+
+    /// Executes one step of the page `name`, in the shell of the steps before it. Returns the
+    /// output of the commands that it has waited for.
+    ///
+    /// # Panics
+    /// As [`Self::follow`].
+    pub async fn follow_step(&mut self, name: &str, step: &CommandBlock) -> Vec<CommandOutput> {
+        step.configs.iter().for_each(|config| self.write_config(config));
+        if !step.each {
+            return self.take(name, step).await;
+        }
+        let mut outputs = Vec::new();
+        for node in RepeatedNode::all_after_first_in(&step.commands.join("\n")) {
+            let commands = step.commands.iter().map(|command| node.adapt(command)).collect();
+            outputs.extend(self.take(name, &CommandBlock { commands, ..step.clone() }).await);
+        }
+        outputs
     }
 
     fn write_config(&self, config: &ConfigBlock) {
         for (path, options) in config.files() {
             let path = self.file(&self.replaced(&path));
-            let mut all =
-                if config.is_whole_file { toml::Table::new() } else { read_options(&path) };
-            let options = self.replaced(&options.to_string());
-            all.extend(options.parse::<toml::Table>().expect("a replacement keeps it valid"));
-            fs::write(path, all.to_string()).expect("the directory is ours");
+            let kept = if config.is_whole_file { toml::Table::new() } else { read_options(&path) };
+            self.write_options(&path, kept, &options.to_string());
         }
     }
 
-    async fn take(&mut self, page: &RunbookPage, step: &CommandBlock) {
+    fn write_options(&self, path: &Path, mut kept: toml::Table, options: &str) {
+        kept.extend(self.replaced(options).parse::<toml::Table>().expect("the options are TOML"));
+        fs::write(path, kept.to_string()).expect("the directory is ours");
+    }
+
+    async fn take(&mut self, page: &str, step: &CommandBlock) -> Vec<CommandOutput> {
         let prints = step.prints.iter().map(|words| self.replaced(words)).collect();
         let step = &CommandBlock { prints, ..step.clone() };
+        let mut outputs = Vec::new();
         for command in &step.commands {
-            let what = format!("{}, line {}: {command}", page.name, step.line);
+            let what = format!("{page}, line {}: {command}", step.line);
+            let is_last = step.commands.last() == Some(command);
             let is_right = |finished: &CommandOutput| {
                 step.exits.contains(&finished.exit)
-                    && (step.commands.last() != Some(command)
-                        || step.is_printed_in(&finished.stdout))
+                    && (!is_last || step.is_printed_in(&finished.stdout))
             };
             if let Some(args) = command.strip_prefix("systemctl ") {
                 self.systemctl(&what, args).await;
-            } else if let Some(flags) = command.strip_prefix("mainstay dev --sites") {
-                self.start_dev(flags.trim()).await;
+            } else if let Some(flags) = flags_of_dev_cluster(command) {
+                self.start_dev(flags).await;
             } else if let Some((program, pid_file)) = command.split_once(" & echo $! > ") {
                 self.start_in_background(program, pid_file);
+            } else if let Some(name) = step.running.as_ref().filter(|_name| is_last) {
+                self.start_command(name, command);
             } else if command.starts_with("export ") {
                 self.exports += &format!("{command}\n");
             } else if step.until {
-                until(&what, async || {
+                let finished = until(&what, async || {
                     let finished = self.run(command).await;
                     if is_right(&finished) {
-                        return Ok(());
+                        return Ok(finished);
                     }
                     Err(format!("{}: {}{}", finished.exit, finished.stdout, finished.stderr))
-                })
-                .await;
+                });
+                outputs.push(finished.await);
             } else {
                 // Only a command that is meant to fail may run into its timeout.
-                let timeout = if step.exits == [0] { "export MAINSTAY_TIMEOUT=1m\n" } else { "" };
-                let finished = self.run(&format!("{timeout}{command}")).await;
+                let timeouts = if step.exits == [0] { LONG_TIMEOUTS } else { "" };
+                let finished = self.run(&format!("{timeouts}{command}")).await;
                 let CommandOutput { exit, stdout, stderr } = &finished;
                 let CommandBlock { exits, prints, .. } = step;
                 assert!(
                     is_right(&finished),
                     "{what}\nended with {exit}; wanted are {exits:?} and {prints:?}\n{stdout}\n{stderr}"
                 );
+                outputs.push(finished);
             }
         }
+        outputs
     }
 
     /// Runs a command in a shell after the replacements.
@@ -346,7 +381,9 @@ impl RunbookRunner {
         .await
     }
 
-    fn replaced(&self, text: &str) -> String {
+    /// A text of a page after the replacements.
+    #[must_use]
+    pub fn replaced(&self, text: &str) -> String {
         let replacements = self.replacements.iter();
         replacements.fold(text.to_owned(), |text, (there, here)| text.replace(there, here))
     }
@@ -364,73 +401,6 @@ impl RunbookRunner {
             self.directory.path().join("bin").display(),
         )
     }
-
-    /// Does what `PROGRAM & echo $! > FILE` does, with a process that ends with the test.
-    fn start_in_background(&mut self, program: &str, pid_file: &str) {
-        let process = self.shell.start(&["-euc", &self.script(&format!("exec {program}"))]);
-        fs::write(self.file(pid_file), format!("{}\n", process.id()))
-            .expect("the directory is ours");
-        self.processes.insert(pid_file.trim_end_matches(".pid").to_owned(), process);
-    }
-
-    /// Starts `mainstay dev` in the background, and waits until it invites the user to go on.
-    async fn start_dev(&mut self, sites: &str) {
-        let data = self.file("mainstay-dev").display().to_string();
-        let port = self.dev_port.to_string();
-        let args = ["dev", "--sites", sites, "--base-port", &port, "--data-dir", &data];
-        let process = self.start_program("dev", &args);
-        until("the start of dev", async || {
-            let output = process.stdout();
-            if output.contains("Ctrl-C ends the cluster") { Ok(()) } else { Err(output) }
-        })
-        .await;
-        self.processes.insert("dev".to_owned(), process);
-    }
-
-    async fn systemctl(&mut self, what: &str, args: &str) {
-        let args: Vec<_> = args.split_whitespace().collect();
-        let [verb, unit] = args[..] else { panic!("{what}: a verb and a unit") };
-        let name = unit.strip_prefix("mainstay@").unwrap_or_else(|| panic!("{what}: which unit?"));
-        assert!(self.config_file(name).exists(), "{what}: there is no node {name}");
-        match verb {
-            "start" => self.start(name),
-            "stop" => self.stop(name).await,
-            "restart" => {
-                self.stop(name).await;
-                self.start(name);
-            }
-            other => panic!("{what}: systemctl {other}"),
-        }
-    }
-
-    /// Starts a node.
-    ///
-    /// # Panics
-    /// If it is running.
-    pub fn start(&mut self, name: &str) {
-        let file = self.config_file(name);
-        let process = self.start_program(name, &["serve", "--config", &file.display().to_string()]);
-        let before = self.processes.insert(name.to_owned(), process);
-        assert!(before.is_none(), "{name} runs already");
-    }
-
-    /// Starts the program with the log of `name`.
-    fn start_program(&self, name: &str, args: &[&str]) -> Process {
-        let (program, log) = (self.program.display().to_string(), self.log(name));
-        let as_user: Vec<&str> = self.as_service_user.iter().map(String::as_str).collect();
-        let words = [&[PROFILE], &as_user[..], &[&program], args].concat();
-        Process::start(Path::new("env"), words, &log, &log)
-    }
-
-    async fn stop(&mut self, name: &str) {
-        let Some(mut process) = self.processes.remove(name) else { return };
-        process.signal(Signal::Terminate);
-        process.end().await;
-    }
-
-    fn log(&self, name: &str) -> PathBuf {
-        self.directory.path().join(format!("{name}.log"))
-    }
 }
 
 impl Drop for RunbookRunner {
@@ -443,6 +413,12 @@ impl Drop for RunbookRunner {
             logs.iter().for_each(|log| print_end_of(log));
         }
     }
+}
+
+/// The flags of a `mainstay dev` that starts a cluster and keeps running.
+fn flags_of_dev_cluster(command: &str) -> Option<&str> {
+    let flags = command.strip_prefix("mainstay dev ")?;
+    (flags.starts_with("--") && !flags.contains("--scenario")).then_some(flags)
 }
 
 fn read_options(file: &Path) -> toml::Table {
