@@ -1,9 +1,22 @@
 //! Runs the examples of the tutorial and the guides as they stand.
+//!
+//! The guides that are followed from top to bottom are tested here. The modules test those that
+//! need a preparation or a check between two blocks of commands.
+
+mod backups;
+mod clients;
+mod coverage;
+mod members;
+mod monitoring;
+mod operations;
+mod reader;
+mod security;
 
 use mainstay_tests::{
-    Cluster, CommandBlock, CommandLine, RunbookPage, RunbookRunner, find_program, or_skip, until,
+    Cluster, CommandBlock, CommandLine, RunbookPage, RunbookRunner, find_program, or_skip,
 };
 
+use self::reader::start_cluster;
 use crate::PROGRAM;
 
 const HTTP_API: &str = include_str!("../../../docs/reference/http-api.md");
@@ -29,15 +42,7 @@ pub(crate) fn guide(name: &str) -> RunbookPage {
 async fn the_guide_to_transactions_and_watches_prints_what_it_shows() {
     let page = guide("transactions-and-watches.md");
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
-    for name in ["n1", "n2", "n3"] {
-        runner.start(name);
-    }
-    // A write would change the revisions that the page shows.
-    until("a cluster that serves", async || {
-        let read = runner.run("mainstay get shop/ --prefix").await;
-        if read.stderr.contains("error") { Err(read.stderr) } else { Ok(()) }
-    })
-    .await;
+    start_cluster(&mut runner).await;
     // A follower may acknowledge a write before it has applied it; a read there waits for that.
     runner.replace("mainstay watch", "mainstay get shop/stock > /dev/null; mainstay watch");
     runner.follow(&page).await;
@@ -79,7 +84,6 @@ async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() 
 #[ignore = "second tier"]
 async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() {
     let mut page = RunbookPage::read("../guides/sites.md");
-    page.steps.retain(|step| step.section == "From nothing to a first drill");
     let stable: [&[&str]; 6] = [
         &["a primary", "b standby"],
         &["hello"],
