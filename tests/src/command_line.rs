@@ -8,6 +8,13 @@ use tempfile::TempDir;
 
 use crate::process::Process;
 
+/// The words of `text`, separated by single spaces. Outputs can then be compared however their columns
+/// are aligned.
+#[must_use]
+pub fn single_spaced(text: &str) -> String {
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
 /// Runs commands of the program.
 #[derive(Debug)]
 pub struct CommandLine {

@@ -31,7 +31,7 @@ pub use browser::Browser;
 pub use checksum::crc32c;
 pub use client::{Client, NoResponse, Problem, Request, Response, http_client};
 pub use cluster::{Cluster, ClusterPermit, cluster_permit};
-pub use command_line::{CommandLine, CommandOutput};
+pub use command_line::{CommandLine, CommandOutput, single_spaced};
 pub use faults::log_pipe::LogPipe;
 pub use faults::peer_proxy::PeerProxy;
 pub use faults::small_disk::SmallDisk;
@@ -44,7 +44,7 @@ pub use process::{Process, Signal, send};
 pub use runbook::page::{CommandBlock, RunbookPage, pages};
 pub use runbook::runner::RunbookRunner;
 pub use s3_server::S3Server;
-pub use skip::{find_program, or_skip, report_skip};
+pub use skip::{find_curl, find_program, or_skip, report_skip};
 pub use wait::{WAIT_TIMEOUT, until};
 pub use watch::{Change, Event, Message, Watch};
 

@@ -36,6 +36,14 @@ pub fn report_skip(reason: &str) {
     io::stderr().write_all(line.as_bytes()).expect("the skip is printed");
 }
 
+/// Finds curl, which the commands of the manual call.
+///
+/// # Errors
+/// The reason to skip, if it is not installed.
+pub fn find_curl() -> Result<PathBuf, String> {
+    find_program("MAINSTAY_TEST_CURL", "curl")
+}
+
 /// The program that the environment variable names, or else `name` in the `PATH`.
 ///
 /// # Errors

@@ -3,6 +3,7 @@
 use std::{fs, path::PathBuf};
 
 use super::config_block::ConfigBlock;
+use crate::command_line::single_spaced;
 
 /// A fenced block of shell commands.
 #[derive(Debug, Clone, PartialEq)]
@@ -116,7 +117,7 @@ impl CommandBlock {
     /// Whether `output` has all of [`Self::prints`], however its columns are spaced.
     #[must_use]
     pub fn is_printed_in(&self, output: &str) -> bool {
-        let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
+        let output = single_spaced(output);
         self.prints.iter().all(|words| output.contains(words))
     }
 }

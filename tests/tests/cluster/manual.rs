@@ -13,7 +13,8 @@ mod reader;
 mod security;
 
 use mainstay_tests::{
-    Cluster, CommandBlock, CommandLine, RunbookPage, RunbookRunner, find_program, or_skip,
+    Cluster, CommandBlock, CommandLine, RunbookPage, RunbookRunner, find_curl, or_skip,
+    single_spaced,
 };
 
 use self::reader::start_cluster;
@@ -32,7 +33,7 @@ async fn follow(page: &RunbookPage) -> RunbookRunner {
 pub(crate) fn guide(name: &str) -> RunbookPage {
     let mut page = RunbookPage::read(&format!("../guides/{name}"));
     for step in page.steps.iter_mut().filter(|step| step.exits != [1]) {
-        step.prints = vec![step.shown.split_whitespace().collect::<Vec<_>>().join(" ")];
+        step.prints = vec![single_spaced(&step.shown)];
     }
     page
 }
@@ -63,7 +64,7 @@ async fn the_guide_to_overload_sets_a_limit_on_every_node() {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() {
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_curl) = or_skip(find_curl()) else { return };
     let mut page = RunbookPage::read("../tutorial.md");
     // The tests of `chaos` run this section.
     page.steps.retain(|step| step.section != "7. Simulate a failure");
@@ -73,7 +74,7 @@ async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() 
     };
     for step in page.steps.iter_mut().filter(ends_with_get) {
         let last_line = step.shown.lines().last().expect("the page shows what it prints");
-        step.prints = vec![last_line.split_whitespace().collect::<Vec<_>>().join(" ")];
+        step.prints = vec![single_spaced(last_line)];
     }
     let runner = follow(&page).await;
     assert_eq!(runner.run("mainstay get app/colour").await.stdout, "red\n");
@@ -106,7 +107,7 @@ async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() 
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_guide_to_curl_does_every_task() {
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_curl) = or_skip(find_curl()) else { return };
     let mut page = RunbookPage::read("../guides/curl.md");
     // The values that follow from the commands; ids, times and revisions vary.
     let stable = ["understood", "state", "headline", "key_text", "value_text", "deleted", "done"];
@@ -124,7 +125,7 @@ async fn the_guide_to_curl_does_every_task() {
 #[ignore = "second tier"]
 async fn the_examples_of_the_guide_to_locks_work() {
     const GUIDE: &str = include_str!("../../../docs/guides/locks.md");
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_curl) = or_skip(find_curl()) else { return };
     let block = |language: &str| {
         let (_before, rest) = GUIDE.split_once(&format!("```{language}\n")).expect("is there");
         rest.split_once("```").expect("it ends").0

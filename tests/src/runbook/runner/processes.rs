@@ -36,10 +36,12 @@ impl RunbookRunner {
 
     /// Does what `PROGRAM & echo $! > FILE` does, with a process that ends with the test.
     pub(super) fn start_in_background(&mut self, program: &str, pid_file: &str) {
-        let process = self.shell.start(&["-euc", &self.script(&format!("exec {program}"))]);
-        fs::write(self.file(pid_file), format!("{}\n", process.id()))
-            .expect("the directory is ours");
-        self.processes.insert(pid_file.trim_end_matches(".pid").to_owned(), process);
+        let name = pid_file.trim_end_matches(".pid");
+        // The page may have ended an earlier process of this name with `kill`.
+        self.processes.remove(name);
+        self.start_command(name, program);
+        let pid = self.processes[name].id();
+        fs::write(self.file(pid_file), format!("{pid}\n")).expect("the directory is ours");
     }
 
     /// Starts `mainstay dev` with these flags, and waits until it invites the user to go on.

@@ -1,6 +1,8 @@
 //! Follows the guides to clients and to the migration from etcd, with etcd's own programs.
 
-use mainstay_tests::{Client, RunbookRunner, Signal, base64, find_program, or_skip, until};
+use mainstay_tests::{
+    Client, RunbookRunner, Signal, base64, find_curl, find_program, or_skip, until,
+};
 use serde_json::json;
 
 use super::reader::{GuideReader, start_cluster};
@@ -12,7 +14,7 @@ use crate::{
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_guide_to_clients_reaches_one_key_with_the_shell_with_curl_and_with_etcdctl() {
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_curl) = or_skip(find_curl()) else { return };
     let Some(etcdctl) = or_skip(find_program("ETCDCTL", "etcdctl")) else { return };
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
     runner.install("etcdctl", &etcdctl);

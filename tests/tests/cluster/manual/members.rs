@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mainstay_tests::{Client, RunbookRunner, find_program, or_skip, until};
+use mainstay_tests::{Client, RunbookRunner, find_program, or_skip, single_spaced, until};
 
 use super::reader::{GuideReader, wait_for_output};
 use crate::PROGRAM;
@@ -11,8 +11,7 @@ use crate::PROGRAM;
 async fn voter_among(runner: &RunbookRunner, name: &str, count: usize) -> String {
     until(&format!("{name} among {count} healthy voters"), async || {
         let list = runner.run("mainstay member list --output table").await.stdout;
-        let words = |row: &str| row.split_whitespace().collect::<Vec<_>>().join(" ");
-        let rows: Vec<_> = list.lines().skip(1).map(words).collect();
+        let rows: Vec<_> = list.lines().skip(1).map(single_spaced).collect();
         let are_ready = rows.len() == count && rows.iter().all(|row| row.contains(" yes yes "));
         rows.into_iter().find(|row| are_ready && row.starts_with(name)).ok_or(list)
     })

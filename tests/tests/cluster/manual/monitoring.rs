@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mainstay_tests::{RunbookRunner, find_program, or_skip, until};
+use mainstay_tests::{RunbookRunner, find_curl, find_program, or_skip, until};
 
 use super::reader::{GuideReader, start_cluster, wait_for_output, wait_until_all_serve};
 use crate::{PROGRAM, cluster::http_receiver::HttpReceiver};
@@ -10,7 +10,7 @@ use crate::{PROGRAM, cluster::http_receiver::HttpReceiver};
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_guide_to_reliability_delivers_a_signed_alert_and_runs_the_canary() {
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_curl) = or_skip(find_curl()) else { return };
     let Some(python) = or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3")) else { return };
     let Some(openssl) = or_skip(find_program("MAINSTAY_TEST_OPENSSL", "openssl")) else { return };
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;

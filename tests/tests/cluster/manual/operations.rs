@@ -1,6 +1,6 @@
 //! Follows the guides to routine operations, the read-only mode and the scrub.
 
-use mainstay_tests::{RunbookRunner, find_program, or_skip};
+use mainstay_tests::{RunbookRunner, find_curl, or_skip};
 
 use super::reader::{GuideReader, wait_for_output};
 use crate::PROGRAM;
@@ -8,7 +8,7 @@ use crate::PROGRAM;
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_guide_to_operations_checks_reconfigures_and_restarts_a_cluster() {
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_curl) = or_skip(find_curl()) else { return };
     let mut runner = RunbookRunner::three(PROGRAM, "").await;
     let mut guide = GuideReader::open("operations.md");
     // The verdict is not checked, because it warns when the machine of the test is overloaded.

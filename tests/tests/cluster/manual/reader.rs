@@ -2,7 +2,9 @@
 
 use std::thread;
 
-use mainstay_tests::{CommandBlock, CommandOutput, RunbookPage, RunbookRunner, until};
+use mainstay_tests::{
+    CommandBlock, CommandOutput, RunbookPage, RunbookRunner, single_spaced, until,
+};
 
 pub(super) const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
@@ -107,7 +109,7 @@ pub(super) async fn wait_until_all_serve(runner: &RunbookRunner) {
 pub(super) async fn wait_for_output(runner: &RunbookRunner, command: &str, words: &str) -> String {
     until(&format!("{words:?} from {command}"), async || {
         let CommandOutput { stdout, stderr, .. } = runner.run(command).await;
-        let printed = stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        let printed = single_spaced(&stdout);
         if printed.contains(words) { Ok(stdout) } else { Err(stdout + &stderr) }
     })
     .await

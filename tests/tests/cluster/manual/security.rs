@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path};
 
-use mainstay_tests::{RunbookRunner, find_program, or_skip};
+use mainstay_tests::{RunbookRunner, find_curl, find_program, or_skip};
 
 use super::reader::{GuideReader, NODES, start_cluster};
 use crate::PROGRAM;
@@ -10,7 +10,7 @@ use crate::PROGRAM;
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_guide_to_tls_serves_three_kinds_of_clients_and_locks_out_a_revoked_certificate() {
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_curl) = or_skip(find_curl()) else { return };
     let Some(etcdctl) = or_skip(find_program("ETCDCTL", "etcdctl")) else { return };
     let mut guide = GuideReader::open("security.md");
     try_tls_on_one_machine(&mut guide, &etcdctl).await;
@@ -47,7 +47,7 @@ async fn try_tls_on_one_machine(guide: &mut GuideReader, etcdctl: &Path) {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_guide_to_users_confines_a_user_to_her_keys_and_takes_her_access_away() {
-    let Some(_curl) = or_skip(find_program("MAINSTAY_TEST_CURL", "curl")) else { return };
+    let Some(_curl) = or_skip(find_curl()) else { return };
     let Some(etcdctl) = or_skip(find_program("ETCDCTL", "etcdctl")) else { return };
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
     runner.install("etcdctl", &etcdctl);

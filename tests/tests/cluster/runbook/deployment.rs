@@ -1,8 +1,7 @@
 //! Builds the deployments that the runbook is written for, by following the guides.
 
 use mainstay_tests::{
-    BackgroundWriter, Client, RunbookPage, RunbookRunner, WriteHistory, find_program, or_skip,
-    until,
+    BackgroundWriter, Client, RunbookPage, RunbookRunner, WriteHistory, find_curl, or_skip, until,
 };
 
 use crate::{PROGRAM, cluster::manual::guide};
@@ -35,7 +34,7 @@ pub(super) async fn two_sites() -> Option<(RunbookRunner, WriteHistory)> {
 }
 
 async fn follow_production_guide() -> Option<RunbookRunner> {
-    or_skip(find_program("MAINSTAY_TEST_CURL", "curl"))?;
+    or_skip(find_curl())?;
     let mut runner = or_skip(RunbookRunner::with_empty_machines(PROGRAM).await)?;
     runner.follow(&guide("production.md")).await;
     assert_eq!(runner.run("mainstay get shop/stock").await.stdout, "9\n");

@@ -7,7 +7,7 @@ use std::{
     process::Command,
 };
 
-use mainstay_tests::{cluster_permit, find_program, or_skip, temporary_directory};
+use mainstay_tests::{cluster_permit, find_curl, find_program, or_skip, temporary_directory};
 
 use crate::PROGRAM;
 
@@ -60,7 +60,7 @@ async fn run_job(script: &str, prepare: impl FnOnce(&Path) -> Vec<(&'static str,
 /// The simulator of this build, if the programs that the jobs need are there.
 pub(super) fn simulator() -> Option<PathBuf> {
     or_skip(find_program("MAINSTAY_TEST_PYTHON", "python3"))?;
-    or_skip(find_program("MAINSTAY_TEST_CURL", "curl"))?;
+    or_skip(find_curl())?;
     let chaos = Some(Path::new(PROGRAM).with_file_name("chaos")).filter(|path| path.is_file());
     or_skip(chaos.ok_or("chaos is not built".to_owned()))
 }
