@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{bail, ensure};
-use mainstay_client::{Client, ClientOptions, Cluster};
+use mainstay_client::Cluster;
 use mainstay_world::{Instant, sleep};
 
 use super::{
@@ -51,7 +51,7 @@ pub(super) async fn wait_for_responses(
                 ensure!(was_removed, "{}", with_log(node, "did not start", &death));
                 break 0;
             }
-            match patient_client(node, start.elapsed() / 4).cluster().await {
+            match node.patient_client(start.elapsed() / 4).cluster().await {
                 Ok(response) => break response.header.member_id,
                 Err(error) if needs_user(&error) => {
                     bail!("the cluster in this directory has users: name one with --user");
@@ -70,7 +70,7 @@ pub(super) async fn wait_for_responses(
 /// Waits until all nodes that are members name the same leader and the same members. Only then is the
 /// membership stored on other disks than the founder's, so that the cluster survives the loss of any node.
 pub(super) async fn first_leader(nodes: &mut [NodeProcess], is_new: bool) -> Leader {
-    let clients: Vec<_> = nodes.iter().map(|node| patient_client(node, START_MAX / 4)).collect();
+    let clients: Vec<_> = nodes.iter().map(|node| node.patient_client(START_MAX / 4)).collect();
     loop {
         let mut views = Vec::new();
         for client in &clients {
@@ -86,14 +86,6 @@ pub(super) async fn first_leader(nodes: &mut [NodeProcess], is_new: bool) -> Lea
         }
         sleep(POLL).await;
     }
-}
-
-/// A client whose timeout is at least `patience`. On a busy machine, a TLS handshake can take longer
-/// than the usual timeout, and every retry would begin it again.
-fn patient_client(node: &NodeProcess, patience: Duration) -> Client {
-    let usual = node.client().options().clone();
-    let timeout = usual.timeout.max(patience);
-    node.client().with_options(ClientOptions { timeout, attempt_timeout: timeout, ..usual })
 }
 
 /// The newest leader and the view that names it, if all members among the nodes agree with that view.

@@ -169,6 +169,15 @@ impl NodeProcess {
         &self.client
     }
 
+    /// A client for this node alone whose timeout is at least `patience`. On a busy machine or a slow
+    /// link, a TLS handshake can take longer than the usual timeout, and every retry would begin it
+    /// again.
+    pub(super) fn patient_client(&self, patience: Duration) -> Client {
+        let usual = self.client.options().clone();
+        let timeout = usual.timeout.max(patience);
+        self.client.with_options(ClientOptions { timeout, attempt_timeout: timeout, ..usual })
+    }
+
     /// Whether the end of the process has not been noticed.
     pub(super) fn is_running(&self) -> bool {
         self.child.id().is_some()

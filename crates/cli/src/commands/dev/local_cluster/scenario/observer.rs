@@ -74,14 +74,10 @@ impl Observer {
         let timeout = CALL_MAX + Duration::from_millis(4 * file.slowest_ms().0);
         let nodes = nodes.iter().zip(places).filter(|(_node, place)| place.cluster != WITNESS);
         let nodes = nodes.map(|(node, place)| {
-            let options = ClientOptions {
-                timeout,
-                attempt_timeout: timeout,
-                discover: false,
-                sessions: false,
-                ..node.client().options().clone()
-            };
-            (node.client().with_options(options), place.cluster)
+            let client = node.patient_client(timeout);
+            let options =
+                ClientOptions { discover: false, sessions: false, ..client.options().clone() };
+            (client.with_options(options), place.cluster)
         });
         Self {
             nodes: nodes.collect(),
