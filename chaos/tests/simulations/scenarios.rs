@@ -45,6 +45,13 @@ fn two_rare_sequences_around_a_stalled_disk_have_no_violation() {
 
 #[test]
 #[ignore = "second tier"]
+fn an_archive_that_is_emptied_during_an_upload_can_be_restored_after_the_repair() {
+    // The leader writes two bases of the same entry, before and after it restarts the chain.
+    assert_no_violation(vec![("archive-damage", 4_533_670_960_562)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_returning_node_catches_up_whenever_the_leader_purges_its_log() {
     assert_no_violation((1..=5).map(|seed| ("return-during-purges", seed)).collect());
 }

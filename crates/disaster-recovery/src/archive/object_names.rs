@@ -35,6 +35,19 @@ pub struct BaseSnapshotName {
 }
 
 impl BaseSnapshotName {
+    /// The name for a new base of a node whose last base had the name `previous`.
+    ///
+    /// Readers start from the base with the highest name. So of two bases of the same entry, the
+    /// later one gets the higher name: only it knows whether the chain has restarted in between.
+    pub(crate) fn after(previous: Option<Self>, index: u64, wall_ms: u64, random: u64) -> Self {
+        let upload = match previous {
+            Some(previous) if previous.index == index => previous.upload.wrapping_add(1),
+            // The upper half of the numbers is left for later bases of this entry.
+            _ => u32::try_from(random >> 33).unwrap_or_default(),
+        };
+        Self { index, wall_ms, upload }
+    }
+
     /// Reads a name as [`Display`](std::fmt::Display) writes it.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -168,6 +181,15 @@ mod tests {
         assert_eq!(names.base_name(&names.base(&BASE)), Some(BASE));
         assert_eq!(names.base_of_part(&names.part(&BASE, 3)), Some(BASE));
         assert_eq!(cluster_of(&names.segment(1)), Some(0xc0_ffee));
+    }
+
+    #[test]
+    fn a_later_base_of_the_same_entry_has_a_higher_name() {
+        let first = BaseSnapshotName::after(None, 77, 5, u64::MAX);
+        let second = BaseSnapshotName::after(Some(first), 77, 5, 0);
+        assert!(first.to_string() < second.to_string(), "{first} and {second}");
+        let of_next_entry = BaseSnapshotName::after(Some(second), 78, 5, 0);
+        assert_eq!(of_next_entry.upload, 0, "another entry gets a random number again");
     }
 
     #[test]

@@ -62,12 +62,13 @@ pub(crate) struct BaseSnapshotWriter {
     log: Log,
     replica: Replica,
     cluster: Cluster,
-    lock: Arc<Mutex<()>>,
+    /// The name of this node's last base. It is locked while a base is written.
+    last_name: Arc<Mutex<Option<BaseSnapshotName>>>,
 }
 
 impl BaseSnapshotWriter {
     pub(crate) fn new(log: Log, replica: Replica, cluster: Cluster) -> Self {
-        Self { log, replica, cluster, lock: Arc::default() }
+        Self { log, replica, cluster, last_name: Arc::default() }
     }
 
     /// Writes a base of the present state. `next_segment` is a number that was free when the chain
@@ -81,7 +82,7 @@ impl BaseSnapshotWriter {
     ) -> BoxFuture<'static, Result<BaseSnapshot, BaseWriteError>> {
         let own = self.clone();
         Box::pin(async move {
-            let _guard = own.lock.lock().await;
+            let mut last_name = own.last_name.lock().await;
             if let Some(archived) = archived {
                 own.catch_up(archived).await?;
             }
@@ -92,7 +93,7 @@ impl BaseSnapshotWriter {
             let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
             let wall_ms = own.replica.read(mainstay_kv::Store::wall_ms);
             let upload = BaseSnapshotUpload { archive, reader, last, wall_ms };
-            let base = upload.run(written_by, next_segment).await?;
+            let base = upload.run(written_by, next_segment, &mut last_name).await?;
             info!(
                 base = %base.name,
                 bytes = base.bytes(),
@@ -115,7 +116,9 @@ impl BaseSnapshotWriter {
         let upload = async move {
             let reader = reader?;
             let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
-            BaseSnapshotUpload { archive, reader, last, wall_ms }.run(written_by, 1).await
+            BaseSnapshotUpload { archive, reader, last, wall_ms }
+                .run(written_by, 1, &mut None)
+                .await
         };
         Box::pin(async move {
             if let Err(error) = upload.await {
@@ -166,10 +169,12 @@ struct BaseSnapshotUpload {
 }
 
 impl BaseSnapshotUpload {
+    /// Uploads the base under a name that follows `last_name` and replaces it.
     async fn run(
         mut self,
         written_by: Identity,
         next_segment: u64,
+        last_name: &mut Option<BaseSnapshotName>,
     ) -> Result<BaseSnapshot, BaseWriteError> {
         let first = self.reader.next().await?.unwrap_or_default();
         let stated = stated(&first)?;
@@ -179,8 +184,9 @@ impl BaseSnapshotUpload {
             wall_ms: stated.wall_ms.min(self.wall_ms),
             state: Some(StoreFingerprint { revision: stated.revision, hash: stated.hash }),
         };
-        let upload = u32::try_from(world::random_u64() >> 32).unwrap_or_default();
-        let name = BaseSnapshotName { index: at.position.index, wall_ms: at.wall_ms, upload };
+        let random = world::random_u64();
+        let name = BaseSnapshotName::after(*last_name, at.position.index, at.wall_ms, random);
+        *last_name = Some(name);
         let mut parts = Vec::new();
         let mut buffer = SnapshotPartBuffer::default();
         let mut chunk = Some(first);

@@ -125,11 +125,11 @@ impl<'a> SegmentReplay<'a> {
         (first, last): (u64, u64),
         on_progress: ProgressCallback<'_>,
     ) -> Result<bool, RestoreFailureCause> {
-        let applied = self.consecutive_segments(archive, (first, last), on_progress).await;
-        if matches!(applied, Err(RestoreFailureCause::MissingSegment { segment }) if segment == first)
-            && let Some(next) = self.restarted_at(archive, first).await?
+        let mut applied = self.consecutive_segments(archive, (first, last), on_progress).await;
+        while let Err(RestoreFailureCause::MissingSegment { segment }) = applied
+            && let Some(next) = self.restarted_at(archive, segment).await?
         {
-            return self.consecutive_segments(archive, (next, last.max(next)), on_progress).await;
+            applied = self.consecutive_segments(archive, (next, last.max(next)), on_progress).await;
         }
         applied
     }
