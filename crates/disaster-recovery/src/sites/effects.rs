@@ -233,7 +233,7 @@ impl Decision<'_> {
             Some(Takeover::Automatic) => ("the primary's permit expired", true),
         };
         let revision = self.sites.replica().read(Store::revision);
-        let detail = format!("took over at revision {revision}: {why}");
+        let detail = format!("took over with all writes up to revision {revision}: {why}");
         let loss_ms_max = self.replaced_report().and_then(|report| report.loss_ms_max);
         let rpo_ms = (is_loss_checked && loss_ms_max == Some(0)).then_some(0);
         SiteEvent { rpo_ms, ..self.sites.event(SiteEventKind::Failover, detail) }

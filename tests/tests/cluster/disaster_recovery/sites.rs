@@ -309,6 +309,12 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
         .run(&["put", "a", "b", "--endpoints", &endpoints, "--timeout", "1m"])
         .await
         .expect_exit(0);
+    // Scripts read the last kept revision from these words.
+    until("the failover in the history", async || {
+        let history = commands.run(&["dr", "history", "--endpoints", &endpoints]).await.stdout;
+        history.contains("took over with all writes up to revision ").then_some(()).ok_or(history)
+    })
+    .await;
 }
 
 #[tokio::test]

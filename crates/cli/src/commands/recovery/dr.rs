@@ -304,8 +304,7 @@ fn history(sites: &[&SiteStatus], output: Output) -> anyhow::Result<Exit> {
     let head = ["TIME (UTC)", "SITE", "EVENT", "EPOCH", "RTO", "RPO", "DETAIL"];
     let mut table = Table::new(&head).with_whole_last_column();
     for (site, event) in events {
-        let beyond =
-            if event.within_targets == Some(false) { "missed its RTO or RPO target: " } else { "" };
+        let beyond = if event.within_targets == Some(false) { "beyond the target: " } else { "" };
         table.row([
             show_time(event.time_ms),
             site,
