@@ -122,6 +122,11 @@ impl Recorded {
         self.cut = to;
     }
 
+    /// Gives the next segment this number, as a primary does that has lost its newest segments.
+    const fn restart_at(&mut self, number: u64) {
+        (self.segments, self.unbroken_since) = (number - 1, number);
+    }
+
     /// Uploads a base.
     async fn base(&mut self) {
         self.base_in(&format!("{:016x}", self.written_by.cluster_id)).await;

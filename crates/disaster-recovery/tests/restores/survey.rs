@@ -136,7 +136,7 @@ async fn a_base_is_continued_by_a_chain_that_has_restarted_at_a_higher_number() 
     for number in 1..=4 {
         recorded.spoil(&segment_name(number), Vec::clear).await;
     }
-    (recorded.segments, recorded.unbroken_since) = (5, 6);
+    recorded.restart_at(6);
     recorded.work().await;
     let restored = recorded.restored(RestoreTarget::Newest).await;
     assert_eq!(restored.store.hash(), recorded.store.hash());
@@ -147,7 +147,7 @@ async fn a_restore_follows_a_restart_that_comes_after_the_first_segment_of_its_b
     let mut recorded = small().await;
     // The base names segment 3. The primary writes the segments up to 4, and then restarts twice.
     for number in [9, 20] {
-        (recorded.segments, recorded.unbroken_since) = (number - 1, number);
+        recorded.restart_at(number);
         recorded.work().await;
         let restored = recorded.restored(RestoreTarget::Newest).await;
         assert_eq!(restored.store.hash(), recorded.store.hash());
@@ -158,7 +158,7 @@ async fn a_restore_follows_a_restart_that_comes_after_the_first_segment_of_its_b
 async fn a_restore_does_not_skip_entries_that_were_lost_before_a_restart() {
     let mut recorded = small().await;
     recorded.spoil(&segment_name(4), Vec::clear).await;
-    (recorded.segments, recorded.unbroken_since) = (8, 9);
+    recorded.restart_at(9);
     recorded.work().await;
     let refusal = recorded.refused(RestoreTarget::Newest).await.to_string();
     assert!(refusal.contains("segment 4 of the archive is missing"), "{refusal}");
