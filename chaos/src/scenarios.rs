@@ -186,6 +186,7 @@ const SCENARIOS: &[Scenario] = &[
     divergence::LEADER,
     divergence::NO_MAJORITY,
     divergence::DISPUTED_LEADER,
+    divergence::UNCONFIRMED_SNAPSHOT,
     repair::FILES,
     repair::STORE,
     repair::OBSERVED,

@@ -46,6 +46,14 @@ pub(super) const DISPUTED_LEADER: Scenario = Scenario {
     script: disputed_leader,
 };
 
+pub(super) const UNCONFIRMED_SNAPSHOT: Scenario = Scenario {
+    name: "unconfirmed-snapshot",
+    summary: "a node is cut off just as a snapshot becomes due; it waits until a voter confirms it",
+    spec: three_nodes,
+    workload: default_workload,
+    script: unconfirmed_snapshot,
+};
+
 /// The time limit for a diverged store to stop serving.
 const DIVERGED_WITHIN_MS: u64 = 2_000;
 
@@ -131,6 +139,30 @@ fn disputed_leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     // Long enough for the rule `failure-is-reported`: without the log, the third node serves no reads.
     driver.run_ms(8_000);
     reload(driver, node, fault)
+}
+
+/// A new cluster soon raises its format, which makes a snapshot due on every node. Depending on the
+/// seed, the node begins that snapshot before or after it notices that no voter responds.
+fn unconfirmed_snapshot(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
+    let node = driver.random_node();
+    let (_oldest, newest) = driver.spec().versions.formats;
+    driver.wait("newest format", 5_000, |driver| driver.format(node) == Some(newest))?;
+    // The node checks once a second whether a snapshot is due, and has just done so.
+    let ms = driver.rng().below(800);
+    driver.run_ms(ms);
+    let applied = |driver: &ScenarioDriver| driver.state(node).and_then(|state| state.applied);
+    let before = applied(driver);
+    driver.wait("entry that no voter has confirmed", 5_000, |driver| applied(driver) > before)?;
+    let has_snapshot =
+        |driver: &ScenarioDriver| driver.state(node).is_some_and(|state| state.snapshot.is_some());
+    let cut = driver.inject(Fault::Partition, &[node]);
+    driver.run_ms(5_000);
+    driver.require(!has_snapshot(driver), Rule::DamageContained, || {
+        format!("node {node} has saved a snapshot that could wait, and that no voter has confirmed")
+    });
+    driver.end(cut);
+    driver.wait("postponed snapshot", 5_000, has_snapshot)
 }
 
 /// Requires that the node finds its damage in time and serves nothing after that, and that clients

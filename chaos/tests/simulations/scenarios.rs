@@ -71,6 +71,20 @@ fn a_node_that_gets_no_snapshot_during_a_dispute_is_not_ready() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_snapshot_that_can_wait_is_saved_only_after_another_voter_has_confirmed_it() {
+    assert_no_violation((1..=10).map(|seed| ("unconfirmed-snapshot", seed)).collect());
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_store_that_goes_wrong_before_a_snapshot_is_due_does_not_stop_writes_for_good() {
+    // Two nodes differ, cannot reach each other, and raise their format. If both saved a snapshot
+    // and purged their logs, the third node could never catch up and break the tie.
+    assert_no_violation(vec![("swarm", 4_533_709_173_020)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

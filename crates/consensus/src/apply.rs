@@ -40,7 +40,9 @@ use crate::raft::{
     },
 };
 
-pub(crate) use self::snapshot::{PendingSnapshot, SnapshotBuilder, SnapshotData, snapshot_meta};
+pub(crate) use self::snapshot::{
+    PendingSnapshot, SnapshotBuilder, SnapshotData, WrittenSnapshot, snapshot_meta,
+};
 
 /// The handle through which openraft responds to the proposer once an entry is applied.
 type Responder = ApplyResponder<TypeConfig>;
@@ -337,12 +339,19 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<SnapshotBuilder> {
-        Some(self.get_snapshot_builder().await)
+    /// Declines while the newest file is a leader's snapshot that is not installed, for example
+    /// because that leader was deposed during the transfer. If openraft took the file for the
+    /// node's own state, it would ignore that snapshot from every leader, and the node would never
+    /// catch up.
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
+        let newest = self.storage.snapshot();
+        let covered = newest.as_ref().and_then(|info| info.last).map(|last| last.index);
+        let is_installed = covered <= self.last_applied.map(|last| last.index);
+        (force || is_installed).then_some(SnapshotBuilder(newest))
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder::new(self.storage.clone())
+        SnapshotBuilder(self.storage.snapshot())
     }
 
     /// Replaces the store with a snapshot: this node's own file at a start, or one that was
@@ -377,7 +386,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 self.planted_bugs.snapshot_restored();
                 (store, removed)
             }
-            SnapshotData::Unreadable => {
+            SnapshotData::Unopened => {
                 return Err(io::Error::other("the newest snapshot cannot be opened"));
             }
             // The leader's snapshot, already decoded. `removed` holds the ids of former members,

@@ -53,7 +53,9 @@ pub struct AgreementState {
     pub matching_index: Option<u64>,
     /// When the last round began, if it found no voter that could confirm anything.
     pub no_confirmer_at: Option<Instant>,
-    /// Whether there are voters that could, but none of them did in the last round.
+    /// Whether this node compares its hash with other voters at all. A sole voter does not.
+    pub has_voters_to_compare: bool,
+    /// Whether there are such voters, but none of them could confirm anything in the last round.
     pub awaits_confirmation: bool,
     /// Whether voters differ without a majority, if only for a moment.
     pub is_contested: bool,
@@ -83,6 +85,13 @@ impl Agreement {
     /// Whether the newest state is unconfirmed, and the voters that could confirm it do not respond.
     pub fn awaits_confirmation(&self) -> bool {
         self.state.borrow().awaits_confirmation
+    }
+
+    /// Whether there are voters to compare with, and none has confirmed the state after the entry
+    /// `index` or a later one.
+    pub fn lacks_confirmation(&self, index: u64) -> bool {
+        let state = self.state.borrow();
+        state.has_voters_to_compare && state.matching_index < Some(index)
     }
 
     /// Whether another member has reported a dispute.

@@ -5,7 +5,7 @@
 //! disk; openraft is told when the file is in place.
 //!
 //! A snapshot replaces the previous one, and lets the log be purged. So its file gets its name only
-//! if its rows match the hash, and that hash is confirmed by another voter.
+//! if its rows match the hash, and no other voter contradicts that hash.
 
 use std::{collections::BTreeSet, io};
 
@@ -22,7 +22,7 @@ use mainstay_replica::{
     },
     versions::Versions,
 };
-use mainstay_storage::{SnapshotReader, Storage};
+use mainstay_storage::{SnapshotInfo, SnapshotReader, SnapshotWriter, Storage};
 use mainstay_world::{Buggify, CrashPoint, NodeEvent, planted};
 use openraft::RaftSnapshotBuilder;
 use tracing::debug;
@@ -36,8 +36,8 @@ use crate::raft::{
 pub(crate) enum SnapshotData {
     /// A file of this node.
     Stored(SnapshotReader),
-    /// A file of this node that cannot be opened now. openraft would stop for good on an error.
-    Unreadable,
+    /// A file of this node whose content is not needed, or that cannot be opened now.
+    Unopened,
     /// Received from the leader, restored and checked; its file is in place already.
     Received {
         /// The store.
@@ -78,14 +78,13 @@ impl PendingSnapshot {
         Ok(Self { store, storage, buggify, walk, header })
     }
 
-    /// Writes the pinned state to a snapshot file, chunk by chunk with pauses for other work. The
-    /// file replaces the previous snapshot only after the state is verified. Returns the last log
-    /// index that it covers.
+    /// Writes the pinned state to a temporary file, chunk by chunk with pauses for other work, and
+    /// verifies that state.
     ///
     /// # Errors
     /// Fails if the disk fails, the store is replaced meanwhile, or the state does not pass
     /// verification. An unfinished file may be left behind, which the next start removes.
-    pub(crate) async fn write(mut self) -> io::Result<u64> {
+    pub(crate) async fn write(mut self) -> io::Result<WrittenSnapshot> {
         let last = self.header.last_position();
         let target = self.storage.snapshot_target();
         let format = self.store.read(|store| snapshot_format(store, target.value_options));
@@ -116,10 +115,7 @@ impl PendingSnapshot {
         }
         let index = last.map_or(0, |last| last.index);
         self.verify(index).await?;
-        writer.finish().await?;
-        debug!(bytes, "a snapshot was taken");
-        self.buggify.note(|| NodeEvent::SnapshotSaved { index });
-        Ok(index)
+        Ok(WrittenSnapshot { writer, pending: self, index, bytes })
     }
 
     /// Checks that the state in the new snapshot, up to the entry `index`, is intact. This keeps
@@ -151,43 +147,66 @@ impl Drop for PendingSnapshot {
     }
 }
 
-/// Tells openraft of the newest snapshot file.
-pub(crate) struct SnapshotBuilder {
-    storage: Storage,
+/// A snapshot that is written and verified, but has not replaced the previous one yet. Dropping it
+/// removes its file.
+pub(crate) struct WrittenSnapshot {
+    writer: SnapshotWriter,
+    /// Keeps the state pinned until the snapshot is saved.
+    pending: PendingSnapshot,
+    /// The last log index that it covers.
+    pub(crate) index: u64,
+    bytes: usize,
 }
 
-impl SnapshotBuilder {
-    pub(super) const fn new(storage: Storage) -> Self {
-        Self { storage }
+impl WrittenSnapshot {
+    /// Replaces the previous snapshot with this one.
+    ///
+    /// # Errors
+    /// The error of the disk.
+    pub(crate) async fn save(self) -> io::Result<()> {
+        let Self { pending, writer, index, bytes } = self;
+        writer.finish().await?;
+        debug!(bytes, "a snapshot was taken");
+        pending.buggify.note(|| NodeEvent::SnapshotSaved { index });
+        Ok(())
     }
 }
+
+/// Tells openraft of a snapshot file. It holds the file's description, because a newer file may
+/// arrive from a leader before openraft asks.
+pub(crate) struct SnapshotBuilder(pub(super) Option<SnapshotInfo>);
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
-    /// Returns the newest snapshot file without writing one: log retention has written it before it
-    /// triggers this call.
+    /// Describes the file without writing one: log retention has written it before it triggers this
+    /// call. openraft uses only the description.
     async fn build_snapshot(
         &mut self,
     ) -> Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
-        let newest = newest_snapshot(&self.storage).await?;
-        newest.ok_or_else(|| io::Error::other("there is no snapshot yet"))
+        let info = self.0.as_ref().ok_or_else(|| io::Error::other("there is no snapshot yet"))?;
+        unopened_snapshot(info)
     }
 }
 
 /// The newest snapshot of `storage` in openraft's form. A file that cannot be opened is returned as
-/// [`SnapshotData::Unreadable`], because an error would stop openraft for good.
+/// [`SnapshotData::Unopened`], because an error would stop openraft for good.
 pub(super) async fn newest_snapshot(
     storage: &Storage,
 ) -> io::Result<Option<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>>> {
     let Some(info) = storage.snapshot() else { return Ok(None) };
     match storage.snapshot_reader().await {
         Ok(reader) => reader.map(stored_snapshot).transpose(),
-        Err(_unreadable) => {
-            let meta = snapshot_meta(SnapshotHeader::from_bytes(&info.meta)?);
-            Ok(Some(openraft::Snapshot { meta, snapshot: SnapshotData::Unreadable }))
-        }
+        Err(_unreadable) => unopened_snapshot(&info).map(Some),
     }
+}
+
+/// The description of a snapshot file in openraft's form.
+fn unopened_snapshot(
+    info: &SnapshotInfo,
+) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>> {
+    let meta = snapshot_meta(SnapshotHeader::from_bytes(&info.meta)?);
+    Ok(openraft::Snapshot { meta, snapshot: SnapshotData::Unopened })
 }
 
 /// A snapshot file in openraft's form.

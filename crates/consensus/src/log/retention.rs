@@ -18,6 +18,10 @@
 //! When a newer format comes into force, a snapshot is taken in any case and the entries before it
 //! are purged: the next release supports only the new format and must neither find older entries in
 //! its log nor receive them.
+//!
+//! A snapshot of a corrupt store would survive a restart, and the purge after it would remove the
+//! entries from which a lagging voter could compute the right state. So a snapshot that can wait is
+//! postponed until another voter has confirmed the hash of its state.
 
 use std::{
     io,
@@ -36,6 +40,7 @@ use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use crate::{
+    apply::WrittenSnapshot,
     log::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
     node_handle::NodeHandle,
 };
@@ -59,11 +64,11 @@ const ENTRIES_MIN: u64 = 2_000_000;
 /// the state; and this much log is kept for a member that responds and is behind.
 const LOW_DISK_BYTES: u64 = 4 * 1024 * 1024;
 
-/// While no voter can confirm the state, the log may grow to this many times its usual size.
+/// While no voter confirms the state, a snapshot waits until its limits are exceeded by this factor.
 const UNCONFIRMED_FACTOR: u64 = 4;
 
 /// A snapshot is due when this many value files are open only for the last one.
-const UNUSED_FILES_MAX: usize = 16;
+const UNUSED_FILES_MAX: u64 = 16;
 
 /// The longest wait until openraft reports the snapshot.
 const NOTICE_DEADLINE: Duration = Duration::from_secs(30);
@@ -91,6 +96,23 @@ pub(crate) struct LogRetention {
     one_at_a_time: Mutex<()>,
 }
 
+/// How soon a snapshot that is due must be taken.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Urgency {
+    /// It waits until another voter has confirmed its state.
+    CanWait,
+    /// It is saved even if no voter that could confirm its state responds.
+    Urgent,
+}
+
+/// A snapshot that is not saved yet, and the sizes with which [`LogRetention::snapshot_due`] will
+/// compare later ones.
+struct UnsavedSnapshot {
+    snapshot: WrittenSnapshot,
+    state_bytes: u64,
+    compression_savings: u64,
+}
+
 impl LogRetention {
     /// Spawns the task that takes snapshots and purges the log when they are due.
     pub(crate) fn start(task: RetentionTask) -> Arc<Self> {
@@ -113,6 +135,7 @@ impl LogRetention {
         // The largest size of the store since the disk of a member became nearly full.
         let mut peak_bytes = 0;
         let mut previous_log_end = 0;
+        let mut discarded_index = None;
         loop {
             world::sleep_aligned(INTERVAL).await;
             if store.damage().is_forked() {
@@ -130,9 +153,13 @@ impl LogRetention {
             let has_shrunk_enough = frees_enough(0, peak_bytes, store_bytes);
             let forces_snapshot = low_disk_member_lags && has_shrunk_enough;
             previous_log_end = storage.last().map_or(0, |last| last.index);
-            if (forces_snapshot || self.is_snapshot_due())
-                && let Err(error) = self.take_snapshot().await
-            {
+            let urgency = if forces_snapshot { Some(Urgency::Urgent) } else { self.snapshot_due() };
+            let taken = match urgency {
+                Some(Urgency::Urgent) => self.take_snapshot().await.map(drop),
+                Some(Urgency::CanWait) => self.take_confirmed_snapshot(&mut discarded_index).await,
+                None => Ok(()),
+            };
+            if let Err(error) = taken {
                 warn!(error = %with_causes(&error), "no snapshot could be taken; the log is kept");
                 world::sleep(PAUSE_AFTER_FAILURE).await;
             }
@@ -160,19 +187,56 @@ impl LogRetention {
     /// The error of the disk, or the node is stopping.
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
         let _guard = self.one_at_a_time.lock().await;
+        let unsaved = self.write_snapshot().await?;
+        self.save_snapshot(unsaved).await
+    }
+
+    /// Takes a snapshot only if another voter confirms its state. If the voters stop responding
+    /// while it is written, it is discarded, and `discarded_index` is set to its last index. No
+    /// further snapshot is written here until that index is confirmed, so the work is wasted once.
+    async fn take_confirmed_snapshot(&self, discarded_index: &mut Option<u64>) -> io::Result<()> {
+        let agreement = self.task.node.store.agreement();
+        if agreement.awaits_confirmation()
+            || discarded_index.is_some_and(|index| agreement.lacks_confirmation(index))
+        {
+            return Ok(());
+        }
+        let _guard = self.one_at_a_time.lock().await;
+        let unsaved = self.write_snapshot().await?;
+        let index = unsaved.snapshot.index;
+        if agreement.lacks_confirmation(index) {
+            info!(index, "a snapshot is postponed until another voter confirms this node's state");
+            *discarded_index = Some(index);
+            return Ok(());
+        }
+        self.save_snapshot(unsaved).await.map(drop)
+    }
+
+    /// Writes everything applied to a temporary file, and verifies it.
+    async fn write_snapshot(&self) -> io::Result<UnsavedSnapshot> {
         let NodeHandle { store, raft, .. } = &self.task.node;
-        // The size of the state, and the bytes that log compression has saved so far. Both are
-        // stored below, so that `is_snapshot_due` can tell how they changed since this snapshot.
         let state_bytes = store.read(own_snapshot_bytes);
-        let saved_bytes = store.saved_log_bytes();
+        let compression_savings = store.saved_log_bytes();
         let beginning = raft.with_state_machine(|machine| {
             let pending = machine.begin_snapshot();
             Box::pin(async move { pending })
         });
         let pending = beginning.await.map_err(io::Error::other)?;
-        let index = pending?.write().await?;
+        Ok(UnsavedSnapshot { snapshot: pending?.write().await?, state_bytes, compression_savings })
+    }
+
+    /// Replaces the previous snapshot, and waits until openraft reports the new one. Returns the
+    /// last log index that it covers.
+    async fn save_snapshot(&self, unsaved: UnsavedSnapshot) -> io::Result<u64> {
+        let UnsavedSnapshot { snapshot, state_bytes, compression_savings } = unsaved;
+        let (raft, index) = (&self.task.node.raft, snapshot.index);
+        snapshot.save().await?;
         self.state_bytes_at_snapshot.store(state_bytes, Ordering::Relaxed);
-        self.compression_savings_at_snapshot.store(saved_bytes, Ordering::Relaxed);
+        self.compression_savings_at_snapshot.store(compression_savings, Ordering::Relaxed);
+        // A leader's snapshot has superseded this one, so openraft will not be told of it.
+        if self.has_uninstalled_snapshot() {
+            return Ok(index);
+        }
         // This writes no second snapshot: openraft's snapshot builder returns the file just
         // written.
         raft.trigger().snapshot().await.map_err(io::Error::other)?;
@@ -192,22 +256,22 @@ impl LogRetention {
         Ok(index)
     }
 
-    /// Whether a snapshot should be taken now. It is due in any of these cases:
+    /// How urgent a snapshot is; `None` if none is due. One is due in any of these cases:
     /// - The log after the last snapshot has entries in an outdated data format.
     /// - That log has too many bytes or too many entries.
     /// - Too many value files are kept only for the last snapshot. These files hold the "cold"
     ///   values, which are not kept in memory.
     /// - The disk is nearly full, and a snapshot would free enough space.
-    fn is_snapshot_due(&self) -> bool {
+    fn snapshot_due(&self) -> Option<Urgency> {
         let NodeHandle { store, storage, .. } = &self.task.node;
         // A standby that is still receiving its first copy of the data cannot take one.
         if store.read(|store| store.fill_progress().is_some()) {
-            return false;
+            return None;
         }
         let snapshot_index =
             storage.snapshot().and_then(|info| info.last).map_or(0, |last| last.index);
         let state_bytes = store.read(own_snapshot_bytes);
-        let reclaimable_bytes = self.reclaimable_file_bytes(snapshot_index, state_bytes);
+        let reclaimable_bytes = self.reclaimable_file_bytes(state_bytes);
         let freed_bytes = storage.bytes_since(snapshot_index) + reclaimable_bytes;
         let saved_before = self.compression_savings_at_snapshot.load(Ordering::Relaxed);
         // Adds back what compression has saved since the last snapshot, because the time to replay
@@ -219,29 +283,30 @@ impl LogRetention {
         // Replaying the entries should take no longer than loading the store's key versions.
         let entries_max = ENTRIES_MIN.max(store.read(Store::version_count));
         let state_bytes_before = self.state_bytes_at_snapshot.load(Ordering::Relaxed);
-        // Voters detect corruption by comparing hashes of their stores. While no voter that could
-        // confirm this node's hash responds, the limits are raised to postpone the snapshot. A
-        // snapshot of a corrupt store would survive a restart, and be sent to other nodes.
-        let factor = if store.agreement().awaits_confirmation() { UNCONFIRMED_FACTOR } else { 1 };
-        snapshot_index < store.old_format_upto()
-            || uncompressed_bytes / factor > bytes_max
-            || entries / factor > entries_max
-            || (reclaimable_bytes > 0 && storage.unused_value_files() >= UNUSED_FILES_MAX)
-            || (self.task.disk_space.is_nearly_full()
-                && frees_enough(freed_bytes, state_bytes_before, state_bytes))
+        let unused_files = if reclaimable_bytes > 0 { storage.unused_value_files() } else { 0 };
+        let exceeds_limits = |factor: u64| {
+            uncompressed_bytes / factor > bytes_max
+                || entries / factor > entries_max
+                || unused_files as u64 / factor >= UNUSED_FILES_MAX
+        };
+        let relieves_full_disk = self.task.disk_space.is_nearly_full()
+            && frees_enough(freed_bytes, state_bytes_before, state_bytes);
+        if relieves_full_disk || exceeds_limits(UNCONFIRMED_FACTOR) {
+            return Some(Urgency::Urgent);
+        }
+        let has_old_format = snapshot_index < store.old_format_upto();
+        (has_old_format || exceeds_limits(1)).then_some(Urgency::CanWait)
     }
 
     /// The bytes that a new snapshot of size `state_bytes` would free, not counting the log.
-    /// `snapshot_index` is the last log index of the current snapshot.
     ///
     /// Values can move out of memory into value files ("cold" values), and a snapshot then only
     /// refers to them. So a new snapshot frees the value files that only the current one still
     /// needs. It may also be much smaller than the current one, if values have moved out since.
-    fn reclaimable_file_bytes(&self, snapshot_index: u64, state_bytes: u64) -> u64 {
+    fn reclaimable_file_bytes(&self, state_bytes: u64) -> u64 {
         let NodeHandle { store, storage, .. } = &self.task.node;
-        // The current snapshot came from a leader and is not installed yet. A snapshot taken now
-        // would be older, and could not replace it.
-        if self.task.node.applied_index() < snapshot_index {
+        // A snapshot taken now would be older than the leader's, and could not replace it.
+        if self.has_uninstalled_snapshot() {
             return 0;
         }
         let has_cold_values = store.read(|store| store.cold_value_bytes() > 0);
@@ -305,9 +370,7 @@ impl LogRetention {
         // openraft purges only up to a snapshot that it knows. It may not know the newest file on
         // disk, because it ignores a leader's snapshot whose entries it already has. Triggering a
         // snapshot makes it adopt that file.
-        if node.applied_index() >= snapshot_last.index
-            && self.snapshot_known_to_raft() < snapshot_last.index
-        {
+        if !self.has_uninstalled_snapshot() && self.snapshot_known_to_raft() < snapshot_last.index {
             let _ = node.raft.trigger().snapshot().await;
         }
         let before_tail = node.storage.index_at_bytes_from_end(tail_bytes).unwrap_or(0);
@@ -325,6 +388,12 @@ impl LogRetention {
             hold_back_purge(upto, archive_floor.archived(), self.min_purge_index_for_archive());
         assert!(upto <= snapshot_last.index, "only entries that a snapshot covers are purged");
         self.purge_now(upto).await;
+    }
+
+    /// Whether the newest snapshot came from a leader, and is ahead of this node's store.
+    fn has_uninstalled_snapshot(&self) -> bool {
+        let last = self.task.node.storage.snapshot().and_then(|info| info.last);
+        last.is_some_and(|last| last.index > self.task.node.applied_index())
     }
 
     /// The last index of the newest snapshot that openraft has been told of; 0 if there is none.

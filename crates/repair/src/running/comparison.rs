@@ -234,10 +234,12 @@ impl ComparisonTask {
             question.checkpoints.clear();
             self.end_dispute();
         }
+        let has_other_voters = others.iter().any(|id| is_voter(voters, *id));
         // Callers wait this long for a confirmation, since a voter may have to catch up and may
         // just have missed a round. Returning `false` avoids waking the subscribers.
         store.agreement().state.send_if_modified(|state| {
             state.confirmation_time = 2 * self.peers.timeouts().catch_up() + UNCONFIRMED_PAUSE;
+            state.has_voters_to_compare = compares_hashes && has_other_voters;
             false
         });
         let asked_at = Instant::now();
@@ -252,10 +254,9 @@ impl ComparisonTask {
         // An empty question means here that the voters have already agreed on the newest state.
         let is_settled = compares_hashes && question.checkpoints.is_empty();
         let lacks_confirmer = !self.has_confirmer(&responses) && !is_settled;
-        let has_other_voters = others.iter().any(|id| is_voter(voters, *id));
         store.agreement().state.send_modify(|state| {
             state.no_confirmer_at = lacks_confirmer.then_some(asked_at);
-            state.awaits_confirmation = lacks_confirmer && compares_hashes && has_other_voters;
+            state.awaits_confirmation = lacks_confirmer && state.has_voters_to_compare;
             state.members.retain(|id, _integrity| others.contains(id));
         });
         // No majority has confirmed the newest state yet, so the voters are asked again soon.
