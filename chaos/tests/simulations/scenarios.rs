@@ -85,6 +85,13 @@ fn a_store_that_goes_wrong_before_a_snapshot_is_due_does_not_stop_writes_for_goo
 
 #[test]
 #[ignore = "second tier"]
+fn a_follower_gets_the_log_again_as_soon_as_its_link_carries_large_messages() {
+    // An earlier disk stall has raised the timeout of the silent connection to nine seconds.
+    assert_no_violation(vec![("swarm", 4_533_709_178_749)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use mainstay_replica::versions::LINK_TESTS_SINCE;
 use mainstay_world::{self as world, Instant};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::{
@@ -43,6 +44,8 @@ pub struct LargeMessageTest {
 struct State {
     is_running: bool,
     loss: Option<LargeMessageLoss>,
+    /// When the test began that ended the last loss.
+    recovered_at: watch::Sender<Option<Instant>>,
 }
 
 impl LargeMessageTest {
@@ -53,6 +56,12 @@ impl LargeMessageTest {
     /// `None` unless the last test has failed.
     pub fn loss(&self) -> Option<LargeMessageLoss> {
         self.state.lock().loss
+    }
+
+    /// Follows the time at which the link was last seen to carry large messages again after losing
+    /// them. A connection that has been silent since before that time has probably lost one.
+    pub fn recoveries(&self) -> watch::Receiver<Option<Instant>> {
+        self.state.lock().recovered_at.subscribe()
     }
 
     /// Whether a test is under way, or has to be repeated because it has failed.
@@ -100,7 +109,8 @@ impl State {
                 "the link to a member loses large messages while small ones arrive; check its MTU"
             ),
             (Some(_), None) => {
-                info!(peer, address, "the link to a member no longer loses large messages")
+                info!(peer, address, "the link to a member no longer loses large messages");
+                self.recovered_at.send_replace(Some(began));
             }
             _unchanged => {}
         }

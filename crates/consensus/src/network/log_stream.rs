@@ -7,6 +7,8 @@
 //!
 //! An append is given up only when the connection is silent: the follower reports that a large one is
 //! still arriving. An idle connection is pinged, so that its failure shows before a write needs it.
+//! When a link stops losing large messages, a silent connection on it is replaced immediately,
+//! because its timeout may have grown to many seconds meanwhile.
 //!
 //! A request that only says how much of the sent entries is committed needs no response: it
 //! acknowledges nothing new, and the next heartbeat says the same if it is lost.
@@ -29,7 +31,7 @@ use mainstay_peer::{
     timeouts::unreported_transfer,
 };
 use mainstay_replica::versions::{COMMIT_NOTICES_SINCE, PROGRESS_SINCE};
-use mainstay_world::{self as world, with_causes};
+use mainstay_world::{self as world, Instant, with_causes};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
@@ -93,6 +95,8 @@ struct LogStreamState<'a> {
     reports_progress: bool,
     /// Entries up to this index are purged even if a peer needs them.
     force_purge: watch::Receiver<u64>,
+    /// When the link last stopped losing large messages.
+    link_recoveries: watch::Receiver<Option<Instant>>,
     /// The last entry that the peer is known to have, or that it cannot be sent any more.
     matched: u64,
     /// Whether the next response to an append is that to a probe.
@@ -146,6 +150,7 @@ where
         reader,
         sent,
         writing,
+        link_recoveries: link.large_messages.recoveries(),
         link,
         reports_progress,
         force_purge: links.forced_purges(),
@@ -238,6 +243,7 @@ impl LogStreamState<'_> {
             if self.reports_progress { Duration::ZERO } else { unreported_transfer(bytes) };
         let silence = times.append_timeout() + transfer_time;
         loop {
+            let silent_since = Some(Instant::now());
             let frame = tokio::select! {
                 biased;
                 // The leader wants to purge entries that this follower still needs, and openraft
@@ -247,6 +253,10 @@ impl LogStreamState<'_> {
                     return Err(LogStreamError::Behind);
                 }
                 frame = world::timeout(silence, self.reader.next()) => frame,
+                Ok(_recovered) = self.link_recoveries.wait_for(|at| *at > silent_since) => {
+                    let why = "it was silent while the link lost large messages";
+                    return Err(LogStreamError::Broken(why.to_owned()));
+                }
             };
             // A timeout lengthens the next append timeout, and a frame in time resets it.
             times.record_append(frame.is_ok());
