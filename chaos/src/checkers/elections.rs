@@ -130,6 +130,12 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
                 };
                 elections.push(Election { at_us, node, term: *term, reason });
             }
+            // The leader steps down as soon as it learns of this term, which may take a while.
+            (EventKind::Role { role: Role::Candidate, term }, _)
+                if elections.last().is_some_and(|last| last.term < *term) =>
+            {
+                deposed_us = Some(lost_us);
+            }
             (EventKind::Role { .. }, node) if node == running_leader => deposed_us = Some(lost_us),
             _ => {}
         }
@@ -193,6 +199,22 @@ mod tests {
             elections(&timeline, 0)[1].is_needless()
         };
         assert_eq!([is_needless(4 * S), is_needless(14 * S)], [false, true]);
+    }
+
+    #[test]
+    fn a_leader_is_lost_when_another_node_campaigns_in_a_later_term() {
+        let is_needless = |campaign_us| {
+            let mut timeline = Timeline::default();
+            lead(&mut timeline, S, 0, 1);
+            timeline.record(2 * S, None, began(0, FaultKind::Step(Fault::Partition)));
+            timeline.record(3 * S, None, EventKind::FaultEnded { id: 0 });
+            let campaign = EventKind::Role { role: Role::Candidate, term: 2 };
+            timeline.record(campaign_us, Some(1), campaign);
+            timeline.record(14 * S, Some(0), EventKind::Role { role: Role::Follower, term: 2 });
+            lead(&mut timeline, 15 * S, 2, 3);
+            elections(&timeline, 0)[1].is_needless()
+        };
+        assert_eq!([is_needless(4 * S), is_needless(13 * S)], [false, true]);
     }
 
     #[test]
