@@ -3,9 +3,9 @@
 //!
 //! Each seed first selects the kinds of faults, so some runs have only partitions and others all
 //! kinds, and plays them as a scenario file would. Faults may overlap. A majority of disks always
-//! survives. A run that loses no disk may also damage one store and one snapshot, which their nodes
-//! have to repair. Some runs have slow links and disks, whose speeds change, and all have periods
-//! without a call.
+//! survives. A run that loses no disk may also damage one store and one snapshot, one after the
+//! other, which their nodes have to repair. Some runs have slow links and disks, whose speeds change,
+//! and all have periods without a call.
 
 use std::path::Path;
 
@@ -248,13 +248,21 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         return Ok(());
     }
     let [of_store, of_snapshot] = [(); 2].map(|()| driver.rng().below(ROUNDS.into()));
+    // The two kinds of damage never overlap. A snapshot that repairs a damaged one cannot wait for a
+    // confirmation, so it may copy a wrong store while the other voters are away (ADR 29).
+    let mut damaged_snapshot = None;
     play(driver, kinds, |driver, round| {
         let node = victim(driver);
         if of_store == u64::from(round) {
-            let _ends_with_the_run = repair::strike(driver, node);
+            if damaged_snapshot.as_ref().is_none_or(|it| is_replaced(driver, it)) {
+                let _ends_with_the_run = repair::strike(driver, node);
+            }
         } else if of_snapshot == u64::from(round) {
             let damage = *driver.rng().pick(&DiskDamage::ALL);
-            driver.damage_file(node, damage, "snapshot-");
+            if !driver.has_pending_store_fault() && !has_wrong_store(driver) {
+                let place = driver.damage_file(node, damage, "snapshot-");
+                damaged_snapshot = place.map(|place| (node, place.file));
+            }
         }
     });
     driver.heal();
@@ -264,15 +272,22 @@ fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     repair::wait_for_right_stores(driver)
 }
 
+/// Whether `node` runs, and has replaced this damaged `file`.
+fn is_replaced(driver: &ScenarioDriver, (node, file): &(u32, String)) -> bool {
+    driver.state(*node).is_some() && driver.synced_files(*node, file).is_empty()
+}
+
+fn has_wrong_store(driver: &ScenarioDriver) -> bool {
+    driver.nodes().any(|node| driver.record().lock().is_store_wrong(node))
+}
+
 /// Follows the runbook if a dispute outlasts the faults, as it does when the voter that could decide
 /// needs a snapshot (ADR 29): restarts one disputing voter after the other.
 fn end_dispute(driver: &mut ScenarioDriver) {
     let before = driver.acknowledged();
     // Writes alone do not show that it is over: they go on for the first second of a dispute.
-    let is_over = |driver: &ScenarioDriver| {
-        driver.acknowledged() > before + 5
-            && !driver.nodes().any(|node| driver.record().lock().is_store_wrong(node))
-    };
+    let is_over =
+        |driver: &ScenarioDriver| driver.acknowledged() > before + 5 && !has_wrong_store(driver);
     let disputing = |driver: &ScenarioDriver| -> Vec<u32> {
         driver.nodes().filter(|node| driver.is_disputed(*node)).collect()
     };
