@@ -225,8 +225,12 @@ impl Run<'_> {
     /// Whether the node has applied new entries since `since_us`, and all that were committed then.
     /// Its calls have then failed because the simulated clients wait less than a second.
     fn keeps_up(&self, verdict: &Verdict, since_us: u64) -> bool {
-        let first = self.between(since_us, verdict.at_us).find(|it| it.member == verdict.member);
-        first.is_some_and(|first| first.applied_index < verdict.applied_index)
+        let earlier = || self.between(since_us, verdict.at_us - 1);
+        let own = earlier().find(|it| it.member == verdict.member).map(|it| it.applied_index);
+        // A process that has just started has no earlier verdict, so another voter's counts.
+        let of_voter = earlier().find(|it| verdict.voters.contains(&it.member));
+        let before = own.or(of_voter.map(|it| it.committed_index));
+        before.is_some_and(|before| before < verdict.applied_index)
             && verdict.applied_index >= self.committed_at(since_us, &verdict.voters)
     }
 

@@ -80,6 +80,17 @@ fn a_short_outage_impatient_clients_and_faults_of_clients_need_no_report() {
 }
 
 #[test]
+fn a_node_that_has_just_started_may_be_ready_only_if_it_has_applied_a_new_entry() {
+    for (applied_index, expected) in [(11, &[][..]), (10, &[Rule::FailureIsReported])] {
+        let mut verdicts = verdicts(10);
+        verdicts.retain(|it| it.node != 0 || it.at_us < 10 * S || it.at_us == 20 * S);
+        let after_start = verdicts.iter_mut().rfind(|it| it.node == 0).expect("it is kept");
+        after_start.applied_index = applied_index;
+        assert_eq!(broken(&verdicts, 10..30, None), expected);
+    }
+}
+
+#[test]
 fn a_pause_delays_the_report_only_if_the_whole_cluster_was_paused() {
     let mut verdicts = verdicts(10);
     assert_eq!(broken(&verdicts, 10..30, Some(Fault::Pause)), [Rule::FailureIsReported]);
