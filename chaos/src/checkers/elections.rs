@@ -78,6 +78,12 @@ fn makes_slow(window: &FaultWindow, node: u32, at_us: u64) -> bool {
         && window.touches(at_us.saturating_sub(SLOW_FOR_US), at_us)
 }
 
+/// Whether this fault has stopped writes since `acknowledged_us`, even though it may have ended. A
+/// connection that has lost a large message stays blocked until its timeout.
+fn still_blocks_writes(window: &FaultWindow, acknowledged_us: u64, at_us: u64) -> bool {
+    window.fault.kind == FaultKind::Step(Fault::DropLarge) && window.touches(acknowledged_us, at_us)
+}
+
 /// The elections of a run, in order. Its links and disks prolong a failover by `slower_ms`.
 #[must_use]
 pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
@@ -86,6 +92,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
     let mut elections: Vec<Election> = Vec::new();
     let mut last_process_us = None;
     let mut last_transfer_us = None;
+    let mut acknowledged_us = 0;
     // `None` once its process has ended or has found its store wrong.
     let mut running_leader = None;
     // It is the loss of a leader that needs a reason. Other rules bound the time until the next one.
@@ -107,6 +114,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
             // With a slow disk, a start takes until then.
             (EventKind::Named { .. }, _) => last_process_us = Some(at_us),
             (EventKind::LeadershipTransferred { .. }, _) => last_transfer_us = Some(at_us),
+            (EventKind::Acknowledged { .. }, _) => acknowledged_us = at_us,
             (EventKind::Role { role: Role::Leader, term }, Some(node)) => {
                 deposed_us = None;
                 let has_leader_ended = running_leader.replace(node).is_none();
@@ -118,6 +126,7 @@ pub fn elections(timeline: &Timeline, slower_ms: u64) -> Vec<Election> {
                     window.fault.excuses_election_after(leader)
                         && window.touches(lost_us.saturating_sub(aftermath_us), at_us)
                         || leader.is_some_and(|leader| makes_slow(window, leader, at_us))
+                        || still_blocks_writes(window, acknowledged_us, at_us)
                 });
                 let reason = if elections.is_empty() {
                     Some(ElectionReason::Bootstrap)
@@ -215,6 +224,21 @@ mod tests {
             elections(&timeline, 0)[1].is_needless()
         };
         assert_eq!([is_needless(4 * S), is_needless(13 * S)], [false, true]);
+    }
+
+    #[test]
+    fn lost_large_messages_excuse_a_late_election_only_if_no_write_has_succeeded_since() {
+        let is_needless = |acknowledged_us| {
+            let mut timeline = Timeline::default();
+            lead(&mut timeline, S, 0, 1);
+            timeline.record(2 * S, None, began(0, FaultKind::Step(Fault::DropLarge)));
+            timeline.record(4 * S, None, EventKind::FaultEnded { id: 0 });
+            lead(&mut timeline, 9 * S, 1, 2);
+            let write = EventKind::Acknowledged { client: 0, invoked_us: S, revision: 2 };
+            timeline.insert(acknowledged_us, write);
+            elections(&timeline, 0)[1].is_needless()
+        };
+        assert_eq!([is_needless(3 * S), is_needless(5 * S)], [false, true]);
     }
 
     #[test]
