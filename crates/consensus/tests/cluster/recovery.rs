@@ -2,7 +2,7 @@
 
 use mainstay_replica::values::snapshots::{IncomingSnapshot, PortableSnapshot};
 
-use crate::node::{Cluster, block_on};
+use crate::node::{Cluster, block_on, stale, steady, wait_for};
 
 #[test]
 fn a_restart_from_a_snapshot_gives_the_same_store() {
@@ -24,14 +24,20 @@ fn a_restart_from_a_snapshot_gives_the_same_store() {
 }
 
 #[test]
-fn a_snapshot_that_was_received_but_not_installed_does_not_count_as_the_nodes_own() {
-    let mut cluster = Cluster::three();
+fn a_snapshot_that_was_received_but_not_installed_is_installed_when_it_is_sent_again() {
+    let mut cluster = Cluster::of(3, steady());
     let (leader, behind) = (cluster.leader(), cluster.follower());
     cluster.kill(behind);
     for number in 0..50 {
         cluster.put(leader, &format!("k{number}"), "v").expect("is written");
     }
     let index = block_on(cluster.node(leader).log.take_snapshot()).expect("a snapshot is taken");
+    let member = block_on(cluster.node(leader).member());
+    block_on(member.purge_log(index));
+    wait_for("the purge", || {
+        cluster.node(leader).log.raft_position().purged.filter(|purged| *purged == index)
+    });
+    drop(member);
     let (info, chunks) = cluster.process(leader).run(async {
         let storage = cluster.node(leader).log.storage().expect("it runs");
         let reader = storage.snapshot_reader().await.expect("it opens").expect("it exists");
@@ -41,8 +47,7 @@ fn a_snapshot_that_was_received_but_not_installed_does_not_count_as_the_nodes_ow
         }
         (file.info().clone(), chunks)
     });
-    let others: Vec<usize> = (0..3).filter(|at| *at != behind).collect();
-    others.iter().for_each(|at| cluster.kill(*at));
+    (0..3).filter(|at| *at != behind).for_each(|at| cluster.kill(at));
     cluster.start(behind);
 
     // This is what remains of a transfer from a leader that was deposed before its end.
@@ -57,10 +62,7 @@ fn a_snapshot_that_was_received_but_not_installed_does_not_count_as_the_nodes_ow
         incoming.finish().await.expect("is saved");
     });
     block_on(node.log.take_snapshot()).expect("a snapshot is taken");
-    // openraft ignores a leader's snapshot unless it is newer than this one.
-    assert!(node.log.raft_position().snapshot < Some(index));
 
-    others.iter().for_each(|at| cluster.start(*at));
-    cluster.leader();
-    cluster.assert_same_stores();
+    cluster.start(leader);
+    wait_for("the last key of the snapshot", || stale(cluster.node(behind), "k49"));
 }
