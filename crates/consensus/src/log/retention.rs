@@ -195,7 +195,9 @@ impl LogRetention {
     /// while it is written, it is discarded, and `discarded_index` is set to its last index. No
     /// further snapshot is written here until that index is confirmed, so the work is wasted once.
     async fn take_confirmed_snapshot(&self, discarded_index: &mut Option<u64>) -> io::Result<()> {
-        let agreement = self.task.node.store.agreement();
+        let NodeHandle { store, buggify, .. } = &self.task.node;
+        planted!(buggify, SnapshotFromDamagedLeader, return self.take_snapshot().await.map(drop));
+        let agreement = store.agreement();
         if agreement.awaits_confirmation()
             || discarded_index.is_some_and(|index| agreement.lacks_confirmation(index))
         {
