@@ -1,4 +1,4 @@
-//! Damage to a node's files that the node is expected to repair.
+//! Damage to a node's files, or to the archive, that the nodes are expected to repair.
 //!
 //! Unlike after the fault `bit-flip`, the node stays an intact member, and the checkers hold it to
 //! its vote and to every committed entry that it has acknowledged. So the scenario must leave a
@@ -68,6 +68,14 @@ impl Cluster {
         self.undo_damage(node, image);
         self.record.lock().raft_checkers.clear();
         self.record_damage(node, "its directory is put back to a copy");
+    }
+
+    /// Deletes the objects of the archive that have `part` in their name. This is recorded as a
+    /// fault, because an alarm about the archive is then true although all clients are served.
+    pub fn delete_archive_objects(&mut self, part: &str) {
+        self.bucket().delete_where(|name| name.contains(part));
+        let detail = format!("the archive's objects with {part:?} in their name are deleted");
+        self.record_instant_fault(FaultKind::FileDamage, &[], &detail);
     }
 
     fn record_damage(&mut self, node: u32, detail: &str) {

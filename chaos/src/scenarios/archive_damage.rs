@@ -76,8 +76,7 @@ fn damage(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let (archived, middle) =
         (restored_revision(&archive, RestoreTarget::Newest), segments[segments.len() / 2]);
     let doomed = *driver.rng().pick(&["", "/segments/", "/bases/", "/parts/", middle.as_str()]);
-    driver.note(format!("objects with {doomed:?} in their name are deleted"));
-    driver.bucket().delete_where(|name| name.contains(doomed));
+    driver.delete_archive_objects(doomed);
     let restored = restored_revision(&archive, RestoreTarget::Newest);
     driver.require(restored.is_err() || restored == archived, Rule::StatusTruth, || {
         format!("a restore of the newest point gives {restored:?} in place of {archived:?}")

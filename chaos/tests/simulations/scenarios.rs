@@ -52,6 +52,13 @@ fn an_archive_that_is_emptied_during_an_upload_can_be_restored_after_the_repair(
 
 #[test]
 #[ignore = "second tier"]
+fn an_alarm_about_deleted_objects_of_the_archive_is_not_a_false_alarm() {
+    // The nodes judge their health in the 200 ms between finding the loss and repairing it.
+    assert_no_violation(vec![("archive-damage", 4_533_728_255_288)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_returning_node_catches_up_whenever_the_leader_purges_its_log() {
     assert_no_violation((1..=5).map(|seed| ("return-during-purges", seed)).collect());
 }
