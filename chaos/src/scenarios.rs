@@ -159,6 +159,7 @@ const SCENARIOS: &[Scenario] = &[
     crash_points::SCENARIO,
     passing_errors::SCENARIO,
     leader_disk::STALLED,
+    leader_disk::STALLED_DURING_JOIN,
     leader_disk::FULL,
     false_alarms::FIREWALL,
     false_alarms::LOSSY_FOLLOWER,

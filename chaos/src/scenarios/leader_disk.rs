@@ -4,10 +4,12 @@
 use mainstay_peer::message::ElectionCause;
 use mainstay_scenario::Fault;
 
-use super::{Scenario, busy, default_workload, three_nodes};
+use super::{
+    Scenario, busy, default_workload, frequent_snapshots, membership::wait_for_vote, three_nodes,
+};
 use crate::{
     checkers::Rule,
-    cluster::FaultId,
+    cluster::{ClusterSpec, FaultId},
     driver::{ScenarioDriver, WaitTimeout},
     timeline::Role,
 };
@@ -20,6 +22,14 @@ pub(super) const STALLED: Scenario = Scenario {
     script: stalled,
 };
 
+pub(super) const STALLED_DURING_JOIN: Scenario = Scenario {
+    name: "stall-during-join",
+    summary: "the leader's disk hangs just before a new node needs its snapshot; another node must lead",
+    spec: |rng| ClusterSpec { spares: 1, ..frequent_snapshots(rng) },
+    workload: |_rng| busy(400),
+    script: stalled_during_join,
+};
+
 pub(super) const FULL: Scenario = Scenario {
     name: "full-leader",
     summary: "only the leader's disk is full; another node must lead, and leases must survive",
@@ -27,6 +37,10 @@ pub(super) const FULL: Scenario = Scenario {
     workload: |_rng| busy(800),
     script: full,
 };
+
+/// The time limit for a leader with a stalled disk to be replaced. The stall budget is at most a
+/// second, and a transfer takes some round trips.
+const STALL_LIMIT_MS: u64 = 1_500;
 
 /// After it has replaced a leader in trouble, a leader does not hand over again for so long.
 const BETWEEN_ROUNDS_MS: u64 = 10_000;
@@ -36,8 +50,7 @@ const AFTER_HAND_OVER_MS: u64 = 8_500;
 
 fn stalled(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     for (rest_ms, is_killed) in [(0, false), (BETWEEN_ROUNDS_MS, true)] {
-        // The stall budget is at most a second, and a transfer takes some round trips.
-        let (old, stall) = strike_leader(driver, rest_ms + 500, Fault::DiskStall, 1_500)?;
+        let (old, stall) = strike_leader(driver, rest_ms + 500, Fault::DiskStall, STALL_LIMIT_MS)?;
         let numbers = driver.require_election_cause(
             old,
             mainstay_client::ElectionCause::Stall,
@@ -54,6 +67,20 @@ fn stalled(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         require_return_as_follower(driver, old, stall)?;
     }
     Ok(())
+}
+
+/// The leader applies no entries while it waits for its disk to open the snapshot for the new node.
+fn stalled_during_join(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    let old = driver.begin()?;
+    driver.wait("purge of the leader's log", 10_000, |driver| {
+        driver.state(old).is_some_and(|state| state.purged.is_some())
+    })?;
+    let joining = driver.spares()[0];
+    let stall = driver.inject(Fault::DiskStall, &[old]);
+    driver.start_to_join(joining, old);
+    require_another_leader(driver, old, STALL_LIMIT_MS);
+    driver.end(stall);
+    wait_for_vote(driver, joining)
 }
 
 fn full(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
@@ -79,12 +106,16 @@ fn strike_leader(
     let old = driver.begin()?;
     driver.run_ms(rest_ms);
     let id = driver.inject(fault, &[old]);
+    require_another_leader(driver, old, limit_ms);
+    driver.run_ms(AFTER_HAND_OVER_MS);
+    Ok((old, id))
+}
+
+fn require_another_leader(driver: &mut ScenarioDriver, old: u32, limit_ms: u64) {
     let moved = driver.run_until(limit_ms, |it| it.leader().is_some_and(|next| next != old));
     driver.require(moved, Rule::TitleKept, || {
         format!("the disk of node {old} takes no write for {limit_ms} ms and it still leads")
     });
-    driver.run_ms(AFTER_HAND_OVER_MS);
-    Ok((old, id))
 }
 
 fn require_return_as_follower(

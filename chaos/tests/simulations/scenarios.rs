@@ -78,6 +78,12 @@ fn a_node_that_gets_no_snapshot_during_a_dispute_is_not_ready() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_leader_whose_stalled_disk_keeps_it_from_applying_entries_transfers_leadership() {
+    assert_no_violation((1..=5).map(|seed| ("stall-during-join", seed)).collect());
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_snapshot_that_can_wait_is_saved_only_after_another_voter_has_confirmed_it() {
     assert_no_violation((1..=10).map(|seed| ("unconfirmed-snapshot", seed)).collect());
 }

@@ -173,9 +173,7 @@ impl LeaderTransfer {
         let catch_up_limit = self.time_limit(Some(wanted), Timeouts::catch_up);
         let catch_up_deadline = Instant::now() + catch_up_limit;
         let pause = world::timeout(catch_up_limit, self.proposals.hold()).await;
-        // With proposals still in flight, the transfer goes on only if the target may lag, or if
-        // this leader has lost its quorum and the target is better placed to commit them.
-        if pause.is_err() && !may_lag && !self.has_no_quorum_but_target_hears_more(wanted) {
+        if pause.is_err() && !may_lag && !self.may_leave_proposals_in_flight(wanted) {
             return Err(lagging());
         }
         let time_left = catch_up_deadline.since(Instant::now());
@@ -230,9 +228,16 @@ impl LeaderTransfer {
         outcome
     }
 
+    /// Whether leadership may go to the voter `id` although proposals are still in flight. That is
+    /// so if they are all committed, and wait only for this node to apply them, which a stalled
+    /// disk can prevent. It is also so if only that voter can commit them.
+    fn may_leave_proposals_in_flight(&self, id: u64) -> bool {
+        let are_committed = self.node.committed_index() >= self.node.last_entry().index;
+        are_committed || self.has_no_quorum_but_target_hears_more(id)
+    }
+
     /// Whether this leader hears no quorum, while the voter `id` is fit to lead and hears more
-    /// voters. Only that voter can then commit the writes in flight, so the transfer need not wait
-    /// for them. Without a quorum, openraft takes no new ones.
+    /// voters. Without a quorum, openraft takes no new proposals.
     fn has_no_quorum_but_target_hears_more(&self, id: u64) -> bool {
         let peers = &self.node.peers;
         let target = self.source.voter(id, self.seen());
