@@ -40,9 +40,7 @@ use crate::raft::{
     },
 };
 
-pub(crate) use self::snapshot::{
-    PendingSnapshot, SnapshotBuilder, SnapshotData, WrittenSnapshot, snapshot_meta,
-};
+pub(crate) use self::snapshot::{PendingSnapshot, SnapshotBuilder, SnapshotData, snapshot_meta};
 
 /// The handle through which openraft responds to the proposer once an entry is applied.
 type Responder = ApplyResponder<TypeConfig>;

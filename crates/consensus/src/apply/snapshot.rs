@@ -22,7 +22,7 @@ use mainstay_replica::{
     },
     versions::Versions,
 };
-use mainstay_storage::{SnapshotInfo, SnapshotReader, SnapshotWriter, Storage};
+use mainstay_storage::{SnapshotInfo, SnapshotReader, Storage};
 use mainstay_world::{Buggify, CrashPoint, NodeEvent, planted};
 use openraft::RaftSnapshotBuilder;
 use tracing::debug;
@@ -78,13 +78,18 @@ impl PendingSnapshot {
         Ok(Self { store, storage, buggify, walk, header })
     }
 
-    /// Writes the pinned state to a temporary file, chunk by chunk with pauses for other work, and
-    /// verifies that state.
+    /// The last log index that the snapshot covers.
+    pub(crate) fn index(&self) -> u64 {
+        self.header.last_position().map_or(0, |last| last.index)
+    }
+
+    /// Writes the pinned state to a temporary file, chunk by chunk with pauses for other work,
+    /// verifies that state, and replaces the previous snapshot with the file.
     ///
     /// # Errors
     /// Fails if the disk fails, the store is replaced meanwhile, or the state does not pass
     /// verification. An unfinished file may be left behind, which the next start removes.
-    pub(crate) async fn write(mut self) -> io::Result<WrittenSnapshot> {
+    pub(crate) async fn save(mut self) -> io::Result<()> {
         let last = self.header.last_position();
         let target = self.storage.snapshot_target();
         let format = self.store.read(|store| snapshot_format(store, target.value_options));
@@ -113,9 +118,12 @@ impl PendingSnapshot {
         if !self.walk.as_ref().is_some_and(mainstay_kv::SnapshotIterator::is_finished) {
             return Err(io::Error::other("the store was replaced while its snapshot was taken"));
         }
-        let index = last.map_or(0, |last| last.index);
+        let index = self.index();
         self.verify(index).await?;
-        Ok(WrittenSnapshot { writer, pending: self, index, bytes })
+        writer.finish().await?;
+        debug!(bytes, "a snapshot was taken");
+        self.buggify.note(|| NodeEvent::SnapshotSaved { index });
+        Ok(())
     }
 
     /// Checks that the state in the new snapshot, up to the entry `index`, is intact. This keeps
@@ -144,31 +152,6 @@ impl Drop for PendingSnapshot {
             // Freed outside the lock, because it may be large.
             drop(released);
         }
-    }
-}
-
-/// A snapshot that is written and verified, but has not replaced the previous one yet. Dropping it
-/// removes its file.
-pub(crate) struct WrittenSnapshot {
-    writer: SnapshotWriter,
-    /// Keeps the state pinned until the snapshot is saved.
-    pending: PendingSnapshot,
-    /// The last log index that it covers.
-    pub(crate) index: u64,
-    bytes: usize,
-}
-
-impl WrittenSnapshot {
-    /// Replaces the previous snapshot with this one.
-    ///
-    /// # Errors
-    /// The error of the disk.
-    pub(crate) async fn save(self) -> io::Result<()> {
-        let Self { pending, writer, index, bytes } = self;
-        writer.finish().await?;
-        debug!(bytes, "a snapshot was taken");
-        pending.buggify.note(|| NodeEvent::SnapshotSaved { index });
-        Ok(())
     }
 }
 

@@ -37,10 +37,10 @@ use mainstay_replica::values::snapshots::own_snapshot_bytes;
 use mainstay_world::{self as world, planted, with_causes};
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::Mutex;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use crate::{
-    apply::WrittenSnapshot,
+    apply::PendingSnapshot,
     log::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
     node_handle::NodeHandle,
 };
@@ -105,14 +105,6 @@ enum Urgency {
     Urgent,
 }
 
-/// A snapshot that is not saved yet, and the sizes with which [`LogRetention::snapshot_due`] will
-/// compare later ones.
-struct UnsavedSnapshot {
-    snapshot: WrittenSnapshot,
-    state_bytes: u64,
-    compression_savings: u64,
-}
-
 impl LogRetention {
     /// Spawns the task that takes snapshots and purges the log when they are due.
     pub(crate) fn start(task: RetentionTask) -> Arc<Self> {
@@ -135,7 +127,6 @@ impl LogRetention {
         // The largest size of the store since the disk of a member became nearly full.
         let mut peak_bytes = 0;
         let mut previous_log_end = 0;
-        let mut discarded_index = None;
         loop {
             world::sleep_aligned(INTERVAL).await;
             if store.damage().is_forked() {
@@ -156,7 +147,7 @@ impl LogRetention {
             let urgency = if forces_snapshot { Some(Urgency::Urgent) } else { self.snapshot_due() };
             let taken = match urgency {
                 Some(Urgency::Urgent) => self.take_snapshot().await.map(drop),
-                Some(Urgency::CanWait) => self.take_confirmed_snapshot(&mut discarded_index).await,
+                Some(Urgency::CanWait) => self.take_confirmed_snapshot().await,
                 None => Ok(()),
             };
             if let Err(error) = taken {
@@ -187,52 +178,46 @@ impl LogRetention {
     /// The error of the disk, or the node is stopping.
     pub(crate) async fn take_snapshot(&self) -> io::Result<u64> {
         let _guard = self.one_at_a_time.lock().await;
-        let unsaved = self.write_snapshot().await?;
-        self.save_snapshot(unsaved).await
+        let pending = self.begin_snapshot().await?;
+        self.save_snapshot(pending).await
     }
 
-    /// Takes a snapshot only if another voter confirms its state. If the voters stop responding
-    /// while it is written, it is discarded, and `discarded_index` is set to its last index. No
-    /// further snapshot is written here until that index is confirmed, so the work is wasted once.
-    async fn take_confirmed_snapshot(&self, discarded_index: &mut Option<u64>) -> io::Result<()> {
+    /// Takes a snapshot if another voter confirms its state, and otherwise does nothing.
+    async fn take_confirmed_snapshot(&self) -> io::Result<()> {
         let NodeHandle { store, buggify, .. } = &self.task.node;
         planted!(buggify, SnapshotFromDamagedLeader, return self.take_snapshot().await.map(drop));
-        let agreement = store.agreement();
-        if agreement.awaits_confirmation()
-            || discarded_index.is_some_and(|index| agreement.lacks_confirmation(index))
-        {
+        if store.agreement().awaits_confirmation() {
             return Ok(());
         }
         let _guard = self.one_at_a_time.lock().await;
-        let unsaved = self.write_snapshot().await?;
-        let index = unsaved.snapshot.index;
-        if agreement.lacks_confirmation(index) {
-            info!(index, "a snapshot is postponed until another voter confirms this node's state");
-            *discarded_index = Some(index);
+        let pending = self.begin_snapshot().await?;
+        let index = pending.index();
+        // This also returns when no voter that could confirm the state responds.
+        store.confirm(index).await.map_err(io::Error::other)?;
+        if store.agreement().lacks_confirmation(index) {
+            debug!(index, "a snapshot is postponed until another voter confirms this node's state");
             return Ok(());
         }
-        self.save_snapshot(unsaved).await.map(drop)
+        self.save_snapshot(pending).await.map(drop)
     }
 
-    /// Writes everything applied to a temporary file, and verifies it.
-    async fn write_snapshot(&self) -> io::Result<UnsavedSnapshot> {
-        let NodeHandle { store, raft, .. } = &self.task.node;
-        let state_bytes = store.read(own_snapshot_bytes);
-        let compression_savings = store.saved_log_bytes();
-        let beginning = raft.with_state_machine(|machine| {
+    /// Pins the state after everything that is applied.
+    async fn begin_snapshot(&self) -> io::Result<PendingSnapshot> {
+        let beginning = self.task.node.raft.with_state_machine(|machine| {
             let pending = machine.begin_snapshot();
             Box::pin(async move { pending })
         });
-        let pending = beginning.await.map_err(io::Error::other)?;
-        Ok(UnsavedSnapshot { snapshot: pending?.write().await?, state_bytes, compression_savings })
+        beginning.await.map_err(io::Error::other)?
     }
 
-    /// Replaces the previous snapshot, and waits until openraft reports the new one. Returns the
-    /// last log index that it covers.
-    async fn save_snapshot(&self, unsaved: UnsavedSnapshot) -> io::Result<u64> {
-        let UnsavedSnapshot { snapshot, state_bytes, compression_savings } = unsaved;
-        let (raft, index) = (&self.task.node.raft, snapshot.index);
-        snapshot.save().await?;
+    /// Writes the snapshot in place of the previous one, and waits until openraft reports it.
+    /// Returns the last log index that it covers.
+    async fn save_snapshot(&self, pending: PendingSnapshot) -> io::Result<u64> {
+        let NodeHandle { store, raft, .. } = &self.task.node;
+        let state_bytes = store.read(own_snapshot_bytes);
+        let compression_savings = store.saved_log_bytes();
+        let index = pending.index();
+        pending.save().await?;
         self.state_bytes_at_snapshot.store(state_bytes, Ordering::Relaxed);
         self.compression_savings_at_snapshot.store(compression_savings, Ordering::Relaxed);
         // A leader's snapshot has superseded this one, so openraft will not be told of it.
