@@ -11,6 +11,8 @@ mod lanes;
 mod node_names;
 mod text;
 
+use std::ops::RangeInclusive;
+
 pub use mainstay_checkers::history::SecondsDisplay;
 use serde::Serialize;
 
@@ -251,6 +253,16 @@ impl Timeline {
             }
         }
         spans
+    }
+
+    /// The periods in which a requested leadership transfer may be under way.
+    pub(crate) fn transfers_us(&self) -> Vec<RangeInclusive<u64>> {
+        /// The maximum duration of a leadership transfer.
+        const TRANSFER_US: u64 = 1_000_000;
+        let is_transfer =
+            |event: &&Event| matches!(event.kind, EventKind::LeadershipTransferred { .. });
+        let transfers = self.events.iter().filter(is_transfer);
+        transfers.map(|event| event.at_us..=event.at_us + TRANSFER_US).collect()
     }
 
     /// When a process ended by itself, and when its node was started again.

@@ -20,9 +20,6 @@ use crate::{
 /// The time without any other fault before a single fault, in simulated microseconds.
 const CALM_US: u64 = 3_000_000;
 
-/// The maximum duration of a leadership transfer, in simulated microseconds.
-const TRANSFER_US: u64 = 1_000_000;
-
 /// The additional time for a fault that lets heartbeats pass, in milliseconds. The leader first has
 /// to tell it from a slow link.
 const PARTIAL_FAULT_MS: u64 = 3_000;
@@ -37,14 +34,10 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &CheckerTolerances)
         }
     }
     let faults = timeline.faults();
-    let transfers = timeline.events().iter().filter_map(|event| {
-        matches!(event.kind, EventKind::LeadershipTransferred { .. }).then_some(event.at_us)
-    });
-    let transfers_us: Vec<u64> = transfers.collect();
+    let transfers_us = timeline.transfers_us();
     let mut violations = Vec::new();
     for (number, window) in faults.iter().enumerate() {
-        let just_before = window.began_us.saturating_sub(TRANSFER_US)..=window.began_us;
-        if transfers_us.iter().any(|at_us| just_before.contains(at_us)) {
+        if transfers_us.iter().any(|transfer| transfer.contains(&window.began_us)) {
             continue;
         }
         let Some(single_until_us) = single_until_us(&faults, number, bounds) else { continue };

@@ -6,7 +6,7 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use mainstay_client::ErrorCode;
 use mainstay_scenario::Fault;
@@ -91,6 +91,7 @@ pub(crate) fn check(
         calls: &history.operations,
         faults: timeline.faults(),
         disturbed_us: timeline.disturbed_us(cleared_us),
+        transfers_us: timeline.transfers_us(),
         starts: timeline.events().iter().filter_map(start).collect(),
         outages: outages(&history.operations),
         reported_us: bounds.longest_us(REPORTED_WITHIN_MS + bounds.slower_ms),
@@ -171,6 +172,7 @@ struct Run<'a> {
     calls: &'a [Operation],
     faults: Vec<FaultWindow>,
     disturbed_us: Vec<(u64, u64)>,
+    transfers_us: Vec<RangeInclusive<u64>>,
     /// When a process was started, and for which member.
     starts: Vec<(u64, u64)>,
     outages: Vec<Outage>,
@@ -272,6 +274,11 @@ impl Run<'_> {
     }
 
     fn false_alarm(&self, verdict: &Verdict) -> Option<String> {
+        // For a moment of a leadership transfer, a node is right to say that it knows no leader.
+        let is_in_transfer = self.transfers_us.iter().any(|it| it.contains(&verdict.at_us));
+        if is_in_transfer && verdict.tolerated_by_node.is_none() {
+            return None;
+        }
         let is_present = |code: &str| !OF_OTHER_TIMES.contains(&code);
         let all = tolerated(verdict.voters.len(), verdict.voters.len());
         let repair = verdict.repairs.iter().find(|(code, _headline)| is_present(code));

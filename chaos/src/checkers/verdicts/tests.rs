@@ -38,6 +38,16 @@ fn broken(
     failing_s: std::ops::Range<u64>,
     fault: Option<Fault>,
 ) -> Vec<Rule> {
+    let began = |fault| EventKind::FaultBegan(FaultStart::new(0, FaultKind::Step(fault), &[0]));
+    broken_after(verdicts, failing_s, fault.map(|fault| (10 * S, began(fault))))
+}
+
+/// As [`broken`], with any `event` at its time instead of a fault.
+fn broken_after(
+    verdicts: &[Verdict],
+    failing_s: std::ops::Range<u64>,
+    event: Option<(u64, EventKind)>,
+) -> Vec<Rule> {
     let write = |second: u64| {
         let outcome = if failing_s.contains(&second) { Outcome::Unknown } else { created(2) };
         (second * S, second * S + S / 2, put("a", "1"), outcome)
@@ -46,9 +56,8 @@ fn broken(
     history.operations.iter_mut().for_each(|operation| operation.node = 0);
     let mut timeline = Timeline::default();
     timeline.record(0, Some(0), EventKind::Role { role: Role::Leader, term: 1 });
-    if let Some(fault) = fault {
-        let start = FaultStart::new(0, FaultKind::Step(fault), &[0]);
-        timeline.record(10 * S, None, EventKind::FaultBegan(start));
+    if let Some((at_us, event)) = event {
+        timeline.record(at_us, None, event);
     }
     let violations = check(verdicts, &history, &timeline, &CheckerTolerances::default());
     let mut rules: Vec<Rule> = violations.into_iter().map(|violation| violation.rule).collect();
@@ -132,4 +141,15 @@ fn each_alarm_in_a_calm_cluster_is_found_unless_a_fault_or_a_failed_call_explain
         assert_eq!(broken(&verdicts, 20..21, None), []);
         assert_eq!(broken(&verdicts, 0..0, Some(Fault::Delay)), []);
     }
+}
+
+#[test]
+fn a_leadership_transfer_explains_only_the_alarm_of_a_node_that_knows_no_leader() {
+    let transfer = |at_us| Some((at_us, EventKind::LeadershipTransferred { to: 1 }));
+    let mut verdicts = verdicts(30);
+    verdicts[3 * 25].is_ready = false;
+    assert_eq!(broken_after(&verdicts, 0..0, transfer(25 * S - 1)), [Rule::NoFalseAlarm]);
+    verdicts[3 * 25].tolerated_by_node = None;
+    assert_eq!(broken_after(&verdicts, 0..0, transfer(25 * S - 1)), []);
+    assert_eq!(broken_after(&verdicts, 0..0, transfer(23 * S)), [Rule::NoFalseAlarm]);
 }

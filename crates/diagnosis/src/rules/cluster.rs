@@ -205,6 +205,16 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
                 .with("Its peers still hear it, so it has just stopped or only this address fails.")
                 .advise("Check its client address, or start the node again.", "", LOST_NODE)
         }
+        MemberState::CutOff if is_in_election(site, member) => {
+            let headline = format!("{name} does not know the leader yet");
+            Condition::new(State::MemberCutOff, Severity::Notice, headline)
+                .with("It responded during an election. Its requests wait for the new leader.")
+                .advise(
+                    "Check again in a few seconds.",
+                    "mainstay status",
+                    replication::FAILING_LINK,
+                )
+        }
         MemberState::CutOff => {
             let headline = format!("{name} is cut off from the leader");
             Condition::new(State::MemberCutOff, Severity::Warning, headline)
@@ -235,6 +245,19 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
     };
     let is_away = matches!(member.state, MemberState::Down | MemberState::Unreachable);
     Some(if is_away { unless_repairing(condition, site, member) } else { condition }.about(name))
+}
+
+/// Whether a member that knows no leader has only responded at another moment of an election than
+/// the others. A member that is really cut off soon reports that it has no quorum, and the others
+/// no longer count it.
+fn is_in_election(site: &Site, member: &Member) -> bool {
+    // A standby gives this reason with a quorum and without one.
+    let expects_leader = matches!(member.read_only, None | Some(ReadOnly::DisasterRecovery));
+    let spare_voters = site.voters().count().saturating_sub(1) / 2;
+    member.fact(FactKind::NoLeader).is_some()
+        && expects_leader
+        && member.trouble.is_none()
+        && usize::try_from(site.failures_tolerated) == Ok(spare_voters)
 }
 
 fn is_voter(member: &Member) -> bool {

@@ -289,6 +289,21 @@ fn a_former_leader_that_is_cut_off_does_not_hide_the_quorum_of_the_others() {
 }
 
 #[test]
+fn a_node_that_responds_during_an_election_is_not_called_cut_off() {
+    let mut views = cluster(1);
+    let candidate = &mut views[1];
+    (candidate.cluster.leader, candidate.cluster.term) = (None, 3);
+    candidate.facts = Some(vec![FactKind::NoLeader.fact("there is no leader with a quorum")]);
+    only(&model(&views, &[]), Severity::Notice, "n2 does not know the leader yet");
+
+    let mut uncounted = views.clone();
+    uncounted[0].cluster.failures_tolerated = 0;
+    only(&model(&uncounted, &[]), Severity::Warning, "n2 is cut off from the leader");
+    views[1].cluster.node.read_only = Some("no_quorum".to_owned());
+    only(&model(&views, &[]), Severity::Warning, "n2 is cut off from the leader");
+}
+
+#[test]
 fn planned_read_only_mode_is_a_notice_and_a_full_store_is_critical() {
     let headline = "Read-only as planned: an operator made the cluster read-only";
     let found = only(&model(&refusing(cluster(1), "operator"), &[]), Severity::Notice, headline);
