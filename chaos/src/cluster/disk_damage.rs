@@ -70,14 +70,6 @@ impl Cluster {
         self.record_damage(node, "its directory is put back to a copy");
     }
 
-    /// Deletes the objects of the archive that have `part` in their name. This is recorded as a
-    /// fault, because an alarm about the archive is then true although all clients are served.
-    pub fn delete_archive_objects(&mut self, part: &str) {
-        self.bucket().delete_where(|name| name.contains(part));
-        let detail = format!("the archive's objects with {part:?} in their name are deleted");
-        self.record_instant_fault(FaultKind::FileDamage, &[], &detail);
-    }
-
     fn record_damage(&mut self, node: u32, detail: &str) {
         let now_us = self.now_us();
         self.record.lock().node_event(now_us, node, RaftNodeEvent::Damaged);

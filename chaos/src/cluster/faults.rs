@@ -220,10 +220,11 @@ impl Cluster {
         self.restart(node);
     }
 
-    /// Ends every fault but an episode, and starts every node. A process that ended by itself is
-    /// restarted, as by a supervisor.
+    /// Ends every fault but an episode or a loss of objects, and starts every node. A process that
+    /// ended by itself is restarted, as by a supervisor.
     pub fn heal(&mut self) {
-        self.end_all(|fault| !fault.keeps_down() && fault.kind != FaultKind::Episode);
+        let is_ended_by_script = |kind| matches!(kind, FaultKind::Episode | FaultKind::LostObjects);
+        self.end_all(|fault| !fault.keeps_down() && !is_ended_by_script(fault.kind));
         self.delay_tasks(0);
         for node in self.nodes() {
             if self.was_removed(node) {

@@ -19,6 +19,7 @@ use crate::{
         addresses::EPOCH_MS,
         bucket::{BilledRequestCounts, BucketFaults, BucketQuirks},
     },
+    timeline::FaultKind,
     workload::Workload,
 };
 
@@ -76,7 +77,10 @@ fn damage(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let (archived, middle) =
         (restored_revision(&archive, RestoreTarget::Newest), segments[segments.len() / 2]);
     let doomed = *driver.rng().pick(&["", "/segments/", "/bases/", "/parts/", middle.as_str()]);
-    driver.delete_archive_objects(doomed);
+    driver.bucket().delete_where(|name| name.contains(doomed));
+    // Until the repair, an alarm about the archive is true although all clients are served.
+    let detail = format!("those with {doomed:?} in their name");
+    let loss = driver.record_lasting_fault(FaultKind::LostObjects, &[], &detail);
     let restored = restored_revision(&archive, RestoreTarget::Newest);
     driver.require(restored.is_err() || restored == archived, Rule::StatusTruth, || {
         format!("a restore of the newest point gives {restored:?} in place of {archived:?}")
@@ -86,6 +90,7 @@ fn damage(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
         driver.heal();
     }
     wait_for_repair(driver, &archive)?;
+    driver.end(loss);
     for node in driver.nodes() {
         let status = driver.call(node, async |client| client.backup().await);
         driver.wait("status of the archive", 10_000, |_driver| status.is_ready())?;

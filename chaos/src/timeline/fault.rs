@@ -49,7 +49,8 @@ impl FaultStart {
                 is_on_leader && self.by.as_ref().is_some_and(|ms| *ms.end() > STALL_MS_MIN)
             }
             FaultKind::Step(fault) => !fault.is_instant() && !fault.is_of_clients(),
-            other => !matches!(other, FaultKind::FileDamage | FaultKind::IdleClients),
+            FaultKind::FileDamage | FaultKind::LostObjects | FaultKind::IdleClients => false,
+            _ => true,
         }
     }
 
@@ -135,6 +136,8 @@ fault_kinds! {
     PassingError => "passing-error",
     /// Stored data is damaged: a flipped bit, a lost or misdirected write, an unreadable sector.
     FileDamage => "file-damage",
+    /// Objects of the archive are deleted, and the cluster has not replaced them yet.
+    LostObjects => "lost-objects",
     /// One node applies an entry wrongly.
     WrongApply => "wrong-apply",
     /// A bit of a node's store flips in memory.
