@@ -59,6 +59,13 @@ fn an_alarm_about_deleted_objects_of_the_archive_is_not_a_false_alarm() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_follower_does_not_continue_the_archive_after_a_segment_that_was_deleted() {
+    // A stale listing hides the leader's new segment, so the chain seems to have stalled.
+    assert_no_violation(vec![("archive-damage", 4_533_736_959_467)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_returning_node_catches_up_whenever_the_leader_purges_its_log() {
     assert_no_violation((1..=5).map(|seed| ("return-during-purges", seed)).collect());
 }

@@ -314,8 +314,12 @@ impl ArchiverLoop {
         }
         self.maintain(&archive, identity).await?;
 
+        let was_standing_in = self.chain.stall.is_standing_in();
         if self.has_ended() || !self.is_own_chain() || !self.is_admitted() || !self.should_write() {
             return Ok(STEP_INTERVAL_MAX);
+        }
+        if !self.is_leader && !was_standing_in && !self.may_stand_in(&archive).await? {
+            return Ok(PAUSE_MIN);
         }
         if self.checkpoints.newest().is_none_or(|newest| newest.sequence == 0) {
             // A new cluster has nothing to take a snapshot of before its settings are applied.

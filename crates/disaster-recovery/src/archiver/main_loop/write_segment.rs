@@ -65,6 +65,22 @@ impl ArchiverLoop {
         self.is_leader || stands_in
     }
 
+    /// Whether a follower may begin to write in place of the leader. If the last segment that it
+    /// knows was deleted, the chain only seems to stall: the leader goes on at a higher number, which
+    /// a stale listing can hide. No restore would read a segment in between, so the follower searches
+    /// for the end of the chain instead.
+    pub(super) async fn may_stand_in(&mut self, archive: &Archive) -> Result<bool, ArchiveError> {
+        let Some(number) = self.chain.state.tail().map(|tail| tail.number) else {
+            return Ok(false);
+        };
+        let exists = archive.fetch_segment(number).await?.is_some();
+        if !exists {
+            self.chain.stall.set_standing_in(false);
+            self.force_search();
+        }
+        Ok(exists)
+    }
+
     /// Writes the next segment, if there is anything to archive. `started` is when the checkpoints
     /// were collected.
     pub(super) async fn archive_next(
