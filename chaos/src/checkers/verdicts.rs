@@ -323,11 +323,16 @@ impl Run<'_> {
                 .collect();
             times_us.windows(2).all(|pair| pair[1] - pair[0] <= VERDICT_AGE_US_MAX)
         };
+        // Until a new process has given its first verdict, it counts as not responding.
+        let has_just_started = |(at_us, _member): &(u64, u64)| {
+            (*at_us..=at_us + VERDICT_AGE_US_MAX).contains(&verdict.at_us)
+        };
         let first = self.calls.partition_point(|call| call.invoked_us < since_us);
         let calls =
             || self.calls[first..].iter().take_while(|call| call.invoked_us <= verdict.at_us);
         !self.disturbed_us.iter().any(is_disturbed)
             && !self.faults.iter().any(has_left_damage)
+            && !self.starts.iter().any(has_just_started)
             && verdict.voters.contains(&verdict.member)
             && self.has_same_voters(verdict, since_us)
             && verdict.voters.iter().all(has_run)

@@ -153,3 +153,12 @@ fn a_leadership_transfer_explains_only_the_alarm_of_a_node_that_knows_no_leader(
     assert_eq!(broken_after(&verdicts, 0..0, transfer(25 * S - 1)), []);
     assert_eq!(broken_after(&verdicts, 0..0, transfer(23 * S)), [Rule::NoFalseAlarm]);
 }
+
+#[test]
+fn a_new_node_may_count_as_not_responding_until_its_first_verdict_is_due() {
+    let start = |at_us| Some((at_us, EventKind::Named { id: 3 }));
+    let mut verdicts = verdicts(30);
+    verdicts[3 * 25].repairs.push(("unreachable", "n4 does not respond to clients".to_owned()));
+    assert_eq!(broken_after(&verdicts, 0..0, start(24 * S)), []);
+    assert_eq!(broken_after(&verdicts, 0..0, start(23 * S)), [Rule::NoFalseAlarm]);
+}
