@@ -5,7 +5,7 @@ use std::path::Path;
 use mainstay_api::{Backup, Cluster, NodeState, OtherSite, SiteHistoryEvent, SiteStatus};
 
 use super::*;
-use crate::{NodeView, Unanswered, alarms};
+use crate::{FactKind, NodeView, Unanswered, alarms};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 
@@ -588,7 +588,7 @@ fn a_repair_is_reported_while_it_runs_or_waits_and_when_it_is_given_up() {
 
 #[test]
 fn a_loss_that_the_cluster_has_recorded_is_reported_without_its_holder() {
-    let fact = crate::FactKind::LostWrites.fact("revisions 3 to 9").about("n2");
+    let fact = FactKind::LostWrites.fact("revisions 3 to 9").about("n2");
     let main = diagnose(&Deployment::of(&stating(cluster(1), 1, &fact), &[], NOW_MS)).main;
     assert_eq!(main.headline, "Acknowledged writes are lost, and n2 has them");
     assert!(main.description().contains("revisions 3 to 9"));
@@ -648,7 +648,7 @@ fn stating(views: Vec<NodeView>, id: u64, fact: &crate::Fact) -> Vec<NodeView> {
 
 #[test]
 fn a_node_at_its_memory_limit_is_critical_and_raises_an_alert() {
-    let views = stating(cluster(1), 2, &crate::FactKind::Memory.fact("it is short of memory"));
+    let views = stating(cluster(1), 2, &FactKind::Memory.fact("it is short of memory"));
     let headline = "n2 refuses writes for lack of memory";
     assert_eq!(only(&model(&views, &[]), Severity::Critical, headline).code(), "memory");
     let alerts = crate::alert_conditions(&views[1], NOW_MS);
@@ -658,7 +658,7 @@ fn a_node_at_its_memory_limit_is_critical_and_raises_an_alert() {
 
 #[test]
 fn no_fact_that_refuses_writes_leaves_a_cluster_healthy() {
-    for kind in crate::FactKind::ALL.iter().filter(|kind| kind.blocks_writes()) {
+    for kind in FactKind::ALL.iter().filter(|kind| kind.blocks_writes()) {
         let main = diagnose(&model(&stating(cluster(1), 2, &kind.fact("why")), &[])).main;
         assert!(main.severity > Severity::Ok, "{kind:?}: {main}");
         let page = main.advice.and_then(|advice| advice.page).expect("has a page");
@@ -675,14 +675,14 @@ fn a_fact_of_a_later_version_is_a_warning() {
 #[test]
 fn what_was_not_checked_is_unknown() {
     only(&model(&cluster(1)[..1], &[]), Severity::Notice, "Unknown: n2 and n3 were not checked");
-    let failed = crate::FactKind::NotChecked.fact("status 503").about("integrity");
+    let failed = FactKind::NotChecked.fact("status 503").about("integrity");
     let views = stating(cluster(1), 2, &failed);
     only(&model(&views, &[]), Severity::Warning, "Unknown: integrity could not be checked");
 }
 
 #[test]
 fn nodes_that_have_moved_together_are_not_blamed_on_the_network() {
-    let moved = crate::FactKind::PeerAddressChanged.fact("its cluster knows it at n1:2380");
+    let moved = FactKind::PeerAddressChanged.fact("its cluster knows it at n1:2380");
     let views = refusing(without(stating(cluster(1), 1, &moved), &[2, 3]), "no_quorum");
     let found = only(&model(&views, &[]), Severity::Critical, "No quorum: n1 has moved");
     assert!(found.to_string().contains("n1:2380") && !found.to_string().contains("network"));
@@ -690,7 +690,7 @@ fn nodes_that_have_moved_together_are_not_blamed_on_the_network() {
 
 #[test]
 fn a_member_that_is_away_for_a_repair_is_waited_for() {
-    let away = crate::FactKind::AwayForRepair.fact("n3 may leave").about("3");
+    let away = FactKind::AwayForRepair.fact("n3 may leave").about("3");
     let views = without(stating(cluster(1), 1, &away), &[3]);
     let found = only(&model(&views, &[3]), Severity::Warning, "n3 is down");
     assert!(found.advice.expect("has advice").text.starts_with("Wait"));
@@ -706,7 +706,7 @@ fn with_facts(facts: &[(u64, crate::Fact)]) -> Vec<NodeView> {
 
 #[test]
 fn a_log_that_does_not_flow_is_one_condition_that_names_the_link_and_its_error() {
-    use crate::FactKind::{CutOff, LogBehind, NotCommitting, ReplicationFailing};
+    use FactKind::{CutOff, LogBehind, NotCommitting, ReplicationFailing};
 
     let failing = |name: &str| (1, ReplicationFailing.fact("the error").about(name));
     let stalled = |id| (id, NotCommitting.fact("stalled"));
@@ -759,7 +759,7 @@ fn no_failure_is_tolerated_if_the_followers_cannot_reach_each_other() {
 
 #[test]
 fn a_node_that_cannot_dial_its_leader_does_not_claim_that_there_is_none() {
-    let mut view = with_facts(&[(2, crate::FactKind::CutOff.fact("cannot connect"))]).remove(1);
+    let mut view = with_facts(&[(2, FactKind::CutOff.fact("cannot connect"))]).remove(1);
     stop_hearing(&mut view, 1);
     view.cluster.leader = None;
     let headline = diagnose(&Deployment::of(&[view], &[], NOW_MS)).main.headline;
