@@ -19,6 +19,9 @@ const APPEND_DOUBLINGS_MAX: u32 = 1;
 /// After this time without a sync, nothing is said of how fast a disk is now.
 const SYNC_SHOWN_FOR: Duration = Duration::from_secs(60);
 
+/// A disk's only measured sync may have been a stall, so it counts as at most this long for health.
+const SINGLE_SYNC_MAX: Duration = Duration::from_millis(200);
+
 /// The measurements of this node's disk, and the floors; clones share them.
 #[derive(Clone)]
 pub struct OwnTimes {
@@ -45,6 +48,7 @@ struct LinkMeasurements {
 #[derive(Debug, Default)]
 struct SyncTimes {
     estimate: LatencyEstimate,
+    samples: u64,
     sampled_at: Option<Instant>,
     /// The age of the oldest sync and the end of the log at the last heartbeat.
     before: Option<(Duration, u64)>,
@@ -59,9 +63,30 @@ impl SyncTimes {
         let has_ended = oldest_sync < oldest_before;
         let was_too_short_to_see = oldest_sync.is_zero() && last_index != last_before;
         if has_ended || was_too_short_to_see {
-            self.estimate.record(oldest_before);
-            self.sampled_at = Some(Instant::now());
+            self.record(oldest_before);
         }
+    }
+
+    fn record(&mut self, mut took: Duration) {
+        // The estimate limits the weight of an outlier, except in its first sample. So it begins
+        // with the shorter of the first two.
+        if self.samples == 1
+            && let Some(first) = self.estimate.mean()
+        {
+            self.estimate = LatencyEstimate::default();
+            self.estimate.record(took.min(first));
+            took = took.max(first);
+        }
+        self.estimate.record(took);
+        self.samples += 1;
+        self.sampled_at = Some(Instant::now());
+    }
+
+    /// The upper bound of the syncs, and the usual time by which health is judged.
+    fn bound_and_usual(&self) -> (Duration, Duration) {
+        let mean = self.estimate.mean().unwrap_or_default();
+        let usual = if self.samples > 1 { mean } else { mean.min(SINGLE_SYNC_MAX) };
+        (self.estimate.upper_bound(), usual)
     }
 }
 
@@ -85,9 +110,8 @@ impl OwnTimes {
 
     /// The times of steps that need no peer.
     pub fn timeouts(&self) -> Timeouts {
-        let syncs = self.disk.lock().estimate;
-        let times = self.floors.measured(Duration::ZERO, syncs.upper_bound());
-        times.with_usual_sync(syncs.mean().unwrap_or_default())
+        let (sync, usual_sync) = self.disk.lock().bound_and_usual();
+        self.floors.measured(Duration::ZERO, sync).with_usual_sync(usual_sync)
     }
 
     /// The measurements of a peer that has not been heard yet.
@@ -124,15 +148,13 @@ impl LinkTimes {
 
     /// The times of steps between this node and the peer, on the slower of their disks.
     pub fn timeouts(&self) -> Timeouts {
-        let own_syncs = self.own.disk.lock().estimate;
+        let (own_sync, own_usual) = self.own.disk.lock().bound_and_usual();
         let measured = self.measured.lock();
-        let peer_syncs = measured.disk.estimate;
-        let sync = peer_syncs.upper_bound().max(own_syncs.upper_bound());
-        let usual_sync = peer_syncs.mean().max(own_syncs.mean()).unwrap_or_default();
+        let (peer_sync, peer_usual) = measured.disk.bound_and_usual();
         self.own
             .floors
-            .measured(measured.round_trip.upper_bound(), sync)
-            .with_usual_sync(usual_sync)
+            .measured(measured.round_trip.upper_bound(), peer_sync.max(own_sync))
+            .with_usual_sync(peer_usual.max(own_usual))
     }
 
     /// How long the log connection may be silent while a response is due.
@@ -177,6 +199,13 @@ mod tests {
         assert!(log_lag_after(&[1_000; 30]) >= Duration::from_secs(9));
         let stalled = [[10, 250].repeat(15), vec![7_000]].concat();
         assert!(log_lag_after(&stalled) < Duration::from_secs(7), "{:?}", log_lag_after(&stalled));
+    }
+
+    #[test]
+    fn a_stall_hardly_delays_the_verdict_even_if_it_is_the_first_sync_that_is_measured() {
+        assert!(log_lag_after(&[3_000]) < Duration::from_secs(6));
+        assert!(log_lag_after(&[3_000, 50]) < Duration::from_secs(6));
+        assert!(log_lag_after(&[1_000, 1_000]) >= Duration::from_secs(9));
     }
 
     #[test]
