@@ -232,6 +232,7 @@ const SCENARIOS: &[Scenario] = &[
     sites::WITHOUT_A_WITNESS,
     sites::SHORT_PERMIT,
     sites::DISTANT_STANDBY,
+    sites::DIVERGED_STANDBY,
     sites::ABANDONED_SWITCHOVERS,
     sites::ADVISED_OPERATOR,
     sites::REPEATED_RESTORES,

@@ -593,6 +593,8 @@ impl RaftChecker {
         let right = self.stores.get(&position).and_then(|known| known.state_hash);
         let is_right = right.is_some() && right == store.state_hash;
         if self.wrong_stores.excuses(store.node, index, is_right) {
+            // A standby's node whose hash differs from the primary's ignores the primary's writes.
+            store.revision = store.revision.filter(|_revision| !self.is_site);
             if let Some(hash) = store.state_hash.take().filter(|_hash| right.is_none()) {
                 self.wrong_stores.await_confirmation(store.node, index, position, hash);
             }

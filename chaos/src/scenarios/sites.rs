@@ -11,9 +11,9 @@ use mainstay_replica::versions::Versions;
 use mainstay_world::{Rng, whole_ms};
 
 use self::episodes::{
-    ABANDON_A_SWITCHOVER, ALLOW_A_LOSS, CLONE, END_AN_OUTAGE_BY_HAND, FAILOVERS,
-    LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE, MISTAKES_OF_ANY_SITE, OTHERS,
-    RESTORE_AGAIN_AND_AGAIN, WITHOUT_WITNESS, draw_episodes, run_episodes,
+    ABANDON_A_SWITCHOVER, ALLOW_A_LOSS, CLONE, DIVERGE_AT_THE_STANDBY, END_AN_OUTAGE_BY_HAND,
+    FAILOVERS, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE, MISTAKES_OF_ANY_SITE,
+    OTHERS, RESTORE_AGAIN_AND_AGAIN, WITHOUT_WITNESS, draw_episodes, run_episodes,
 };
 use super::{Scenario, archive_damage::require_price, default_workload, upgrade};
 use crate::{
@@ -90,6 +90,14 @@ pub(super) const DISTANT_STANDBY: Scenario = Scenario {
             run_episodes(pair, LOSE_THE_PRIMARYS_STORE, 1)
         })
     },
+};
+
+pub(super) const DIVERGED_STANDBY: Scenario = Scenario {
+    name: "diverged-standby",
+    summary: "a node of the standby applies an entry wrongly, and the primary is lost soon afterwards",
+    spec: |rng| with_short_permit(with_long_steps(spec(3, any_ack(rng)))),
+    workload: workload_without_users,
+    script: |driver| with_pair(driver, |pair| run_episodes(pair, DIVERGE_AT_THE_STANDBY, 1)),
 };
 
 pub(super) const ABANDONED_SWITCHOVERS: Scenario = Scenario {

@@ -49,6 +49,8 @@ pub(crate) struct TwoSiteDriver<'a> {
     pub(crate) allowances: Allowances,
     /// Whether the archive has ever lost objects or had a gap, so that a standby needed a base again.
     has_lost_objects: bool,
+    /// Whether a fault has made a store of the standby wrong, so that its hash may have differed.
+    has_wrong_standby_store: bool,
 }
 
 /// What the operator has done that weakens a promise, until the pair has settled again.
@@ -71,7 +73,14 @@ pub(crate) struct Allowances {
 impl<'a> TwoSiteDriver<'a> {
     pub(crate) fn of(driver: &'a mut ScenarioDriver) -> Self {
         let (sites, allowances) = (driver.sites(), Allowances::default());
-        Self { driver, sites, episode: None, allowances, has_lost_objects: false }
+        Self {
+            driver,
+            sites,
+            episode: None,
+            allowances,
+            has_lost_objects: false,
+            has_wrong_standby_store: false,
+        }
     }
 
     pub(crate) fn roles<T>(&self, read: impl FnOnce(&mut RoleRecord) -> T) -> T {
@@ -99,6 +108,12 @@ impl<'a> TwoSiteDriver<'a> {
     /// The nodes of both sites.
     pub(crate) fn site_nodes(&self) -> Vec<u32> {
         [self.sites.cluster(0), self.sites.cluster(1)].concat()
+    }
+
+    /// Lets a node of either site apply its next entry wrongly. The fault is over when the pair heals.
+    pub(crate) fn make_store_wrong(&mut self, node: u32) {
+        self.has_wrong_standby_store |= !self.sites.cluster(self.primary()).contains(&node);
+        let _until_healed = self.apply_wrongly(node);
     }
 
     /// The running nodes of a site.

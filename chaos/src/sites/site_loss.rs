@@ -83,12 +83,28 @@ pub(crate) fn damage_a_node(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     if is_alone || pair.rng().percent(50) {
         pair.damage_file(node, damage, "snapshot-");
     } else {
-        let _until_healed = pair.apply_wrongly(node);
+        pair.make_store_wrong(node);
     }
     // A single node has no other copy, so it has to find the damage before it is stopped.
     let ms = if is_alone { 8_000 } else { pair.rng().below(4_000) };
     pair.run_for(ms);
     lose_the_primary(pair, primary);
+    require_repair(pair, node);
+}
+
+/// The store of one of the standby's three nodes goes wrong. The primary is lost before, during or
+/// after its repair.
+pub(crate) fn diverge_at_the_standby(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    let nodes = pair.sites.cluster(1 - primary);
+    let node = *pair.rng().pick(&nodes);
+    pair.make_store_wrong(node);
+    let ms = pair.rng().below(4_000);
+    pair.run_for(ms);
+    lose_the_primary(pair, primary);
+    require_repair(pair, node);
+}
+
+fn require_repair(pair: &mut TwoSiteDriver<'_>, node: u32) {
     if pair.settle().is_ok() {
         let is_sound = pair.wait_until(REPAIR_MS, |pair| {
             pair.damage(node).is_empty() && !pair.record().lock().is_store_wrong(node)

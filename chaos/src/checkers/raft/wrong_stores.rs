@@ -1,7 +1,8 @@
 //! The stores that an injected fault has made wrong.
 //!
-//! Only their hashes are exempt from comparison, and only from the fault until the store has been
-//! loaded again and shows the right hash. A node that receives a wrong state is not exempt.
+//! Their hashes are exempt from comparison, and in a pair of sites their revisions are too. The
+//! exemption lasts from the fault until the store has been loaded again and shows the right hash.
+//! A node that receives a wrong state is not exempt.
 
 use std::collections::BTreeMap;
 

@@ -22,6 +22,9 @@ pub(super) const LOSE_THE_QUORUM: &[Episode] =
 pub(super) const LOSE_THE_PRIMARYS_STORE: &[Episode] =
     &[("cut-the-primary-from-the-store", operator_mistakes::cut_the_primary_from_the_store)];
 
+pub(super) const DIVERGE_AT_THE_STANDBY: &[Episode] =
+    &[("diverge-at-the-standby", site_loss::diverge_at_the_standby)];
+
 pub(super) const ALLOW_A_LOSS: &[Episode] = &[("allow-a-loss", option_episodes::allow_a_loss)];
 
 pub(super) const ABANDON_A_SWITCHOVER: &[Episode] =

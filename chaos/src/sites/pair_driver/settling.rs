@@ -142,14 +142,18 @@ impl TwoSiteDriver<'_> {
             })
     }
 
-    /// The end of the episodes: no hash of the standby has ever differed, and the archive restores the
-    /// newest writes across all changes of roles.
+    /// The end of the episodes: no hash of the standby has differed without an injected cause, and the
+    /// archive restores the newest writes across all changes of roles.
     pub(crate) fn finish(&mut self) -> Result<(), WaitTimeout> {
         self.settle()?;
         let standby = 1 - self.primary();
-        let has_lost_objects = self.has_lost_objects;
+        let (has_lost_objects, has_wrong_store) =
+            (self.has_lost_objects, self.has_wrong_standby_store);
         for site in self.running(0).chain(self.running(1)).map(|node| node.replica.site()) {
-            let is_needless = |detail: &str| !has_lost_objects || detail.contains("hash");
+            let is_needless = |detail: &str| match detail.contains("hash") {
+                true => !has_wrong_store,
+                false => !has_lost_objects,
+            };
             let mut fills =
                 site.history.iter().skip(1).filter(|event| event.kind == SiteEventKind::Fill);
             let again = fills.find(|event| is_needless(&event.detail));

@@ -60,20 +60,40 @@ impl ApplyPlantedBugs {
     fn inject_store_faults<R>(&self, entries: &mut VecDeque<CommittedEntry<R>>) {
         for entry in entries {
             let Some(envelope) = &mut entry.envelope else { continue };
-            // Lease grants keep their time: the lease id is derived from it, so clients would see
-            // the fault in the response.
-            if !matches!(envelope.proposal.command, Command::LeaseGrant { .. })
-                && let Some(days) = self.buggify.take_fault(StoreFault::WrongTime)
-            {
-                envelope.wall_ms += days * 24 * 60 * 60 * 1_000;
-            } else if let Command::Put(put) = &mut envelope.proposal.command
-                && let Some(number) = self.buggify.take_fault(StoreFault::WrongValue)
-            {
-                put.value = Some(number.to_string().into());
-            } else {
-                continue;
+            if self.inject_store_fault(envelope) {
+                self.buggify.note(|| NodeEvent::StoreWentWrong { from: entry.position.index });
             }
-            self.buggify.note(|| NodeEvent::StoreWentWrong { from: entry.position.index });
+        }
+    }
+
+    /// Returns whether a scheduled fault has altered the envelope.
+    fn inject_store_fault(&self, envelope: &mut Envelope) -> bool {
+        match &mut envelope.proposal.command {
+            // A lease id is derived from the time, so clients would see the fault in the response.
+            // A standby ignores the time of its own site commands.
+            Command::LeaseGrant { .. } | Command::Site(_) => false,
+            // A standby applies the primary's envelope, and takes the time from that one.
+            Command::Replicated { envelope: encoded, .. } => {
+                let Ok(mut source) = Envelope::from_bytes(encoded) else { return false };
+                let is_altered = self.inject_store_fault(&mut source);
+                if is_altered && let Ok(altered) = source.to_bytes() {
+                    *encoded = altered;
+                }
+                is_altered
+            }
+            command => {
+                if let Some(days) = self.buggify.take_fault(StoreFault::WrongTime) {
+                    envelope.wall_ms += days * 24 * 60 * 60 * 1_000;
+                    true
+                } else if let Command::Put(put) = command
+                    && let Some(number) = self.buggify.take_fault(StoreFault::WrongValue)
+                {
+                    put.value = Some(number.to_string().into());
+                    true
+                } else {
+                    false
+                }
+            }
         }
     }
 
