@@ -229,9 +229,10 @@ impl Run<'_> {
     fn keeps_up(&self, verdict: &Verdict, since_us: u64) -> bool {
         let earlier = || self.between(since_us, verdict.at_us - 1);
         let own = earlier().find(|it| it.member == verdict.member).map(|it| it.applied_index);
-        // A process that has just started has no earlier verdict, so another voter's counts.
-        let of_voter = earlier().find(|it| verdict.voters.contains(&it.member));
-        let before = own.or(of_voter.map(|it| it.committed_index));
+        // A new process may apply entries before its first verdict, so another voter's counts too.
+        let is_new = own.is_none() || self.has_started(verdict.member, since_us..=verdict.at_us);
+        let of_voter = earlier().find(|it| is_new && verdict.voters.contains(&it.member));
+        let before = own.into_iter().chain(of_voter.map(|it| it.committed_index)).min();
         before.is_some_and(|before| before < verdict.applied_index)
             && verdict.applied_index >= self.committed_at(since_us, &verdict.voters)
     }
@@ -254,11 +255,7 @@ impl Run<'_> {
             logs.any(|last_index| *last_index >= committed)
         };
         // A process may come and go between two verdicts.
-        let has_started = |voter: u64| {
-            self.starts
-                .iter()
-                .any(|(at_us, id)| *id == voter && (since_us..=verdict.at_us).contains(at_us))
-        };
+        let has_started = |voter: u64| self.has_started(voter, since_us..=verdict.at_us);
         let may_work = |voter: &&u64| has_log(**voter) || has_started(**voter);
         let working = verdict.voters.iter().filter(may_work).count();
         let true_max = tolerated(working, verdict.voters.len());
@@ -350,6 +347,10 @@ impl Run<'_> {
         let recent = self.between(at_us.saturating_sub(VERDICT_AGE_US_MAX), at_us);
         let of_voters = recent.filter(|verdict| voters.contains(&verdict.member));
         of_voters.map(|verdict| verdict.committed_index).max().unwrap_or(0)
+    }
+
+    fn has_started(&self, member: u64, during_us: RangeInclusive<u64>) -> bool {
+        self.starts.iter().any(|(at_us, id)| *id == member && during_us.contains(at_us))
     }
 
     fn between(&self, from_us: u64, to_us: u64) -> impl Iterator<Item = &Verdict> {

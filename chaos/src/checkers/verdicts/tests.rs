@@ -100,6 +100,19 @@ fn a_node_that_has_just_started_may_be_ready_only_if_it_has_applied_a_new_entry(
 }
 
 #[test]
+fn an_entry_that_a_new_process_applies_before_its_first_verdict_counts_only_for_five_seconds() {
+    let start = Some((19 * S + S / 2, EventKind::Named { id: 0 }));
+    for (last_s, expected) in [(24, &[][..]), (25, &[Rule::FailureIsReported])] {
+        let mut verdicts = verdicts(10);
+        let runs_us = 20 * S..=last_s * S;
+        verdicts.retain(|it| it.node != 0 || it.at_us < 10 * S || runs_us.contains(&it.at_us));
+        let after_start = verdicts.iter_mut().filter(|it| it.node == 0 && it.at_us >= 20 * S);
+        after_start.for_each(|verdict| verdict.applied_index = 11);
+        assert_eq!(broken_after(&verdicts, 10..30, start.clone()), expected);
+    }
+}
+
+#[test]
 fn a_pause_delays_the_report_only_if_the_whole_cluster_was_paused() {
     let mut verdicts = verdicts(10);
     assert_eq!(broken(&verdicts, 10..30, Some(Fault::Pause)), [Rule::FailureIsReported]);
