@@ -19,6 +19,16 @@ impl Dev {
         .await;
     }
 
+    /// Waits until standard error contains `words`. It is written by another thread than standard
+    /// output, so a note can appear after output that was printed later.
+    async fn expect_note(&self, words: &str) {
+        until(&format!("the note {words:?}"), async || {
+            let text = self.process.stderr();
+            if text.contains(words) { Ok(()) } else { Err(text) }
+        })
+        .await;
+    }
+
     /// Ends the command, calls `meanwhile`, and starts it again. Waits until the second node leads or
     /// follows, and has the key `k`.
     async fn continue_after(&mut self, meanwhile: impl FnOnce()) {
@@ -46,9 +56,9 @@ async fn the_cluster_continues_after_a_removal_an_addition_and_the_loss_of_a_rem
     let removed = dev.nodes[0].clone();
 
     dev.continue_after(|| {}).await;
-    let (stdout, stderr) = (dev.process.stdout(), dev.process.stderr());
+    let stdout = dev.process.stdout();
     assert!(stdout.contains("2 nodes are up") && !stdout.contains(&removed.client_url), "{stdout}");
-    assert!(stderr.contains("n1 was removed from the cluster, so it is not started"), "{stderr}");
+    dev.expect_note("n1 was removed from the cluster, so it is not started").await;
 
     let [clients, peers] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
     let data_dir = dev.commands.directory().join("n4").display().to_string();
@@ -63,7 +73,7 @@ async fn the_cluster_continues_after_a_removal_an_addition_and_the_loss_of_a_rem
     })
     .await;
     dev.continue_after(|| fs::remove_dir_all(&removed.data_dir).expect("it exists")).await;
-    assert!(dev.process.stderr().contains("n1 is not a member"), "{}", dev.process.stderr());
+    dev.expect_note("n1 is not a member").await;
 }
 
 #[tokio::test]

@@ -91,6 +91,8 @@ pub(super) fn client(
     let certificates = CertificateArguments { cacert, ..CertificateArguments::default() };
     let net = certificates.net(std::slice::from_ref(&endpoint), Protocol::Http1)?;
     let options = ClientOptions {
+        // With discovery, the client would soon send its requests to the leader instead.
+        discover: false,
         timeout: RESPONSE_TIMEOUT,
         attempt_timeout: RESPONSE_TIMEOUT,
         unreachable_patience: Duration::ZERO,
@@ -348,6 +350,12 @@ fn last_lines(log: &Path) -> io::Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_client_of_a_node_does_not_follow_the_leader() {
+        let client = client("http://127.0.0.1:2379", None, BTreeMap::new()).expect("a client");
+        assert!(!client.options().discover);
+    }
 
     #[test]
     fn only_the_last_lines_of_a_log_are_shown() {

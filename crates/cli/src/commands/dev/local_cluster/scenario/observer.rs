@@ -75,8 +75,7 @@ impl Observer {
         let nodes = nodes.iter().zip(places).filter(|(_node, place)| place.cluster != WITNESS);
         let nodes = nodes.map(|(node, place)| {
             let client = node.patient_client(timeout);
-            let options =
-                ClientOptions { discover: false, sessions: false, ..client.options().clone() };
+            let options = ClientOptions { sessions: false, ..client.options().clone() };
             (client.with_options(options), place.cluster)
         });
         Self {
