@@ -45,8 +45,10 @@ async fn a_command_runs_beside_steps_that_overlap_and_a_bound_that_is_exceeded_f
             { writes = 3 },
         ]
         expect = { write_pause = '2500ms', lost_writes = 0 }";
+    // The steps begin at the first response, which can take long on a busy machine.
     let script = format!(
-        "until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do {PROGRAM} get k --timeout 100ms 2>/dev/null; done
+        "{PROGRAM} get k --timeout 1m 2>/dev/null
+        until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do {PROGRAM} get k --timeout 100ms 2>/dev/null; done
         export MAINSTAY_TIMEOUT=1m; {PROGRAM} put k v >&2; {PROGRAM} get k"
     );
     let played = play(text, &["sh", "-c", &script]).await;
@@ -81,7 +83,7 @@ async fn a_command_that_has_met_no_fault_fails_the_run() {
 #[ignore = "second tier"]
 async fn the_steps_wait_for_the_first_call_and_the_children_of_the_command_end_with_it() {
     let script = format!(
-        "sleep 1000 & echo $!; sleep 3; echo starts >&2
+        "sleep 1000 & echo $!; sleep 3; echo starts >&2; {PROGRAM} get k --timeout 1m 2>/dev/null
         until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do {PROGRAM} get k --timeout 100ms 2>/dev/null; done; true"
     );
     let played =
