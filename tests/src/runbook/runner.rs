@@ -135,6 +135,9 @@ impl RunbookRunner {
         let port = free_port_range(2, 1);
         for (there, here) in [
             ("sudo -u mainstay mainstay", as_service),
+            // The machines share one directory. With `-C`, a file that is the same on all of them is
+            // not replaced while a starting node reads it.
+            ("install -D ", "install -C -D ".to_owned()),
             ("-o mainstay", format!("-o {SERVICE_ID}")),
             ("-g mainstay", format!("-g {SERVICE_ID}")),
             ("10.0.", NETWORK.to_owned()),
