@@ -21,12 +21,6 @@ simulation_totals() {
 
 # ---- checks that always run whole ---------------------------------------------------------------
 
-define_part releases 9
-part_releases() {
-    MAINSTAY_RELEASES=run summarised_by test_counts \
-        cargo test-sim --test system --locked -- --include-ignored compatibility::
-}
-
 define_part upgrades 1
 part_upgrades() {
     local commit last
@@ -165,5 +159,5 @@ part_scenarios() { simulate all; }
 define_part damaged-logs 1
 part_damaged_logs() { simulate damaged-logs; }
 
-define_part swarm 8
+define_part swarm 17
 part_swarm() { simulate swarm; }

@@ -18,7 +18,7 @@ mod http_receiver;
 mod manual;
 mod membership;
 mod monitoring;
-pub(crate) mod released;
+mod released;
 mod runbook;
 mod rust_client;
 mod security;

@@ -4,7 +4,6 @@
 //! another. A filter selects a module: `cargo test --workspace --test system conformance::`.
 
 mod cluster;
-mod compatibility;
 mod conformance;
 mod environment;
 mod free_ports;

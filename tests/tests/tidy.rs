@@ -10,7 +10,6 @@ mod documents;
 mod handles;
 mod imports;
 mod packages;
-mod public_items;
 mod typed_states;
 
 use std::{

@@ -100,7 +100,7 @@ fn every_native_route_that_takes_an_idempotency_key_recognises_a_repetition() {
     for operation in all.iter().filter(|it| it.takes("Idempotency-Key")) {
         let is_idempotent =
             ["keepLeaseAlive", "logIn", "cancelJob", "enableAuth"].contains(&operation.id.as_str());
-        // The tests of two sites and of compatibility have the archive that these need.
+        // The tests of two sites have the archive that these need.
         let needs_archive = ["/v1/dr/", "/v1/backup/", "/reliability/"]
             .iter()
             .any(|start| operation.path().starts_with(start));
