@@ -5,7 +5,7 @@
 name: mainstay
 
 x-node: &node
-  image: mainstay:0.1.4
+  image: mainstay:0.2.0
   command: [serve]
   restart: always
   # A stopping node hands over leadership and finishes running requests, for up to 30 s.

@@ -11,4 +11,4 @@ resources:
   - network-policy.yaml
   - statefulset.yaml
 images:
-  - {name: mainstay, newTag: 0.1.4}
+  - {name: mainstay, newTag: 0.2.0}

@@ -85,7 +85,7 @@ def _kubeadm(sandbox: Sandbox) -> None:
     expect(findings.count("ok\tcertificates") == 2, f"the check tries no certificates: {findings}")
     shell(change)
     image = member.image()
-    expect(image.endswith("/mainstay/etcd:0.1.4"), f"the manifest has the image {image}")
+    expect(image.endswith("/mainstay/etcd:0.2.0"), f"the manifest has the image {image}")
     member.process.stop()
     member.start()
     _repeat(shell, verify)
