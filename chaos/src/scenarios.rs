@@ -196,6 +196,7 @@ const SCENARIOS: &[Scenario] = &[
     repair::DIRECTORY,
     falling_behind::SCENARIO,
     falling_behind::RETURNING,
+    falling_behind::RESTART,
     cold_values::SCENARIO,
     large_work::SCENARIO,
     overload::STACK_UNDER_LOAD,

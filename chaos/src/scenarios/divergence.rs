@@ -8,7 +8,7 @@ use mainstay_scenario::Fault;
 use super::{Scenario, busy, default_workload, frequent_snapshots, three_nodes};
 use crate::{
     checkers::Rule,
-    cluster::FaultId,
+    cluster::{ClusterSpec, FaultId},
     driver::{ScenarioDriver, WaitTimeout},
     history::{Operation, Outcome},
     workload::AdminOp,
@@ -49,10 +49,13 @@ pub(super) const DISPUTED_LEADER: Scenario = Scenario {
 pub(super) const UNCONFIRMED_SNAPSHOT: Scenario = Scenario {
     name: "unconfirmed-snapshot",
     summary: "a node is cut off just as a snapshot becomes due; it waits until a voter confirms it",
-    spec: three_nodes,
+    spec: |_rng| ClusterSpec { log_bytes_min: SNAPSHOT_DUE_BYTES, ..ClusterSpec::default() },
     workload: default_workload,
     script: unconfirmed_snapshot,
 };
+
+/// The size of the log from which the first snapshot is due, in bytes.
+const SNAPSHOT_DUE_BYTES: u64 = 64 * 1024;
 
 /// The time limit for a diverged store to stop serving.
 const DIVERGED_WITHIN_MS: u64 = 2_000;
@@ -141,28 +144,25 @@ fn disputed_leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     reload(driver, node, fault)
 }
 
-/// A new cluster soon raises its format, which makes a snapshot due on every node. Depending on the
-/// seed, the node begins that snapshot before or after it notices that no voter responds.
+/// The node checks once a second whether a snapshot is due. Depending on the seed, it begins the
+/// snapshot before or after it notices that no voter responds.
 fn unconfirmed_snapshot(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
     let node = driver.random_node();
-    let (_oldest, newest) = driver.spec().versions.formats;
-    driver.wait("newest format", 5_000, |driver| driver.format(node) == Some(newest))?;
-    // The node checks once a second whether a snapshot is due, and has just done so.
-    let ms = driver.rng().below(800);
-    driver.run_ms(ms);
+    driver.wait("log for which a snapshot is due", 120_000, |driver| {
+        driver.log_and_state_bytes(node).is_some_and(|(log, _state)| log > SNAPSHOT_DUE_BYTES)
+    })?;
     let applied = |driver: &ScenarioDriver| driver.state(node).and_then(|state| state.applied);
     let before = applied(driver);
     driver.wait("entry that no voter has confirmed", 5_000, |driver| applied(driver) > before)?;
-    let has_snapshot =
-        |driver: &ScenarioDriver| driver.state(node).is_some_and(|state| state.snapshot.is_some());
+    let snapshot = |driver: &ScenarioDriver| driver.state(node).and_then(|state| state.snapshot);
     let cut = driver.inject(Fault::Partition, &[node]);
     driver.run_ms(5_000);
-    driver.require(!has_snapshot(driver), Rule::DamageContained, || {
+    driver.require(snapshot(driver) <= before, Rule::DamageContained, || {
         format!("node {node} has saved a snapshot that could wait, and that no voter has confirmed")
     });
     driver.end(cut);
-    driver.wait("postponed snapshot", 5_000, has_snapshot)
+    driver.wait("postponed snapshot", 5_000, |driver| snapshot(driver).is_some())
 }
 
 /// Requires that the node finds its damage in time and serves nothing after that, and that clients

@@ -1,5 +1,6 @@
 //! A follower is behind while the leader purges its log. The leader must not keep the log for it
-//! without limit, and the purges must not delay a follower whose entries are still there.
+//! without limit, and the purges must not delay a follower whose entries are still there. A restart
+//! must not drop the log that is kept for followers.
 
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
@@ -28,6 +29,17 @@ pub(super) const RETURNING: Scenario = Scenario {
     workload: default_workload,
     script: return_during_purges,
 };
+
+pub(super) const RESTART: Scenario = Scenario {
+    name: "restart-after-snapshot",
+    summary: "a node restarts just after its snapshot; it must keep the end of its log for followers",
+    spec: |_rng| ClusterSpec { log_bytes_min: KEPT_BYTES, ..ClusterSpec::default() },
+    workload: default_workload,
+    script: restart_after_snapshot,
+};
+
+/// The log that is kept across a restart, in bytes: more than the clients write in a few seconds.
+const KEPT_BYTES: u64 = 128 * 1024;
 
 /// The time limit for a restarted node to catch up. The leader retries every 500 ms.
 const CAUGHT_UP_WITHIN_MS: u64 = 1_500;
@@ -103,4 +115,20 @@ fn return_during_purges(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> 
         driver.wait_for_writes(5)?;
     }
     Ok(())
+}
+
+fn restart_after_snapshot(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
+    let node = driver.random_node();
+    driver.wait("first snapshot", 120_000, |driver| {
+        driver.state(node).is_some_and(|state| state.snapshot.is_some())
+    })?;
+    driver.kill_and_restart(node);
+    let has_dropped_log = driver.run_until(5_000, |cluster| {
+        cluster.log_and_state_bytes(node).is_some_and(|(log, _state)| log < KEPT_BYTES / 2)
+    });
+    driver.require(!has_dropped_log, Rule::LogBounded, || {
+        format!("node {node} was restarted, and has dropped the log that it keeps for followers")
+    });
+    driver.wait_for_writes(5)
 }

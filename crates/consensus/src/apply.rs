@@ -13,7 +13,7 @@ mod snapshot;
 use std::{collections::VecDeque, io, time::Duration};
 
 use futures_util::{Stream, StreamExt};
-use mainstay_kv::{Command, Envelope, EnvelopeError, outcome::Applied};
+use mainstay_kv::{Envelope, EnvelopeError, outcome::Applied};
 use mainstay_peer::snapshot_header::SnapshotHeader;
 use mainstay_replica::{
     applier::{self, Applier, BatchLimits},
@@ -283,11 +283,6 @@ impl StateMachine {
         self.versions
             .check_command(command, is_store_empty)
             .map_err(|source| ApplyError::Rules { index, source })?;
-        if matches!(command, Command::RaiseFormat { .. }) {
-            // The log up to here is in the old data format, which the next release cannot apply. It
-            // is marked, so that it is purged soon.
-            self.store.note_old_format(index);
-        }
         Ok((envelope, decoded_len))
     }
 
@@ -372,15 +367,6 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 .await;
                 let (store, removed) =
                     restored.map_err(|error| self.report_failure("the newest snapshot", error))?;
-                // If the data format has ever been raised, the log may still hold entries in an
-                // older one from before this snapshot. They are marked, so that they are purged
-                // soon.
-                let (oldest_format, _newest) = self.versions.formats;
-                if store.settings().format > oldest_format
-                    && let Some(last) = &meta.last_log_id
-                {
-                    self.store.note_old_format(last.index);
-                }
                 self.planted_bugs.snapshot_restored();
                 (store, removed)
             }

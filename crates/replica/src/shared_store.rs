@@ -79,8 +79,6 @@ struct SharedStoreState {
     site: watch::Sender<Arc<Site>>,
     /// It has a copy of the stored rules of the pair.
     gate: WriteGate,
-    /// Up to which index the log may hold entries of an older format, as far as is known.
-    old_format_upto: AtomicU64,
     /// Nodes that were members and are not any more.
     removed: watch::Sender<BTreeSet<u64>>,
     /// Locked after `store`, if both are.
@@ -185,17 +183,6 @@ impl SharedStore {
     /// Changed whenever a member was removed.
     pub fn removals(&self) -> watch::Receiver<BTreeSet<u64>> {
         self.inner.removed.subscribe()
-    }
-
-    /// The last index at which the log may hold an entry of an older format than the one in force;
-    /// 0 if it holds none. The next release cannot follow those.
-    pub fn old_format_upto(&self) -> u64 {
-        self.inner.old_format_upto.load(Ordering::Relaxed)
-    }
-
-    /// Raises [`Self::old_format_upto`].
-    pub fn note_old_format(&self, upto: u64) {
-        self.inner.old_format_upto.fetch_max(upto, Ordering::Relaxed);
     }
 
     /// Notes that nodes are members no more.

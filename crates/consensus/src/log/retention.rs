@@ -15,10 +15,6 @@
 //! purged. A member whose own disk is nearly full may have no room for the entries that lead to a
 //! smaller store, so it is made to get that store as a snapshot.
 //!
-//! When a newer format comes into force, a snapshot is taken in any case and the entries before it
-//! are purged: the next release supports only the new format and must neither find older entries in
-//! its log nor receive them.
-//!
 //! A snapshot of a corrupt store would survive a restart, and the purge after it would remove the
 //! entries from which a lagging voter could compute the right state. So a snapshot that can wait is
 //! postponed until another voter has confirmed the hash of its state.
@@ -244,8 +240,7 @@ impl LogRetention {
     }
 
     /// How urgent a snapshot is; `None` if none is due. One is due in any of these cases:
-    /// - The log after the last snapshot has entries in an outdated data format.
-    /// - That log has too many bytes or too many entries.
+    /// - The log after the last snapshot has too many bytes or too many entries.
     /// - Too many value files are kept only for the last snapshot. These files hold the "cold"
     ///   values, which are not kept in memory.
     /// - The disk is nearly full, and a snapshot would free enough space.
@@ -281,8 +276,7 @@ impl LogRetention {
         if relieves_full_disk || exceeds_limits(UNCONFIRMED_FACTOR) {
             return Some(Urgency::Urgent);
         }
-        let has_old_format = snapshot_index < store.old_format_upto();
-        (has_old_format || exceeds_limits(1)).then_some(Urgency::CanWait)
+        exceeds_limits(1).then_some(Urgency::CanWait)
     }
 
     /// The bytes that a new snapshot of size `state_bytes` would free, not counting the log.
@@ -361,9 +355,7 @@ impl LogRetention {
             let _ = node.raft.trigger().snapshot().await;
         }
         let before_tail = node.storage.index_at_bytes_from_end(tail_bytes).unwrap_or(0);
-        // Entries in an outdated data format are not kept in the tail, because the next version
-        // of the binary cannot read them.
-        let upto = before_tail.max(node.store.old_format_upto()).min(snapshot_last.index);
+        let upto = before_tail.min(snapshot_last.index);
         let mut min_for_lagging = node.storage.index_at_bytes_from_end(bytes_for_lagging);
         planted!(node.buggify, KeepLogForSlowMember, min_for_lagging = None);
         let upto = hold_back_purge(
