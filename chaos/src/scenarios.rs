@@ -207,7 +207,6 @@ const SCENARIOS: &[Scenario] = &[
     maintenance::ROLLING_RESTARTS,
     maintenance::MAINTENANCE,
     upgrade::SCENARIO,
-    upgrade::FROM_RELEASE,
     membership::MEMBERS_COME_AND_GO,
     membership::REPLACE_A_LOST_DISK,
     membership::CHANGE_INTERRUPTED,

@@ -1,12 +1,9 @@
 //! Upgrades a cluster node by node while clients write and another node may have a fault.
 //!
-//! The newer version supports a peer protocol and a format that the older one does not know. The
+//! The newer version supports a format that the older one does not know. The
 //! format must come into force when the last member is upgraded, and not before, so that each node
 //! can be downgraded until then. A later downgrade is impossible: the node must say so and lose no
 //! data.
-//!
-//! One scenario upgrades from a program that lacks the newest protocol and format, the other from
-//! the versions of the released commit 79d0e00.
 
 use mainstay_replica::versions::Versions;
 use mainstay_world::Rng;
@@ -29,28 +26,16 @@ pub(super) const SCENARIO: Scenario = Scenario {
     script: |driver| upgrade(driver, previous()),
 };
 
-pub(super) const FROM_RELEASE: Scenario = Scenario {
-    name: "upgrade-from-release",
-    summary: "as `rolling-upgrade`, from the peer protocol and format of the last release",
-    spec: |rng| spec(rng, RELEASED),
-    workload: default_workload,
-    script: |driver| upgrade(driver, RELEASED),
-};
-
-/// The versions that commit 79d0e00 supports.
-const RELEASED: Versions = Versions { protocols: (1, 2), formats: (1, 2) };
-
 /// The leader checks every second, and repeats the check for members that were unavailable.
 const IN_FORCE_WITHIN_MS: u64 = 30_000;
 
 /// A node that cannot apply further entries serves stale reads for a minute before it exits.
 const GIVES_UP_WITHIN_MS: u64 = 75_000;
 
-/// The versions of a program without the newest protocol and format.
+/// The versions of a program without the newest format.
 pub(super) fn previous() -> Versions {
     let newer = Versions::default();
-    let (formats, protocols) = (newer.formats, newer.protocols);
-    Versions { formats: (formats.0, formats.1 - 1), protocols: (protocols.0, protocols.1 - 1) }
+    Versions { formats: (newer.formats.0, newer.formats.1 - 1), ..newer }
 }
 
 fn spec(rng: &mut Rng, versions: Versions) -> ClusterSpec {

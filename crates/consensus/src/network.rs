@@ -361,16 +361,11 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
         let notice = *self.transfer_notice.lock();
-        // A peer with an older protocol version may not know every cause.
-        let cause = message::cause_for_peer(
-            notice.cause,
-            self.links.peer_versions().protocol(self.link.node_id),
-        );
         let mut request: message::TransferRequest = request.into_message();
         if !notice.has_caught_up {
             request.last_log_id = None;
         }
-        match self.call(PeerRequest::TransferLeader(request, cause)).await? {
+        match self.call(PeerRequest::TransferLeader(request, notice.cause)).await? {
             PeerResponse::TransferLeader(response) => Ok(response.map_err(Convert::from_message)),
             _ => Err(unexpected_response()),
         }

@@ -10,11 +10,9 @@
 //! proof protects against everybody who can reach the port, but not against somebody who controls
 //! the network in between: only TLS does.
 
-use mainstay_replica::versions::PROOFS_SINCE;
-
 use crate::{
     frame::{FrameReader, FrameWriter},
-    handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
+    handshake::{ConnectionKind, HandshakeError, Hello, LocalIdentity},
 };
 
 /// Frame kind of the challenge.
@@ -25,23 +23,10 @@ const PROOF: u8 = 12;
 /// Length of a challenge in bytes.
 const CHALLENGE_LEN: usize = 32;
 
-/// Whether the caller of a connection with this protocol has to prove itself. A node without a
-/// cluster cannot, and may only ask about the bootstrap of one.
-pub(crate) const fn is_due(protocol: u16, one_cluster: u64, other_cluster: u64) -> bool {
-    protocol >= PROOFS_SINCE && one_cluster != 0 && other_cluster != 0
-}
-
-/// Refuses a node that cannot prove itself because of its protocol, once the secret is in force.
-pub(crate) fn negotiate(
-    protocol: u16,
-    ours: &LocalIdentity,
-    theirs: &Hello,
-) -> Result<u16, HandshakeRefusal> {
-    if protocol >= PROOFS_SINCE || theirs.cluster_id == 0 || !ours.secret.is_in_force() {
-        return Ok(protocol);
-    }
-    let ours = (PROOFS_SINCE, ours.versions.protocols.1);
-    Err(HandshakeRefusal::Protocol { ours, theirs: theirs.protocols })
+/// Whether the caller of a connection has to prove itself. A node without a cluster cannot, and may
+/// only ask about the bootstrap of one.
+pub(crate) const fn is_due(one_cluster: u64, other_cluster: u64) -> bool {
+    one_cluster != 0 && other_cluster != 0
 }
 
 /// Proves this node's membership to `theirs`, as the caller.

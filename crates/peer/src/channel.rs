@@ -19,7 +19,6 @@ use std::{
 };
 
 use bytes::Buf;
-use mainstay_replica::versions::PROGRESS_SINCE;
 use mainstay_world::{self as world, Instant, with_causes};
 use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
@@ -30,7 +29,7 @@ use crate::{
     frame::{Frame, FrameError, FrameReader, FrameWriter},
     handshake::ConnectionKind,
     message::{PROGRESS, PeerRequest, PeerResponse, REQUEST, RESPONSE},
-    timeouts::{RESPONSE_MAX, ROUND_TRIP_MAX, unreported_transfer},
+    timeouts::{RESPONSE_MAX, ROUND_TRIP_MAX},
 };
 
 /// The number of calls that may wait to be written.
@@ -182,7 +181,6 @@ struct RpcChannelTask {
 struct PendingRpc {
     response: ResponseSender,
     written_at: Instant,
-    bytes: usize,
 }
 
 /// Since when nothing arrived although calls are open.
@@ -306,7 +304,7 @@ impl RpcChannelTask {
             }
             // A peer that is still heard on another connection may just have moved further away.
             SilenceStage::Pinged { from_peer } if from_peer != reader.received_from_peer() => {
-                ROUND_TRIP_MAX.saturating_sub(silence_max).max(self.unreported_transfer())
+                ROUND_TRIP_MAX.saturating_sub(silence_max)
             }
             SilenceStage::Pinged { .. } | SilenceStage::Extended { .. } => Duration::ZERO,
         };
@@ -316,15 +314,6 @@ impl RpcChannelTask {
         }
         self.silence.enter(SilenceStage::Extended { by: extension });
         Ok(())
-    }
-
-    /// The time that the open calls may take to reach a peer that does not report their progress.
-    fn unreported_transfer(&self) -> Duration {
-        let reports = |peer| self.route.peer_versions.speaks(peer, PROGRESS_SINCE);
-        if self.route.expected.is_some_and(reports) {
-            return Duration::ZERO;
-        }
-        unreported_transfer(self.pending.values().map(|call| call.bytes).sum())
     }
 
     /// Adds a ping; any response counts.
@@ -352,7 +341,7 @@ impl RpcChannelTask {
         self.next_number += 1;
         match writer.push_numbered(REQUEST, number, &body) {
             Ok(()) => {
-                let call = PendingRpc { response, written_at: Instant::now(), bytes: body.len() };
+                let call = PendingRpc { response, written_at: Instant::now() };
                 self.pending.insert(number, call);
             }
             Err(error) => {

@@ -89,7 +89,7 @@ impl Dialer {
             let (mut reader, mut writer) = split(stream.map_err(FrameError::from)?);
             let hello = self.local_identity.hello(self.kind);
             let theirs = connect(&mut reader, &mut writer, &hello).await?;
-            if authentication::is_due(theirs.1.protocol, hello.cluster_id, theirs.0.cluster_id) {
+            if authentication::is_due(hello.cluster_id, theirs.0.cluster_id) {
                 let ours = &self.local_identity;
                 authentication::prove(&mut reader, &mut writer, ours, self.kind, &theirs.0).await?;
             }

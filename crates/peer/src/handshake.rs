@@ -119,11 +119,6 @@ pub struct LocalIdentity {
 }
 
 impl Hello {
-    /// Whether the protocol that its sender has in common with `ours` is `since` or a later one.
-    pub fn speaks(&self, since: u16, ours: Versions) -> bool {
-        ours.common_protocol(self.protocols).is_some_and(|protocol| protocol >= since)
-    }
-
     /// The announced versions, with the common `protocol`.
     pub const fn versions(&self, protocol: u16) -> PeerVersions {
         PeerVersions { protocol, formats: self.formats }
@@ -375,22 +370,23 @@ mod tests {
         later.epoch = 2;
         assert_eq!(negotiate(&ours, &later), Err(HandshakeRefusal::Epoch { ours: 1, theirs: 2 }));
         let mut newer = hello(7, 2, ConnectionKind::Log);
-        newer.protocols = (ours.versions.protocols.1 + 1, 9);
+        newer.protocols = (ours.versions.protocols.1 + 1, 99);
         assert!(matches!(negotiate(&ours, &newer), Err(HandshakeRefusal::Protocol { .. })));
     }
 
-    /// 79d0e00 speaks the protocols 1 and 2.
+    /// 0.1.4 speaks the protocols 2 to 7, and 0.1.3 those up to 6.
     #[test]
-    fn the_last_release_may_connect_and_programs_with_only_protocol_1_are_refused() {
+    fn the_last_release_may_connect_and_an_older_one_is_told_what_to_install_first() {
         let ours = local_identity(7, 1);
         let speaking =
             |protocols| Hello { protocols, ..local_identity(7, 2).hello(ConnectionKind::Log) };
-        assert_eq!(negotiate(&ours, &speaking((1, 2))), Ok(2));
-        let refusal = negotiate(&ours, &speaking((1, 1))).expect_err("there is no common protocol");
-        assert!(refusal.to_string().contains("peer protocol 1 only"), "{refusal}");
-        let read = read::<Hello>(ours.versions.protocols, &header((1, 1)));
-        let error = read.expect_err("there is no common protocol").to_string();
-        assert!(error.contains("speaks peer protocol 1 only, this node 2 to 7"), "{error}");
+        assert_eq!(negotiate(&ours, &speaking((2, 7))), Ok(7));
+        let refusal = negotiate(&ours, &speaking((2, 6))).expect_err("there is no common protocol");
+        let error = read::<Hello>(ours.versions.protocols, &header((2, 6))).expect_err("nor here");
+        for message in [refusal.to_string(), error.to_string()] {
+            assert!(message.contains("speaks peer protocol 2 to 6, this node 7"), "{message}");
+            assert!(message.contains("install 0.1.4 on all nodes first"), "{message}");
+        }
     }
 
     #[test]

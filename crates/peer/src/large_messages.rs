@@ -7,7 +7,6 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_replica::versions::LINK_TESTS_SINCE;
 use mainstay_world::{self as world, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -95,7 +94,7 @@ impl State {
     fn record(&mut self, dialer: &Dialer, began: Instant, outcome: Outcome) -> bool {
         let (peer, address, earlier) = (dialer.expected, &dialer.address, self.loss);
         self.loss = match outcome {
-            Outcome::Passed | Outcome::NotSupported => None,
+            Outcome::Passed => None,
             Outcome::Inconclusive => earlier,
             Outcome::Lost { failing_links_of_peer } => {
                 let since = earlier.map_or(began, |earlier| earlier.since);
@@ -129,14 +128,9 @@ enum Outcome {
     },
     /// Small calls failed as well, so the peer may be down, or the link cut or congested.
     Inconclusive,
-    /// The peer runs an earlier release.
-    NotSupported,
 }
 
 async fn test(dialer: &Dialer, control: &RpcChannel) -> Outcome {
-    if !dialer.expected.is_some_and(|peer| dialer.peer_versions.speaks(peer, LINK_TESTS_SINCE)) {
-        return Outcome::NotSupported;
-    }
     let silence = dialer.times.timeouts().silence();
     let small_call =
         async || match control.call_within(&PeerRequest::Echo(Bytes::new()), silence).await {

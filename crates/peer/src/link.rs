@@ -18,7 +18,7 @@ use std::{
 
 use mainstay_replica::{
     histogram::{DurationCounts, DurationHistogram},
-    versions::{LINK_TESTS_SINCE, PeerVersionTable},
+    versions::PeerVersionTable,
 };
 use mainstay_world::{self as world, Instant, Net};
 use parking_lot::Mutex;
@@ -353,12 +353,10 @@ impl PeerLinks {
         RpcChannel::for_first_contact(Dialer::for_bootstrap(&self.net, address, &caller))
     }
 
-    /// The links to the peers that respond, and whose release can test them with large messages.
+    /// The links to the peers that respond, and so can be tested with large messages.
     pub fn testable(&self) -> Vec<PeerLink> {
         let mut links = self.all();
-        links.retain(|link| {
-            link.is_healthy() && self.peer_versions.speaks(link.node_id, LINK_TESTS_SINCE)
-        });
+        links.retain(|link| link.is_healthy());
         links
     }
 

@@ -5,8 +5,7 @@
 //! extended   the name "\0", the basic layout, peer URLs, former address, reservation
 //! ```
 //!
-//! A record whose last three fields are empty has the basic layout, which every version reads. They
-//! are filled only once replicated format 4 is in force, so no older program meets the other one.
+//! A record whose last three fields are empty has the basic layout.
 
 use std::fmt;
 

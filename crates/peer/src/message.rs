@@ -35,7 +35,7 @@ pub use self::{
     copies::{CopyRequest, CopyResponse, KnownMembers, LogOutline, NodePhase},
     hashes::{HashRequest, HashResponse},
     heartbeat::{DiskPressure, FaultReport, HeartbeatRequest, LinkReport},
-    leader_change::{Election, ElectionPhases, cause_for_peer},
+    leader_change::{Election, ElectionPhases},
     leader_transfer::{CompletedLeaderTransfer, HandOverError},
     members::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest},
     membership_error::MembershipError,
@@ -50,14 +50,7 @@ pub use self::{
     trace::SpanContext,
 };
 pub use mainstay_leadership::ElectionCause;
-use mainstay_replica::{
-    proposed_options::ProposedOptions,
-    versions::{
-        CLAIMS_SINCE, COMPARISONS_SINCE, COPIES_SINCE, FAULT_REPORTS_SINCE, FORWARD_OPTIONS_SINCE,
-        LINK_REPORTS_SINCE, LINK_TESTS_SINCE, LOSS_RECORDS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE,
-        PROOFS_SINCE, REPAIRS_SINCE,
-    },
-};
+use mainstay_replica::proposed_options::ProposedOptions;
 
 use crate::quorum::has_quorum;
 
@@ -77,14 +70,14 @@ pub(crate) const SNAPSHOT_CHUNK: u8 = 8;
 pub(crate) const SNAPSHOT_END: u8 = 9;
 /// Frame kind of every response on a snapshot connection.
 pub const SNAPSHOT_RESPONSE: u8 = 10;
-/// Frame kind of a compressed chunk of a snapshot, from replicated format 5 on.
+/// Frame kind of a compressed chunk of a snapshot.
 pub(crate) const SNAPSHOT_COMPRESSED_CHUNK: u8 = 13;
-/// Frame kind of an append without entries that gets no response, from protocol 6 on.
+/// Frame kind of an append without entries that gets no response.
 pub const COMMIT_NOTICE: u8 = 14;
 /// Frame kind without a body by which a receiver reports that a large frame is still arriving, and
-/// responds to a [`LOG_PING`]; from protocol 7 on.
+/// responds to a [`LOG_PING`].
 pub const PROGRESS: u8 = 15;
-/// Frame kind without a body that tests an idle log connection, from protocol 7 on.
+/// Frame kind without a body that tests an idle log connection.
 pub const LOG_PING: u8 = 16;
 
 /// A request to a peer.
@@ -145,7 +138,7 @@ pub enum PeerRequest {
     /// Asks for the options that propose replicated rules.
     Options,
     /// A member has acknowledged writes that the leader lacks. The response is that to
-    /// [`Self::Forward`], or a refusal while the format in force has no entry for it.
+    /// [`Self::Forward`].
     RecordLoss(RecordedLoss),
     /// Asks for these bytes to be sent back, to test the link with a message of their size.
     Echo(Bytes),
@@ -163,28 +156,6 @@ pub struct ForwardOptions {
     pub is_urgent: bool,
     /// The request spans of the traced proposals, by ascending position in the batch.
     pub traced: Vec<(u32, SpanContext)>,
-}
-
-impl PeerRequest {
-    /// The first protocol that has this call, 0 if all supported ones do. Peers with an older one
-    /// are not sent it.
-    pub(crate) const fn first_protocol(&self) -> u16 {
-        match self {
-            Self::HeartbeatWithFaults(..) => FAULT_REPORTS_SINCE,
-            Self::Secret(_) => PROOFS_SINCE,
-            Self::ForwardWithOptions(..) => FORWARD_OPTIONS_SINCE,
-            Self::Claim { .. } => CLAIMS_SINCE,
-            Self::Hashes(_) => COMPARISONS_SINCE,
-            Self::Placement(_) => PLACEMENT_SINCE,
-            Self::Repair(_) => REPAIRS_SINCE,
-            Self::Copies(_) => COPIES_SINCE,
-            Self::Options => OPTIONS_SINCE,
-            Self::RecordLoss(_) => LOSS_RECORDS_SINCE,
-            Self::Echo(_) | Self::TestLinks => LINK_TESTS_SINCE,
-            Self::HeartbeatWithLinks(..) => LINK_REPORTS_SINCE,
-            _ => 0,
-        }
-    }
 }
 
 /// The response to a [`PeerRequest`].

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use tracing::{debug, warn};
 
 use crate::{
-    handshake::{ConnectionKind, HandshakeRefusal, Hello, LocalIdentity},
+    handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
     log_throttle::LogThrottle,
 };
 
@@ -25,6 +25,19 @@ pub(crate) fn log_rejection(
         debug!(%from, name = %theirs.name, %node, %refusal, "a peer was turned away");
     } else {
         warn!(%from, name = %theirs.name, %node, %refusal, "a peer was turned away");
+    }
+}
+
+/// Logs that a peer has no protocol in common with this node. Its name and id cannot be read then.
+pub(crate) fn log_other_protocol(
+    throttle: &LogThrottle,
+    from: &SocketAddr,
+    refusal: &HandshakeError,
+) {
+    if throttle.should_log(0, format!("{}: {refusal}", from.ip())) {
+        warn!(%from, %refusal, "a peer was turned away");
+    } else {
+        debug!(%from, %refusal, "a peer was turned away");
     }
 }
 

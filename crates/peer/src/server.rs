@@ -9,7 +9,6 @@ use std::{convert::Infallible, io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Buf;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use mainstay_replica::versions::PROGRESS_SINCE;
 use mainstay_world::{self as world, BoxFuture, Listener, Stream, with_causes};
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
@@ -168,7 +167,7 @@ impl<H: PeerHandler> PeerServer<H> {
         let ours = self.handler.local_identity();
         let theirs = match handshake::listen(reader, ours.versions).await {
             Err(refusal @ HandshakeError::Protocol { .. }) => {
-                warn!(%from, %refusal, "a peer was turned away");
+                rejections::log_other_protocol(&self.log_throttle, &from, &refusal);
                 handshake::reject_protocol(writer, ours.versions).await?;
                 return Err(refusal);
             }
@@ -176,8 +175,7 @@ impl<H: PeerHandler> PeerServer<H> {
         };
         let verdict = match self.handler.refusal(theirs.node_id) {
             Some(refusal) => Err(refusal),
-            None => handshake::negotiate(&ours, &theirs)
-                .and_then(|common| authentication::negotiate(common, &ours, &theirs)),
+            None => handshake::negotiate(&ours, &theirs),
         };
         match &verdict {
             Ok(_protocol) => {}
@@ -187,7 +185,7 @@ impl<H: PeerHandler> PeerServer<H> {
         }
         handshake::respond(writer, ours.hello(theirs.kind), verdict.clone()).await?;
         let Ok(protocol) = verdict else { return Ok(None) };
-        if authentication::is_due(protocol, ours.cluster_id, theirs.cluster_id)
+        if authentication::is_due(ours.cluster_id, theirs.cluster_id)
             && !authentication::challenge_caller(reader, writer, &ours, &theirs).await?
         {
             rejections::log_missing_proof(&self.log_throttle, &from, &theirs);
@@ -216,8 +214,6 @@ impl<H: PeerHandler> PeerServer<H> {
     ) -> Result<(), FrameError> {
         // A node without a cluster cannot prove anything, and may only ask to found or join one.
         let peer = (theirs.cluster_id != 0).then_some(theirs.node_id);
-        let versions = self.handler.local_identity().versions;
-        let takes_progress = theirs.speaks(PROGRESS_SINCE, versions);
         // A call is over when its response is written.
         let mut unwritten = Vec::new();
         loop {
@@ -239,12 +235,10 @@ impl<H: PeerHandler> PeerServer<H> {
                 }
                 arrival = next_arrival(&mut reader), if has_room => {
                     let Arrival::Frame(frame) = arrival? else {
-                        if takes_progress {
-                            writer.push(PROGRESS, |_empty| ())?;
-                        }
+                        writer.push(PROGRESS, |_empty| ())?;
                         continue;
                     };
-                    let (number, call) = take_call(frame, versions.protocols.1)?;
+                    let (number, call) = take_call(frame)?;
                     let in_flight = self.in_flight.enter();
                     calls.push(Box::pin(async move {
                         (number, self.handler.respond(peer, call).await, in_flight)
@@ -262,16 +256,14 @@ impl<H: PeerHandler> PeerServer<H> {
 /// A call that is being served; it ends with its number and its response.
 type RunningCall<'a> = BoxFuture<'a, (u64, PeerResponse, InFlightGuard)>;
 
-/// The number and the request of a call, which must exist in `newest_protocol`.
-fn take_call(mut frame: Frame, newest_protocol: u16) -> Result<(u64, PeerRequest), FrameError> {
+/// The number and the request of a call.
+fn take_call(mut frame: Frame) -> Result<(u64, PeerRequest), FrameError> {
     if frame.kind != REQUEST || frame.body.len() < 8 {
         return Err(FrameError::malformed());
     }
     let number = frame.body.get_u64_le();
-    match mainstay_codec::decode::<PeerRequest>(&frame.body, FRAME_BYTES_MAX) {
-        Ok(call) if call.first_protocol() <= newest_protocol => Ok((number, call)),
-        Ok(_) | Err(_) => Err(FrameError::malformed()),
-    }
+    let call = mainstay_codec::decode(&frame.body, FRAME_BYTES_MAX);
+    Ok((number, call.map_err(|_malformed| FrameError::malformed())?))
 }
 
 /// Closes every connection, so that peers learn at once that no node runs here.

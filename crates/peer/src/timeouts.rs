@@ -25,14 +25,6 @@ const STALL_FACTOR: u32 = 10;
 /// Syncs faster than this are never stalled.
 pub const STALL_BUDGET_MIN: Duration = ms(300);
 
-/// The lowest bandwidth that is allowed for if a peer does not report progress, in bytes a second.
-const UNREPORTED_BANDWIDTH_MIN: u64 = 128 * 1024;
-
-/// The time that `bytes` may take to reach a peer that is too old to report their progress.
-pub fn unreported_transfer(bytes: usize) -> Duration {
-    ms(1_000 * bytes as u64 / UNREPORTED_BANDWIDTH_MIN)
-}
-
 /// What a node has measured, and the lease that follows from it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MeasuredTimes {

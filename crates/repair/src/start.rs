@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use mainstay_consensus::{Options, StartError};
 use mainstay_peer::handshake::LocalIdentity;
-use mainstay_replica::versions::{ActiveFormatVersion, COPIES_SINCE};
+use mainstay_replica::versions::ActiveFormatVersion;
 use mainstay_storage::{AddressChange, NodeRecord};
 use mainstay_world::{SharedListener, World, with_causes};
 use tokio::sync::watch;
@@ -83,12 +83,7 @@ impl StartRepair {
     /// The facts about this node that the choice of a remedy for a failed start depends on.
     #[must_use]
     pub const fn facts(&self) -> StartFacts {
-        let (_oldest_protocol, newest_protocol) = self.node.versions.protocols;
-        StartFacts {
-            mode: self.options.mode,
-            keeps_lost_writes: self.record.loss().is_some(),
-            can_ask_for_copies: newest_protocol >= COPIES_SINCE,
-        }
+        StartFacts { mode: self.options.mode, keeps_lost_writes: self.record.loss().is_some() }
     }
 
     /// Records that with `repair = "on"` the node would apply `remedy` against `error`.

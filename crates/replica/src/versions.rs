@@ -7,8 +7,8 @@
 //! has announced support (`propose::format_upgrade`), which is when the last one was upgraded; from
 //! then on an older program can neither join nor return.
 //!
-//! A release supports every protocol and format that was released. A running cluster is upgraded one
-//! node at a time and one release at a time. The program's version number is not used.
+//! A release applies every format, so that all stored data opens, and speaks the protocol of the
+//! release before it, so that a running cluster can be upgraded. The version number is not used.
 
 use std::{
     collections::BTreeMap,
@@ -23,56 +23,9 @@ use mainstay_kv::{Command, Envelope, SETTINGS_FORMAT, SiteCommand, Store};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// The peer protocols that this version supports.
-const PROTOCOLS: (u16, u16) = (2, 7);
-
-/// The first protocol in which nodes report that their disks are nearly full and how many voters
-/// they do not hear, and leaders hand over for that.
-pub const FAULT_REPORTS_SINCE: u16 = 3;
-
-/// The first protocol in which a caller proves that it knows the secret of the cluster.
-pub const PROOFS_SINCE: u16 = 3;
-
-/// The first protocol in which forwarded proposals can be urgent or traced.
-pub const FORWARD_OPTIONS_SINCE: u16 = 3;
-
-/// The first protocol in which a node can claim a reserved member id.
-pub const CLAIMS_SINCE: u16 = 4;
-
-/// The first protocol in which members compare their state hashes, and report damage.
-pub const COMPARISONS_SINCE: u16 = 4;
-
-/// The first protocol in which nodes report their latencies and preferred zone, and leaders hand
-/// over for them.
-pub const PLACEMENT_SINCE: u16 = 4;
-
-/// The first protocol in which members take turns with repairs.
-pub const REPAIRS_SINCE: u16 = 4;
-
-/// The first protocol in which a node gets lost entries and snapshots from peers at its start.
-pub const COPIES_SINCE: u16 = 4;
-
-/// The first protocol in which nodes tell each other their options, and leaders hand over for them.
-pub const OPTIONS_SINCE: u16 = 5;
-
-/// The first protocol in which a leader takes changes of single settings, under any format.
-pub const SETTINGS_CHANGES_SINCE: u16 = 5;
-
-/// The first protocol in which a leader takes the record of a loss.
-pub const LOSS_RECORDS_SINCE: u16 = 5;
-
-/// The first protocol in which an append that only carries the commit index gets no response.
-pub const COMMIT_NOTICES_SINCE: u16 = 6;
-
-/// The first protocol in which a receiver reports that a large frame is still arriving, and in
-/// which an idle log connection is pinged.
-pub const PROGRESS_SINCE: u16 = 7;
-
-/// The first protocol in which a link can be tested with large messages.
-pub const LINK_TESTS_SINCE: u16 = 7;
-
-/// The first protocol whose heartbeats report lossy links, a leader's crash and a closed write gate.
-pub const LINK_REPORTS_SINCE: u16 = 7;
+/// The peer protocols that this version supports. The oldest is that of the last release, which
+/// [`protocol_advice`] names.
+const PROTOCOLS: (u16, u16) = (7, 7);
 
 /// The first replicated format under which every member reads reservations and peer URLs in member
 /// records, and knows the requests that write them.
@@ -150,6 +103,17 @@ impl Versions {
         } else {
             Err(UnsupportedFormat { format, known: self.formats })
         }
+    }
+}
+
+/// What to do about a peer that has no protocol in common with this node, as a clause.
+/// `theirs` are the oldest and the newest protocol of that peer.
+pub const fn protocol_advice(theirs: (u16, u16)) -> &'static str {
+    if theirs.1 < PROTOCOLS.0 {
+        "it runs a release before 0.1.4, so install 0.1.4 on all nodes first, or stop all nodes and \
+         then start this release on each"
+    } else {
+        "upgrade the older of the two, one release at a time"
     }
 }
 
@@ -242,16 +206,6 @@ impl PeerVersionTable {
     /// The reason for some peer that cannot be connected to, if there is one.
     pub fn incompatibility(&self) -> Option<Arc<str>> {
         self.0.lock().incompatibilities.values().next().cloned()
-    }
-
-    /// Whether a peer speaks a protocol that came with `first` or later.
-    pub fn speaks(&self, peer: u64, first: u16) -> bool {
-        self.0.lock().versions.get(&peer).is_some_and(|versions| versions.protocol >= first)
-    }
-
-    /// The protocol that is used with a peer; 0 before the first handshake.
-    pub fn protocol(&self, peer: u64) -> u16 {
-        self.0.lock().versions.get(&peer).map_or(0, |versions| versions.protocol)
     }
 
     /// The versions of every peer.

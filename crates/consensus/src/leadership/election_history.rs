@@ -187,7 +187,7 @@ const RECORD_MAX: usize = 1_000;
 
 #[cfg(test)]
 mod tests {
-    use mainstay_peer::message::{ElectionPhases, cause_for_peer};
+    use mainstay_peer::message::ElectionPhases;
     use mainstay_world::MemoryHistory;
 
     use super::*;
@@ -314,18 +314,5 @@ mod tests {
             causes[1].to_string(),
             "the leader was silent (suspicion level phi 8.2, threshold 8.0)"
         );
-        // A peer of an older version could not decode the newest cause.
-        assert_eq!(cause_for_peer(ElectionCause::DiskFull, 2), ElectionCause::Untold);
-        assert_eq!(cause_for_peer(ElectionCause::DiskFull, 3), ElectionCause::DiskFull);
-        let options = [4, 5].map(|protocol| cause_for_peer(ElectionCause::Options, protocol));
-        assert_eq!(options, [ElectionCause::Untold, ElectionCause::Options]);
-        let crash = [6, 7].map(|protocol| cause_for_peer(ElectionCause::Crash, protocol));
-        assert_eq!(crash, [ElectionCause::Untold, ElectionCause::Crash]);
-        for cause in &causes[12..16] {
-            assert_eq!(
-                (cause_for_peer(*cause, 3), cause_for_peer(*cause, 4)),
-                (ElectionCause::Untold, *cause)
-            );
-        }
     }
 }

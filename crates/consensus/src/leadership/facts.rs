@@ -7,7 +7,6 @@ use mainstay_leadership::{
     Defect, Defects, ElectionCause, Facts, Following, Leading, LinkState, Liveness, Role, Times,
     Voter,
 };
-use mainstay_replica::versions::FAULT_REPORTS_SINCE;
 use mainstay_world::{Instant, planted};
 use tokio::sync::watch;
 
@@ -178,7 +177,7 @@ impl FactSource {
             voter.defects = defects
                 .with(Defect::FullDisk, health.faults.disk_pressure.is_nearly_full)
                 .with(Defect::Lag, health.lag >= LAG_MAX)
-                .with(Defect::UnheardVoters, self.unheard_by(id, &health))
+                .with(Defect::UnheardVoters, health.faults.unheard)
                 .with(Defect::LossyLinks, health.links.lossy);
         }
         if seen.leads { self.as_successor(voter, seen.term) } else { voter }
@@ -221,14 +220,6 @@ impl FactSource {
             Some(Level::Unheard) => Liveness::Expected,
             Some(Level::Suspect | Level::Failed) | None => Liveness::Suspected,
         }
-    }
-
-    /// The number of voters that the peer `id` does not hear. An older release does not report
-    /// that, and is assumed to miss as many as this node.
-    fn unheard_by(&self, id: u64, health: &PeerHealth) -> u64 {
-        let peers = &self.node.peers;
-        let reports = peers.links.peer_versions().speaks(id, FAULT_REPORTS_SINCE);
-        if reports { health.faults.unheard } else { peers.unheard_voters() }
     }
 
     /// Whether the member `id` is in the zone in which this node prefers the leader. `None` if

@@ -17,11 +17,10 @@ use mainstay_peer::{
     link::PeerLink,
     message::{
         DiskPressure, Election, FaultReport, HeartbeatRequest, LinkReport, PeerRequest,
-        PeerResponse, cause_for_peer,
+        PeerResponse,
     },
     quorum::has_quorum,
 };
-use mainstay_replica::versions::{FAULT_REPORTS_SINCE, LINK_REPORTS_SINCE};
 use mainstay_world::{self as world, Instant, whole_ms};
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 
@@ -220,8 +219,7 @@ impl HeartbeatTask {
     }
 
     /// Sends `beat` to each peer for which a heartbeat is due, and records the responses in the
-    /// background. `faults` and `links` are attached if they report something and the peer's
-    /// protocol version knows them.
+    /// background. `faults` and `links` are attached if they report something.
     fn send_round(
         &self,
         schedule: &mut HeartbeatSchedule,
@@ -236,14 +234,10 @@ impl HeartbeatTask {
             let Some(due) = schedule.take(now, link.node_id, is_leader) else { continue };
             self.detector.count_sent();
             let period_ms = whole_ms(due.period);
-            let mut beat = HeartbeatRequest { sequence: due.sequence, period_ms, ..beat.clone() };
-            let protocol = self.node.peers.links.peer_versions().protocol(link.node_id);
-            if let Some(election) = &mut beat.election {
-                election.cause = cause_for_peer(election.cause, protocol);
-            }
-            let call = if links != LinkReport::default() && protocol >= LINK_REPORTS_SINCE {
+            let beat = HeartbeatRequest { sequence: due.sequence, period_ms, ..beat.clone() };
+            let call = if links != LinkReport::default() {
                 PeerRequest::HeartbeatWithLinks(beat, faults, links)
-            } else if faults != FaultReport::default() && protocol >= FAULT_REPORTS_SINCE {
+            } else if faults != FaultReport::default() {
                 PeerRequest::HeartbeatWithFaults(beat, faults)
             } else {
                 PeerRequest::Heartbeat(beat)

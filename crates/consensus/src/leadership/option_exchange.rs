@@ -12,7 +12,6 @@ use mainstay_peer::{
 use mainstay_replica::{
     proposed_options::{LeadObstacle, PeerOptions, ProposedOptions, VoterOptions},
     shared_store::SharedStore,
-    versions::OPTIONS_SINCE,
 };
 use mainstay_world as world;
 use tokio::sync::watch;
@@ -86,16 +85,12 @@ impl KnownOptions {
     }
 
     /// Fetches the startup options of each peer for which they are unknown. Skips peers that do not
-    /// respond or are too old for the request. Also forgets the options of former members.
+    /// respond. Also forgets the options of former members.
     async fn fetch_unknown(&self) {
         let Self { of_peers, peers, .. } = self;
         let mut links = peers.links.all();
         of_peers.retain(|peer| links.iter().any(|link| link.node_id == peer));
-        links.retain(|link| {
-            self.of(link.node_id).is_none()
-                && link.is_healthy()
-                && peers.links.peer_versions().speaks(link.node_id, OPTIONS_SINCE)
-        });
+        links.retain(|link| self.of(link.node_id).is_none() && link.is_healthy());
         let calls = links.iter().map(|link| link.control.call(&PeerRequest::Options));
         for (link, response) in links.iter().zip(join_all(calls).await) {
             // After a failed call the options stay unknown, and are asked for again.

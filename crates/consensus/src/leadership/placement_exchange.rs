@@ -1,7 +1,6 @@
 //! Once per interval, passes this node's measurements to `slowness` and sends the result to all members.
 
 use mainstay_peer::message::{PeerRequest, PlacementReport, Slowness};
-use mainstay_replica::versions::PLACEMENT_SINCE;
 use mainstay_world as world;
 use tracing::{info, warn};
 
@@ -31,9 +30,7 @@ pub(crate) async fn run(node: NodeHandle, detector: PeerMonitor, preferred_zone:
         slow_before.clone_from(&report.slow);
         // The next report replaces one that is lost.
         for link in links.all() {
-            if links.peer_versions().speaks(link.node_id, PLACEMENT_SINCE) {
-                link.control.notify(PeerRequest::Placement(report.clone()));
-            }
+            link.control.notify(PeerRequest::Placement(report.clone()));
         }
         detector.placement_reports().insert(node.peers.node_id, report);
     }

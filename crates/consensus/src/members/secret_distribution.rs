@@ -1,10 +1,9 @@
 //! Agrees on the secret of the cluster, and supplies new members with it.
 //!
-//! The leader checks periodically. When all members respond and speak a protocol with proofs, which
-//! is right after the bootstrap of a cluster and at the end of an upgrade, it lets them choose a
-//! secret. The secret is in force only when every member has stored it, so nobody is shut out.
-//! Later members get it from the leader when they are added. A voter that has lost it gets it from
-//! any member that refuses its calls.
+//! The leader checks periodically. When all members respond, it lets them choose a secret. The secret
+//! is in force only when every member has stored it, so nobody is shut out. Later members get it from
+//! the leader when they are added. A voter that has lost it gets it from any member that refuses its
+//! calls.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,7 +14,6 @@ use mainstay_peer::{
     },
     secret::ClusterSecret,
 };
-use mainstay_replica::versions::PROOFS_SINCE;
 use mainstay_world as world;
 use tracing::{info, warn};
 
@@ -69,7 +67,7 @@ impl SecretDistributor {
                         self.inform(id, &mut informed).await;
                     }
                 }
-            } else if let Some(others) = self.others_if_all_ready() {
+            } else if let Some(others) = self.others_if_all_respond() {
                 let is_in_force = self.agree(term, &others).await;
                 if is_in_force {
                     info!("the members of the cluster prove from now on that they know its secret");
@@ -99,14 +97,10 @@ impl SecretDistributor {
         started.map(|(id, _record)| *id).filter(|id| *id != self.node.peers.node_id).collect()
     }
 
-    /// The ids of the other members, if all of them respond and run a version that authenticates
-    /// with a secret.
-    fn others_if_all_ready(&self) -> Option<BTreeSet<u64>> {
+    /// The ids of the other members, if all of them respond.
+    fn others_if_all_respond(&self) -> Option<BTreeSet<u64>> {
         let others = self.others();
-        let links = &self.node.peers.links;
-        let is_ready =
-            |id: &u64| links.is_healthy(*id) && links.peer_versions().speaks(*id, PROOFS_SINCE);
-        others.iter().all(is_ready).then_some(others)
+        others.iter().all(|id| self.node.peers.links.is_healthy(*id)).then_some(others)
     }
 
     /// Has this node and all `others` choose a secret, in one round of Paxos with `term` as its

@@ -28,9 +28,7 @@ use mainstay_peer::{
     frame::{FrameReader, FrameWriter},
     link::{PeerLink, PeerLinks},
     message::{APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, PROGRESS},
-    timeouts::unreported_transfer,
 };
-use mainstay_replica::versions::{COMMIT_NOTICES_SINCE, PROGRESS_SINCE};
 use mainstay_world::{self as world, Instant, with_causes};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
@@ -92,7 +90,6 @@ struct LogStreamState<'a> {
     sent: mpsc::Receiver<Awaited>,
     writing: AbortOnDrop<io::Result<FrameWriter>>,
     link: PeerLink,
-    reports_progress: bool,
     /// Entries up to this index are purged even if a peer needs them.
     force_purge: watch::Receiver<u64>,
     /// When the link last stopped losing large messages.
@@ -110,7 +107,7 @@ struct LogStreamState<'a> {
 /// which the leader's log has been purged. `is_probing` says whether the first request is a probe.
 pub(crate) async fn run<'a, S>(
     idle: &'a mut Option<IdleReplicationConnection>,
-    links: &Arc<PeerLinks>,
+    links: &PeerLinks,
     current_link: impl Fn() -> PeerLink,
     purged: u64,
     is_probing: bool,
@@ -119,7 +116,7 @@ pub(crate) async fn run<'a, S>(
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin + 'static,
 {
-    let mut outgoing = Box::pin(with_pings(requests, current_link(), Arc::clone(links)));
+    let mut outgoing = Box::pin(with_pings(requests, &current_link()));
     // openraft backs off after a failure by delaying the first request. So that request is awaited
     // before dialling; otherwise a refused connection would be retried without a pause.
     let Some(first) = outgoing.next().await else { return Ok(stream::empty().left_stream()) };
@@ -133,18 +130,9 @@ where
             IdleReplicationConnection { reader, writer }
         }
     };
-    let speaks = |since| links.peer_versions().speaks(link.node_id, since);
-    // A notice is an append that only advances the commit index, and gets no response.
-    let takes_notices = speaks(COMMIT_NOTICES_SINCE);
-    let reports_progress = speaks(PROGRESS_SINCE);
-    // Pings are answered with progress reports, so they are dropped for an older peer that sends
-    // none. `with_pings` checks that too, but the peer may have been downgraded since.
-    let outgoing = outgoing.filter(move |next| {
-        std::future::ready(reports_progress || matches!(next, Outgoing::Append(_)))
-    });
     let (sent_tx, sent) = mpsc::channel(REQUESTS_MAX);
     #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
-    let writing = AbortOnDrop(world::spawn(write(outgoing, writer, sent_tx, takes_notices)));
+    let writing = AbortOnDrop(world::spawn(write(outgoing, writer, sent_tx)));
     let session = LogStreamState {
         idle,
         reader,
@@ -152,7 +140,6 @@ where
         writing,
         link_recoveries: link.large_messages.recoveries(),
         link,
-        reports_progress,
         force_purge: links.forced_purges(),
         // The stream fails when entries after `matched` are to be purged. Starting at `purged`
         // keeps a purge from before this stream from failing it.
@@ -163,29 +150,22 @@ where
     Ok(stream::unfold(session, LogStreamState::next).right_stream())
 }
 
-/// Passes on `requests`, and inserts a ping into each long pause between them, if the peer's
-/// version knows pings. After a failure the first ping comes sooner.
-fn with_pings<S>(requests: S, link: PeerLink, links: Arc<PeerLinks>) -> impl Stream<Item = Outgoing>
+/// Passes on `requests`, and inserts a ping into each long pause between them. After a failure the
+/// first ping comes sooner.
+fn with_pings<S>(requests: S, link: &PeerLink) -> impl Stream<Item = Outgoing> + use<S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Unpin,
 {
     let has_failed = link.replication_failures.failing_since().is_some();
     let first_pause = if has_failed { PING_AFTER_FAILURE } else { PING_AFTER };
-    let state = (requests, links, link.node_id, first_pause);
-    stream::unfold(state, async |(mut requests, links, peer, pause)| {
-        let next = loop {
-            tokio::select! {
-                biased;
-                // The `?` ends the stream when `requests` ends.
-                request = requests.next() => break Outgoing::Append(request?),
-                () = world::sleep_aligned(pause) => {}
-            }
-            let answers_pings = links.peer_versions().speaks(peer, PROGRESS_SINCE);
-            if answers_pings {
-                break Outgoing::Ping;
-            }
+    stream::unfold((requests, first_pause), async |(mut requests, pause)| {
+        let next = tokio::select! {
+            biased;
+            // The `?` ends the stream when `requests` ends.
+            request = requests.next() => Outgoing::Append(request?),
+            () = world::sleep_aligned(pause) => Outgoing::Ping,
         };
-        Some((next, (requests, links, peer, PING_AFTER)))
+        Some((next, (requests, PING_AFTER)))
     })
 }
 
@@ -238,10 +218,7 @@ impl LogStreamState<'_> {
         let matched = self.matched;
         let ends_at_purge = !is_ping && !self.is_probing;
         let times = self.link.times();
-        // An older follower does not report progress, so it gets time for the whole transfer.
-        let transfer_time =
-            if self.reports_progress { Duration::ZERO } else { unreported_transfer(bytes) };
-        let silence = times.append_timeout() + transfer_time;
+        let silence = times.append_timeout();
         loop {
             let silent_since = Some(Instant::now());
             let frame = tokio::select! {
@@ -298,14 +275,13 @@ impl LogStreamState<'_> {
 }
 
 /// Writes appends and pings to the connection, with at most [`WINDOW_KIB`] KiB unanswered. Each
-/// frame that expects a response is announced to the reader through `sent`. If the follower
-/// `takes_notices`, an append that only advances the commit index is sent as a notice, a frame
-/// without a response. Returns the writer when `outgoing` ends.
+/// frame that expects a response is announced to the reader through `sent`. An append that only
+/// advances the commit index is sent as a notice, a frame without a response. Returns the writer when
+/// `outgoing` ends.
 async fn write(
     mut outgoing: impl Stream<Item = Outgoing> + Unpin,
     mut writer: FrameWriter,
     sent: mpsc::Sender<Awaited>,
-    takes_notices: bool,
 ) -> io::Result<FrameWriter> {
     let window = Arc::new(Semaphore::new(WINDOW_KIB as usize));
     // The first append is never sent as a notice, because openraft needs its response to learn
@@ -322,7 +298,7 @@ async fn write(
                 None
             }
             Outgoing::Append(request) => {
-                let is_notice = !is_first && takes_notices && only_commits(&request);
+                let is_notice = !is_first && only_commits(&request);
                 is_first = false;
                 if is_notice {
                     push_append(&mut writer, COMMIT_NOTICE, request)?;
@@ -386,7 +362,7 @@ mod tests {
 
     /// The kinds of the frames for requests without entries, each given by the index that it follows
     /// and the one that it commits; and the number of responses that are waited for.
-    async fn written(requests: &[(u64, u64)], takes_notices: bool) -> (Vec<u8>, usize) {
+    async fn written(requests: &[(u64, u64)]) -> (Vec<u8>, usize) {
         let at = |index| Some(log_id(LogPosition { index, term: 1 }));
         let request = |&(previous, committed): &(u64, u64)| AppendEntriesRequest {
             vote: vote(mainstay_storage::Vote { term: 1, node_id: 1, committed: true }),
@@ -398,7 +374,7 @@ mod tests {
         let ((_, writer), (mut reader, _)) = (split(Box::new(near)), split(Box::new(far)));
         let (sent, awaited) = mpsc::channel(REQUESTS_MAX);
         let input = stream::iter(requests.iter().map(request).map(Outgoing::Append));
-        write(input, writer, sent, takes_notices).await.expect("is written");
+        write(input, writer, sent).await.expect("is written");
         let mut kinds = Vec::new();
         for _request in requests {
             kinds.push(reader.next().await.expect("a frame").kind);
@@ -409,7 +385,6 @@ mod tests {
     #[tokio::test]
     async fn only_a_later_request_that_commits_sent_entries_gets_no_response() {
         let requests = [(5, 4), (5, 5), (5, 9)];
-        assert_eq!(written(&requests, true).await, (vec![APPEND, COMMIT_NOTICE, APPEND], 2));
-        assert_eq!(written(&requests, false).await, (vec![APPEND; 3], 3));
+        assert_eq!(written(&requests).await, (vec![APPEND, COMMIT_NOTICE, APPEND], 2));
     }
 }

@@ -14,7 +14,6 @@ use mainstay_peer::{
         PeerRequest, PeerResponse,
     },
 };
-use mainstay_replica::versions::CLAIMS_SINCE;
 use mainstay_world::{BoxFuture, Instant};
 
 use crate::node::{LocalNode, cluster::Cluster, state::NodeState};
@@ -70,17 +69,12 @@ async fn request(core: &NodeState, through: &str) -> Result<MemberChange, ClaimE
     let failed = |failure: RpcFailure| temporary(&failure.to_string());
     let own = core.local_identity();
     let dialer = Dialer::for_bootstrap(&core.world().net, through, &own);
-    let versions = dialer.peer_versions.clone();
     let channel = RpcChannel::for_first_contact(dialer);
-    // The first call only finds out whether that node is in a cluster, and is new enough to
-    // understand the request for the id.
+    // The first call only finds out whether that node is in a cluster.
     let query = channel.call(&PeerRequest::BootstrapQuery).await;
     let PeerResponse::Bootstrap(member) = query.map_err(failed)? else {
         return Err(temporary("it gave a response of another kind"));
     };
-    if !versions.speaks(member.node_id, CLAIMS_SINCE) {
-        return Err(temporary(&MembershipError::NotUpgraded.to_string()));
-    }
     if member.cluster_id == 0 {
         return Err(temporary("that node is in no cluster"));
     }

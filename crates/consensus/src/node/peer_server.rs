@@ -14,7 +14,6 @@ use mainstay_peer::{
     server::{PeerHandler, PeerServer, next_arrival},
     snapshot_stream::{self, SnapshotBegin, SnapshotReply},
 };
-use mainstay_replica::versions::PROGRESS_SINCE;
 use mainstay_world::{CrashPoint, Listener, with_causes};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::mpsc;
@@ -155,8 +154,6 @@ async fn serve_log(
 ) -> Result<(), FrameError> {
     let Some(running) = core.running() else { return Ok(()) };
     let peer = caller.node_id;
-    // Only leaders with a recent protocol version understand `PROGRESS` frames.
-    let understands_progress = caller.speaks(PROGRESS_SINCE, core.options().versions);
     // The channel's capacity bounds the memory of appends that wait for openraft.
     let appends_max = core.store.memory_limit().received_entry_bytes() / REPLICATION_BYTES_MAX;
     let (requests, appends) = mpsc::channel::<AppendEntriesRequest<TypeConfig>>(appends_max);
@@ -186,10 +183,8 @@ async fn serve_log(
                     // A ping, or only a part of a large frame, has arrived. `PROGRESS` tells the
                     // leader that the connection is alive.
                     _ping_or_part => {
-                        if understands_progress {
-                            writer.push(PROGRESS, |_empty| ())?;
-                            writer.flush().await?;
-                        }
+                        writer.push(PROGRESS, |_empty| ())?;
+                        writer.flush().await?;
                         continue;
                     }
                 };

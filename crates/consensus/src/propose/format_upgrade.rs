@@ -14,7 +14,7 @@ use mainstay_kv::{COLD_FORMAT, Command, Proposal, SITE_FORMAT};
 use mainstay_peer::peers::Peers;
 use mainstay_replica::{
     proposed_options::VoterOptions,
-    versions::{OPTIONS_SINCE, PeerVersions, Versions},
+    versions::{PeerVersions, Versions},
 };
 use mainstay_world::{self as world, Instant, planted};
 use parking_lot::Mutex;
@@ -258,11 +258,7 @@ impl FormatUpgradeTask {
             Some(options) if options.fixed_memory_bytes_max.is_some_and(|max| needed > max) => {
                 (*id, VoterMemory::TooLittle)
             }
-            // The voter is new enough to report its options, but they have not arrived yet.
-            None if self.node.peers.links.peer_versions().speaks(*id, OPTIONS_SINCE) => {
-                (*id, VoterMemory::Unknown)
-            }
-            // The store fits, or the voter has no limit, or it may be too old to report one.
+            None => (*id, VoterMemory::Unknown),
             _ => (*id, VoterMemory::Enough),
         });
         memory.collect()
@@ -273,12 +269,9 @@ impl FormatUpgradeTask {
     /// that a voter may have configured.
     fn may_have_standby(&self) -> bool {
         let voters = (self.voter_options)();
-        // If a voter is new enough to report its options but they have not arrived yet, it is
-        // assumed to have an archive.
-        let has_archive = voters.0.iter().any(|(id, options)| match options {
-            Some(options) => options.pair.archive.is_some(),
-            None => self.node.peers.links.peer_versions().speaks(*id, OPTIONS_SINCE),
-        });
+        // A voter whose options have not arrived yet is assumed to have an archive.
+        let mut options = voters.0.iter().map(|(_id, options)| options.as_ref());
+        let has_archive = options.any(|it| it.is_none_or(|options| options.pair.archive.is_some()));
         // The chain is the cluster's history in the archive. Its id is 0 while there is none.
         self.current_format() >= SITE_FORMAT
             && (has_archive || self.node.store.site().chain.id != 0)

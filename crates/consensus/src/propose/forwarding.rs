@@ -4,7 +4,7 @@
 //! requests that have arrived may add theirs before a batch leaves. A proposal is sent once. It may
 //! be retried only after a response or an error which proves that the leader appended nothing.
 //!
-//! Each lane has its own queue and batches. A leader of an older version treats both alike.
+//! Each lane has its own queue and batches.
 //!
 //! When a leader is deposed, batches that are in flight to it make room for batches to the next
 //! leader at once. A moment later their outcome is reported as unknown.
@@ -17,7 +17,6 @@ use mainstay_peer::{
     channel::RpcFailure,
     message::{ForwardOptions, PeerRequest, PeerResponse, ProposalFailure},
 };
-use mainstay_replica::versions::{FORWARD_OPTIONS_SINCE, SETTINGS_CHANGES_SINCE};
 use mainstay_world::{self as world, Instant, planted};
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 use tracing::debug;
@@ -33,7 +32,6 @@ use crate::{
         batcher::QueuedProposal,
         cancellation::CancelToken,
         priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
-        settings_change,
     },
     write_trace::WriteStage,
 };
@@ -154,33 +152,24 @@ impl ForwardingTask {
         }
     }
 
-    /// Sends a batch of encoded proposals to the leader, in a form that its version understands,
-    /// and returns its response. The batch counts as in flight while `permit` lives. `permit` is
-    /// dropped early if that leader is deposed, so that a batch for the next leader can leave.
+    /// Sends a batch of encoded proposals to the leader and returns its response. The batch counts
+    /// as in flight while `permit` lives. `permit` is dropped early if that leader is deposed, so
+    /// that a batch for the next leader can leave.
     async fn send_to_leader(
         &self,
-        mut bodies: Vec<Bytes>,
+        bodies: Vec<Bytes>,
         forward_options: ForwardOptions,
         permit: OwnedSemaphorePermit,
     ) -> Result<PeerResponse, RpcFailure> {
-        let NodeHandle { store, peers, leadership, buggify, .. } = &self.node;
+        let NodeHandle { peers, leadership, buggify, .. } = &self.node;
         let seen = *leadership.borrow();
         let Some(link) = seen.leader.and_then(|leader| peers.links.find(leader)) else {
             return Err(RpcFailure::NotSent("there is no leader".into()));
         };
-        let leader_speaks = |protocol| peers.links.peer_versions().speaks(link.node_id, protocol);
-        // An older leader knows only proposals that replace all settings.
-        if !leader_speaks(SETTINGS_CHANGES_SINCE) {
-            for body in bodies.iter_mut().filter(|body| settings_change::needs_merge(store, body)) {
-                let merged = store.read(|store| settings_change::merge(store.settings(), body));
-                *body = merged.ok_or(RpcFailure::NotSent("it cannot be encoded".into()))?;
-            }
-        }
-        let has_options = forward_options != ForwardOptions::default();
-        let call = if has_options && leader_speaks(FORWARD_OPTIONS_SINCE) {
-            PeerRequest::ForwardWithOptions(bodies, forward_options)
-        } else {
+        let call = if forward_options == ForwardOptions::default() {
             PeerRequest::Forward(bodies)
+        } else {
+            PeerRequest::ForwardWithOptions(bodies, forward_options)
         };
         let response = link.forward.call(&call);
         let called = CalledLeader { node: link.node_id, seen, leadership: leadership.clone() };

@@ -9,8 +9,8 @@
 //! count u32, first index u64, then per entry: term u64, length u32, payload
 //! ```
 //!
-//! A conflict may be followed by a hint: count u8, then log ids of the follower. A leader of an
-//! earlier release does not read it, and without one a leader searches by bisection.
+//! A conflict may be followed by a hint: count u8, then log ids of the follower. Without one, a
+//! leader searches by bisection.
 
 use std::io;
 

@@ -1,6 +1,6 @@
 //! Why a peer connection is refused, or a handshake fails.
 
-use mainstay_replica::versions::VersionRange;
+use mainstay_replica::versions::{VersionRange, protocol_advice};
 use serde::{Deserialize, Serialize};
 
 use crate::frame::FrameError;
@@ -15,8 +15,8 @@ pub enum HandshakeRefusal {
     #[error("it is in epoch {theirs}, this node in epoch {ours}")]
     Epoch { ours: u64, theirs: u64 },
     #[error(
-        "it speaks peer protocol {}, this node {}; upgrade the older of the two, one release at a \
-         time", VersionRange(theirs.0, theirs.1), VersionRange(ours.0, ours.1)
+        "it speaks peer protocol {}, this node {}; {}",
+        VersionRange(theirs.0, theirs.1), VersionRange(ours.0, ours.1), protocol_advice(*theirs)
     )]
     Protocol { ours: (u16, u16), theirs: (u16, u16) },
     #[error("node {node_id} is known with another data directory")]
@@ -49,8 +49,8 @@ pub enum HandshakeError {
     #[error("the other end does not speak the peer protocol")]
     NotAPeer,
     #[error(
-        "the other end speaks peer protocol {}, this node {}; upgrade the older of the two, one \
-         release at a time", VersionRange(theirs.0, theirs.1), VersionRange(ours.0, ours.1)
+        "the other end speaks peer protocol {}, this node {}; {}",
+        VersionRange(theirs.0, theirs.1), VersionRange(ours.0, ours.1), protocol_advice(*theirs)
     )]
     Protocol { ours: (u16, u16), theirs: (u16, u16) },
     #[error("the peer {name} turned this node away: {refusal}")]

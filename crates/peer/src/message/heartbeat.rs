@@ -37,7 +37,7 @@ pub struct FaultReport {
     pub unheard: u64,
 }
 
-/// Sent with a heartbeat if there is anything to report, from protocol 7 on.
+/// Sent with a heartbeat if there is anything to report.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkReport {
     /// How many of the other voters respond to it over a link that has lost packets recently.

@@ -3,9 +3,6 @@
 //! The winner reports it with its heartbeats, and every node stores it in its local history.
 
 use mainstay_leadership::ElectionCause;
-use mainstay_replica::versions::{
-    COMPARISONS_SINCE, FAULT_REPORTS_SINCE, LINK_REPORTS_SINCE, OPTIONS_SINCE, PLACEMENT_SINCE,
-};
 use serde::{Deserialize, Serialize};
 
 /// A change of leader.
@@ -36,18 +33,4 @@ pub struct ElectionPhases {
     pub vote_ms: Option<u64>,
     /// From there to the first entry of the term applied: from then on writes are accepted.
     pub ready_ms: Option<u64>,
-}
-
-/// The `cause` as reported to a peer with this protocol, which may be too old to know it.
-pub const fn cause_for_peer(cause: ElectionCause, protocol: u16) -> ElectionCause {
-    use ElectionCause as Cause;
-    let known_since = match cause {
-        Cause::DiskFull | Cause::Unheard { .. } => FAULT_REPORTS_SINCE,
-        Cause::SlowDisk | Cause::SlowLinks | Cause::PreferredZone => PLACEMENT_SINCE,
-        Cause::Damaged => COMPARISONS_SINCE,
-        Cause::Options => OPTIONS_SINCE,
-        Cause::Crash => LINK_REPORTS_SINCE,
-        _ => 0,
-    };
-    if protocol < known_since { Cause::Untold } else { cause }
 }

@@ -22,14 +22,12 @@ use mainstay_consensus::ReadOnlyReason;
 use mainstay_peer::{
     message::{HashRequest, HashResponse, PeerRequest, PeerResponse},
     peers::Peers,
-    quorum::has_quorum,
 };
 use mainstay_replica::{
     agreement::{Confirmation, MemberIntegrity},
     damage::Damage,
     hash_history::HashCheckpoint,
     shared_store::SharedStore,
-    versions::COMPARISONS_SINCE,
 };
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, BoxFuture, Buggify, Instant, planted};
@@ -218,18 +216,11 @@ impl ComparisonTask {
         let store = self.store.clone();
         let membership = Arc::clone(&self.peers.membership.borrow());
         let voters = membership.voter_sets();
-        let versions = self.peers.links.peer_versions().all();
-        let can_compare =
-            |id| versions.get(&id).is_none_or(|peer| peer.protocol >= COMPARISONS_SINCE);
         let members = membership.records().map(|(id, _record)| *id);
-        let others: BTreeSet<u64> =
-            members.filter(|id| *id != self.peers.node_id && can_compare(*id)).collect();
+        let others: BTreeSet<u64> = members.filter(|id| *id != self.peers.node_id).collect();
         self.sent_reports.retain(|id, _integrity| others.contains(id));
-        // Differing hashes can stop writes until a majority agrees. So hashes are compared only if
-        // a quorum runs a version that can compare, and this node's store is not known to be
-        // damaged. Otherwise the round only exchanges damage reports.
-        let compares_hashes =
-            has_quorum(voters, can_compare) && store.damage().of_store().is_none();
+        // A node that knows no voter yet, or whose store is damaged, only exchanges damage reports.
+        let compares_hashes = !voters.is_empty() && store.damage().of_store().is_none();
         if !compares_hashes {
             question.checkpoints.clear();
             self.end_dispute();
@@ -314,9 +305,8 @@ impl ComparisonTask {
             let is_asked = !checkpoints.is_empty() && is_voter(voters, **id);
             is_asked || self.sent_reports.get(id) != Some(&integrity)
         });
-        let reachable = recipients.filter_map(|id| links.find(*id)).filter(|link| {
-            link.is_healthy() && links.peer_versions().speaks(link.node_id, COMPARISONS_SINCE)
-        });
+        let reachable =
+            recipients.filter_map(|id| links.find(*id)).filter(|link| link.is_healthy());
         let calls: Vec<_> = reachable
             .map(|link| async move { (link.node_id, link.control.call(request).await) })
             .collect();

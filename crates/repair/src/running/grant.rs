@@ -12,7 +12,6 @@ use mainstay_peer::message::{
     Application, PeerRequest, PeerResponse, RepairGrantKind, RepairRequest, RepairResponse,
     VoterReport,
 };
-use mainstay_replica::versions::REPAIRS_SINCE;
 use mainstay_world::{self as world, NodeEvent, planted};
 
 use crate::running::{
@@ -129,16 +128,14 @@ impl RepairGrants<'_> {
     }
 
     /// Asks the leader for a repair grant, and returns its decision. `None` if there is no other
-    /// node that leads, understands the request and responds.
+    /// node that leads and responds.
     async fn ask_leader(
         &self,
         kind: RepairGrantKind,
         name: &str,
     ) -> Option<Result<(), GrantDenial>> {
         let leader = self.node.member.leader()?;
-        let links = &self.node.peers.links;
-        let link =
-            links.find(leader).filter(|_| links.peer_versions().speaks(leader, REPAIRS_SINCE))?;
+        let link = self.node.peers.links.find(leader)?;
         let request = PeerRequest::Repair(RepairRequest::Grant { kind, name: name.to_owned() });
         match link.forward.call(&request).await {
             Ok(PeerResponse::Repair(RepairResponse::Granted(_peers))) => Some(Ok(())),
@@ -178,14 +175,11 @@ impl RepairGrants<'_> {
             membership.voter_ids().chain((!is_voter).then_some(member)).collect();
         let application = Application { member, number: world::random_u64() };
         let mut reports = self.poll_all(&polled, RepairRequest::Poll(application)).await;
-        for (&id, report) in &mut reports {
-            // `ReplaceState` fetches the state from a peer. A member with an older protocol cannot
-            // send it, so that member does not count as having an intact store.
-            if kind == RepairGrantKind::ReplaceState && id != peers.node_id {
-                report.is_sound &= peers.links.peer_versions().speaks(id, REPAIRS_SINCE);
-            }
-            planted!(self.node.buggify, TwoRepairsAtOnce, report.is_repairing = false);
-        }
+        planted!(
+            self.node.buggify,
+            TwoRepairsAtOnce,
+            reports.values_mut().for_each(|report| report.is_repairing = false)
+        );
         let name_of = |id| membership.record(id).map_or("", |record| record.name.as_str());
         let have_members_changed = peers.membership.borrow().entry != membership.entry;
         let denial = match decide(member, kind, membership.voter_sets(), &reports) {
@@ -211,22 +205,12 @@ impl RepairGrants<'_> {
     }
 
     /// Sends `request` to the member `id`, which may be this node, and returns that id with the
-    /// member's report; `None` if it does not respond. A member that is too old to know repairs
-    /// counts as intact and not under repair.
+    /// member's report; `None` if it does not respond.
     async fn poll(&self, id: u64, request: RepairRequest) -> Option<(u64, VoterReport)> {
         if id == self.node.peers.node_id {
             return Some((id, self.report(&request)?));
         }
         let link = self.node.peers.links.find(id)?;
-        let knows_repairs = || self.node.peers.links.peer_versions().speaks(id, REPAIRS_SINCE);
-        if !knows_repairs() {
-            // A member's version is known only once it is connected, so ping it and check again.
-            link.control.call(&PeerRequest::Ping).await.ok()?;
-            if !knows_repairs() {
-                let report = VoterReport { is_repairing: false, is_sound: true, applicants: None };
-                return Some((id, report));
-            }
-        }
         match link.control.call(&PeerRequest::Repair(request)).await {
             Ok(PeerResponse::Repair(RepairResponse::Polled(report))) => Some((id, report)),
             Ok(_) | Err(_) => None,

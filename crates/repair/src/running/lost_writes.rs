@@ -13,10 +13,7 @@ use mainstay_peer::{
     entry::is_envelope,
     message::{CopyRequest, CopyResponse, LogOutline, NodePhase, PeerRequest, PeerResponse},
 };
-use mainstay_replica::{
-    damage::{Damage, Fork, LostWrites},
-    versions::{COPIES_SINCE, LOSS_RECORDS_SINCE},
-};
+use mainstay_replica::damage::{Damage, Fork, LostWrites};
 use mainstay_storage::{LogEntry, TermSpan};
 use mainstay_world as world;
 
@@ -85,23 +82,12 @@ impl LeaderLog<'_> {
     }
 
     /// Finds the point at which this node's log and the leader's have forked. Then reports either
-    /// the range of lost revisions, or that no client's write is affected. If the leader is too old
-    /// to describe its log, a loss of unknown range is reported. If it just does not respond,
-    /// nothing is reported, and a later examination tries again.
+    /// the range of lost revisions, or that no client's write is affected. If the leader does not
+    /// respond, nothing is reported, and a later examination tries again.
     async fn report_extent_of_fork(&self) {
         let damage = self.node.store.damage();
         let last_revision = self.node.store.read(Store::revision);
-        let mut loss = LostWrites { shared_index: None, first_revision: None, last_revision };
-        let Some(shared) = self.last_shared_index().await else {
-            let versions = self.node.peers.links.peer_versions().all().remove(&self.leader);
-            let is_too_old_to_tell = versions.is_some_and(|known| known.protocol < COPIES_SINCE);
-            // A leader of an older version cannot describe its log, so retrying would not help. The
-            // worst is assumed: clients' writes are lost, in a range that stays unknown.
-            if is_too_old_to_tell && damage.loss().is_none() {
-                damage.report_loss(loss);
-            }
-            return;
-        };
+        let Some(shared) = self.last_shared_index().await else { return };
         if damage.loss().is_none() && self.has_no_client_write_after(shared).await {
             return damage.report_fork(Fork::WithoutClientWrites);
         }
@@ -109,9 +95,12 @@ impl LeaderLog<'_> {
         // gives a lower bound for the lost revisions.
         let shared_revision =
             self.node.store.hashes().upto(shared).map(|checkpoint| checkpoint.revision).max();
-        loss.shared_index = Some(shared);
-        loss.first_revision = shared_revision.map(|revision| revision + 1);
-        damage.report_loss(loss);
+        let first_revision = shared_revision.map(|revision| revision + 1);
+        damage.report_loss(LostWrites {
+            shared_index: Some(shared),
+            first_revision,
+            last_revision,
+        });
     }
 
     /// Whether all of this node's entries after the index `shared` can be read, and none is a
@@ -145,7 +134,7 @@ impl LeaderLog<'_> {
         let member = self.node.peers.node_id;
         let request =
             PeerRequest::RecordLoss(RecordedLoss { member, first_revision, last_revision });
-        let response = self.node.call(self.leader, LOSS_RECORDS_SINCE, &request).await;
+        let response = self.node.call(self.leader, &request).await;
         // The leader responds as it does to forwarded writes, with one outcome for each proposal.
         let Some(PeerResponse::Forwarded(outcomes)) = response else { return false };
         matches!(outcomes[..], [Ok(_)])

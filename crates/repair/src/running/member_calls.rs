@@ -1,8 +1,6 @@
-//! Calls to another member that need a newer protocol than every member speaks. Each returns `None`
-//! if that member does not speak it, or does not respond.
+//! Calls to another member. Each returns `None` if that member does not respond.
 
 use mainstay_peer::message::{CopyRequest, CopyResponse, LogOutline, PeerRequest, PeerResponse};
-use mainstay_replica::versions::COPIES_SINCE;
 
 use crate::running::node::RunningNode;
 
@@ -20,24 +18,16 @@ impl RunningNode {
         }
     }
 
-    /// Asks the member `id` for a part of its data; `None` if it is too old, declines or is silent.
+    /// Asks the member `id` for a part of its data; `None` if it declines or is silent.
     pub(super) async fn ask_for_copy(&self, id: u64, request: CopyRequest) -> Option<CopyResponse> {
-        match self.call(id, COPIES_SINCE, &PeerRequest::Copies(request)).await? {
+        match self.call(id, &PeerRequest::Copies(request)).await? {
             PeerResponse::Copies(response) => Some(response),
             _ => None,
         }
     }
 
-    /// Sends `request` to the member `id` if that speaks at least the version `protocol` of the
-    /// peer protocol. `None` if it does not, or if the call fails.
-    pub(super) async fn call(
-        &self,
-        id: u64,
-        protocol: u16,
-        request: &PeerRequest,
-    ) -> Option<PeerResponse> {
-        let links = &self.peers.links;
-        let speaks = links.peer_versions().speaks(id, protocol);
-        links.find(id).filter(|_link| speaks)?.forward.call(request).await.ok()
+    /// Sends `request` to the member `id`; `None` if the call fails.
+    pub(super) async fn call(&self, id: u64, request: &PeerRequest) -> Option<PeerResponse> {
+        self.peers.links.find(id)?.forward.call(request).await.ok()
     }
 }

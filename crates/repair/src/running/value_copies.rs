@@ -9,9 +9,7 @@ use mainstay_peer::{
     message::{CopyRequest, CopyResponse, PeerRequest, PeerResponse},
     peers::Peers,
 };
-use mainstay_replica::{
-    shared_store::SharedStore, values::load::load_values, versions::COPIES_SINCE,
-};
+use mainstay_replica::{shared_store::SharedStore, values::load::load_values};
 
 use crate::copies::CopyRefusal;
 
@@ -43,9 +41,7 @@ pub(super) async fn fetch(
     let temporary_refusals =
         [CopyRefusal::Starting, CopyRefusal::NotApplied].map(|refusal| refusal.to_string());
     for id in members {
-        let can_ask = id != peers.node_id
-            && peers.links.is_healthy(id)
-            && peers.links.peer_versions().speaks(id, COPIES_SINCE);
+        let can_ask = id != peers.node_id && peers.links.is_healthy(id);
         let Some(link) = peers.links.find(id).filter(|_| can_ask) else { continue };
         match link.forward.call(&request).await {
             Ok(PeerResponse::Copies(CopyResponse::Value(Some(copy)))) => {

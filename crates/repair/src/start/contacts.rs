@@ -14,7 +14,6 @@ use mainstay_peer::{
     snapshot_stream::{self, SnapshotReply},
     timeouts::RESPONSE_MAX,
 };
-use mainstay_replica::versions::COPIES_SINCE;
 use mainstay_storage::{DamagedDirectory, LogEntry, TermSpan};
 use mainstay_world::{self as world, Instant, Net, World};
 use tokio::sync::watch;
@@ -47,7 +46,7 @@ struct Contact {
 /// A peer's reply to a request for the outline of its log.
 pub(super) enum Reply {
     Outline(Box<LogOutline>),
-    /// A node that will not be able to help: it has lost its directory, or runs an older version.
+    /// A node that will not be able to help, because it has lost its directory.
     Unable,
     Silent,
 }
@@ -159,15 +158,13 @@ impl Contacts {
     /// Asks the node at `address` who it is, and then for the outline of its log: the terms of its
     /// entries and its end, without payloads. `term` is the term of this node's vote.
     ///
-    /// Returns `Unable` if that node is not in this cluster or is too old for the request, so that
-    /// waiting for it is pointless. A response of the wrong kind counts as none: `Silent`.
+    /// Returns `Unable` if that node is not in this cluster, so that waiting for it is pointless. A
+    /// response of the wrong kind counts as none: `Silent`.
     async fn outline(&self, address: &str, term: u64) -> Result<Reply, RpcFailure> {
-        let Contact { dialer, channel } = &self.by_address[address];
+        let channel = &self.by_address[address].channel;
         let query = channel.call(&PeerRequest::BootstrapQuery).await?;
         let PeerResponse::Bootstrap(peer) = query else { return Ok(Reply::Silent) };
-        if peer.cluster_id != self.identity.cluster_id
-            || !dialer.peer_versions.speaks(peer.node_id, COPIES_SINCE)
-        {
+        if peer.cluster_id != self.identity.cluster_id {
             return Ok(Reply::Unable);
         }
         Ok(match self.call(address, CopyRequest::Outline { term }, RESPONSE_MAX).await? {

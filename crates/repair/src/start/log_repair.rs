@@ -550,8 +550,7 @@ impl<'a> LogRepair<'a> {
             (true, _) => "this node knows no other member".to_owned(),
             (false, true) => "no other member has one".to_owned(),
             (false, false) => format!(
-                "no other member has one, but {} cannot be asked because of a new directory or an \
-                 older version",
+                "no other member has one, but {} cannot be asked because of a new directory",
                 unable.join(", ")
             ),
         };

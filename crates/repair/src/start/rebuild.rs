@@ -12,12 +12,12 @@ use mainstay_peer::{
     dialer::Dialer,
     handshake::{ConnectionKind, LocalIdentity},
     message::{
-        BootstrapState, MemberChange, MemberOperation, MemberRequest, MembershipError, PeerRequest,
-        PeerResponse, RepairGrantKind, RepairRequest, RepairResponse,
+        MemberChange, MemberOperation, MemberRequest, MembershipError, PeerRequest, PeerResponse,
+        RepairGrantKind, RepairRequest, RepairResponse,
     },
     server::close_connections,
 };
-use mainstay_replica::versions::{ActiveFormatVersion, REPAIRS_SINCE};
+use mainstay_replica::versions::ActiveFormatVersion;
 use mainstay_storage::{Identity, NodeRecord, PeerSecret, is_state_file};
 use mainstay_world::{self as world, Disk, Instant, NodeEvent, World};
 
@@ -327,27 +327,16 @@ impl FormerCaller {
         Err(error)
     }
 
-    /// Sends `request` to the node at `address` on a new connection. A first query finds out
-    /// whether that node is new enough to understand repairs, and whether the former member was
-    /// removed.
+    /// Sends `request` to the node at `address` on a new connection.
     async fn call(&self, address: &str, request: &PeerRequest) -> Result<PeerResponse, RpcFailure> {
         let dialer = Dialer {
             local_identity: Arc::clone(&self.local_identity),
             kind: ConnectionKind::Forward,
             ..Dialer::for_bootstrap(&self.world.net, address, &self.local_identity)
         };
-        let versions = dialer.peer_versions.clone();
         let removal = dialer.removal.subscribe();
         let channel = RpcChannel::for_first_contact(dialer);
-        match channel.call(&PeerRequest::BootstrapQuery).await {
-            Ok(PeerResponse::Bootstrap(BootstrapState { node_id, .. }))
-                if versions.speaks(node_id, REPAIRS_SINCE) =>
-            {
-                channel.call(request).await
-            }
-            Ok(_other) => Err(RpcFailure::NotSent("it runs an older version".into())),
-            Err(_failure) if *removal.borrow() => Err(RpcFailure::Removed),
-            Err(failure) => Err(failure),
-        }
+        let response = channel.call(request).await;
+        response.map_err(|failure| if *removal.borrow() { RpcFailure::Removed } else { failure })
     }
 }

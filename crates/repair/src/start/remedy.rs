@@ -95,14 +95,12 @@ pub struct StartFacts {
     pub(super) mode: RepairMode,
     /// Whether the files have writes that the cluster has lost, so that they must stay as they are.
     pub(super) keeps_lost_writes: bool,
-    /// Whether the node speaks a protocol in which it can ask for entries and snapshots.
-    pub(super) can_ask_for_copies: bool,
 }
 
 impl StartFacts {
     /// Whether the node may complete its log with entries from its peers.
     pub(super) fn may_fetch(self) -> bool {
-        self.mode == RepairMode::On && self.can_ask_for_copies && !self.keeps_lost_writes
+        self.mode == RepairMode::On && !self.keeps_lost_writes
     }
 }
 
@@ -149,8 +147,7 @@ mod tests {
 
     use super::{Outcome::*, Remedy::*, StartDamage::*, *};
 
-    const ON: StartFacts =
-        StartFacts { mode: RepairMode::On, keeps_lost_writes: false, can_ask_for_copies: true };
+    const ON: StartFacts = StartFacts { mode: RepairMode::On, keeps_lost_writes: false };
     const FETCH: Remedy = FetchCopies { unusable_snapshot: None };
 
     fn snapshot(name: &str) -> StartDamage {
@@ -185,13 +182,12 @@ mod tests {
     }
 
     #[test]
-    fn the_mode_lost_writes_and_an_old_protocol_rule_remedies_out() {
+    fn the_mode_and_lost_writes_rule_remedies_out() {
         let keeps = StartFacts { keeps_lost_writes: true, ..ON };
         let table = [
             (Files, StartFacts { mode: RepairMode::Off, ..ON }, Refuse),
             (Record, StartFacts { mode: RepairMode::Off, ..ON }, Refuse),
             (Files, StartFacts { mode: RepairMode::Observe, ..ON }, Observe(Box::new(FETCH))),
-            (Files, StartFacts { can_ask_for_copies: false, ..ON }, Rebuild),
             (Files, keeps, Refuse),
             (snapshot("a"), keeps, Refuse),
             (Record, keeps, RewriteRecord),

@@ -131,8 +131,7 @@ impl ClusterView {
             record.former_address.clear();
         }
         self.check_address(&record, &[id])?;
-        // Older versions dial the new address before the change is committed, and the member may
-        // not listen there yet. The other voters must then be able to commit the change.
+        // The member has to restart in order to move, so the other voters must be a quorum.
         let has_several_voters = self.voters.iter().all(|set| set.len() > 1);
         if peer_address != known.peer_address && has_several_voters {
             let voters = self.voters.last().cloned().unwrap_or_default();
