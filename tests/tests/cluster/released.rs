@@ -33,6 +33,7 @@ const OF_A247EC8: &[u8] = include_bytes!("released/a247ec8.tar.gz");
 const OF_3B38199: &[u8] = include_bytes!("released/3b38199.tar.gz");
 const OF_94AEB1F: &[u8] = include_bytes!("released/94aeb1f.tar.gz");
 const OF_5F595E89: &[u8] = include_bytes!("released/5f595e89.tar.gz");
+const OF_D9F407BE: &[u8] = include_bytes!("released/d9f407be.tar.gz");
 
 /// The peer ports of the released clusters. They are stored in the data, so they must be the same,
 /// and `free_port` does not hand them out.
@@ -154,14 +155,18 @@ async fn assert_settings(client: &Client, answers: &Value) {
     for name in ["cluster_id", "epoch"] {
         assert_eq!(cluster[name], answers["cluster"][name], "{name}");
     }
-    // The current version may have additional settings, and the format may be newer once all
-    // members support it.
+    // The current version may have additional settings, and a newer format.
     let number = |value: &Value| value.as_str().and_then(|text| text.parse::<u64>().ok());
     for (name, recorded) in answers["settings"].as_object().expect("settings have names") {
         let found = &cluster["settings"][name];
         let is_raised = name == "format" && number(found) > number(recorded);
         assert!(found == recorded || is_raised, "{name}: {cluster}");
     }
+}
+
+/// The replicated format that the node of `client` follows.
+async fn format_at(client: &Client) -> Value {
+    client.request("GET", "/v1/cluster").response().await.json()["settings"]["format"].clone()
 }
 
 /// Extracts the data of a release; returns its `answers.json`.
@@ -189,6 +194,8 @@ const ELECTIONS_OF_94AEB1F: [[&str; 3]; 2] =
     [["1", "5770499570492985676", "no_leader"], ["2", "792122827166323942", "operator"]];
 const ELECTIONS_OF_5F595E89: [[&str; 3]; 2] =
     [["1", "14557626091204410399", "no_leader"], ["2", "5868256864789721648", "operator"]];
+const ELECTIONS_OF_D9F407BE: [[&str; 3]; 2] =
+    [["1", "18181640967533126577", "no_leader"], ["2", "544486807530939557", "operator"]];
 
 #[tokio::test]
 #[ignore = "second tier"]
@@ -215,8 +222,38 @@ async fn data_of_94aeb1f_opens_intact_and_accepts_writes() {
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn data_of_5f595e89_opens_intact_and_accepts_writes() {
     assert_opens(OF_5F595E89, &ELECTIONS_OF_5F595E89).await;
+}
+
+#[tokio::test]
+async fn data_of_d9f407be_opens_intact_and_accepts_writes() {
+    assert_opens(OF_D9F407BE, &ELECTIONS_OF_D9F407BE).await;
+}
+
+#[tokio::test]
+async fn old_data_with_a_missing_member_gets_format_7_and_serves_everything() {
+    let _ports = PEER_PORTS_IN_USE.lock().await;
+    let (mut cluster, stored) = released_cluster(OF_79D0E00).await;
+    for at in 0..2 {
+        cluster.start(at);
+        cluster[at].wait_until_started().await;
+    }
+    // The first request is one that the stored format 2 does not have.
+    let client = cluster[0].client().clone();
+    client.request("PUT", "/v1/auth/roles/app").until_available().await.expect_status(200);
+    let request = client.request("PUT", "/v1/cluster/settings");
+    request.body(WAN_TIMINGS).until_available().await.expect_status(200);
+    for at in 0..2 {
+        assert_answers(cluster[at].client(), &stored["answers"], &stored["facts"]).await;
+        assert_eq!(format_at(cluster[at].client()).await, "7");
+    }
+
+    cluster.start(2);
+    cluster[2].wait_until_started().await;
+    assert_answers(cluster[2].client(), &stored["answers"], &stored["facts"]).await;
+    cluster[2].client().put("late", "new").until_available().await.expect_status(200);
 }
 
 /// A node without a quorum and without the options can have the rules only from its snapshot.
@@ -268,7 +305,7 @@ async fn assert_opens(release: &[u8], elections: &[[&str; 3]]) {
         assert_answers(&client, &stored["answers"], &stored["facts"]).await;
     }
 
-    // Newer values push the stored ones out of memory, once the format is raised.
+    // Newer values push the stored ones out of memory.
     for _value in 0..2 {
         cluster[0]
             .client()
@@ -345,8 +382,14 @@ async fn the_encrypted_archive_and_the_saved_snapshot_of_3b38199_restore_the_rec
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
 async fn the_archive_and_the_saved_snapshot_of_5f595e89_restore_the_recorded_keys() {
     assert_restores(OF_5F595E89).await;
+}
+
+#[tokio::test]
+async fn the_archive_and_the_saved_snapshot_of_d9f407be_restore_the_recorded_keys() {
+    assert_restores(OF_D9F407BE).await;
 }
 
 #[tokio::test]
