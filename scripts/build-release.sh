@@ -3,31 +3,20 @@
 #
 #   scripts/build-release.sh COMMIT
 #
-# The binary is only asked for answers, not measured, so it is built with today's unoptimised profile.
-# It is kept in target/releases, so a second call returns immediately.
+# The binary is not measured, so it is built without optimisation. Sources and build are kept in
+# target/releases/COMMIT, so a second call returns immediately.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 commit=${1:?name the commit of a release; CHANGELOG.md lists them}
-releases=$(realpath -m "${CARGO_TARGET_DIR:-target}/releases")
-binary=$releases/mainstay-$commit
+release=$(realpath -m "${CARGO_TARGET_DIR:-target}/releases/$commit")
 
-if [[ ! -x $binary ]]; then
-    # Outside this repository, because Cargo would also read the configuration of parent directories.
-    source=$(mktemp -d)
-    trap 'rm -rf "$source"' EXIT
-    git archive "$commit" | tar -x -m -C "$source"
-    # The profiles are the last sections of each manifest. A release's own would optimise single
-    # packages, and would keep the releases from sharing their compiled dependencies.
-    {
-        git show "$commit:Cargo.toml" | sed '/^\[profile\./,$d'
-        sed -n '/^\[profile\./,$p' Cargo.toml
-    } >"$source/Cargo.toml"
-    (
-        cd "$source"
-        CARGO_TARGET_DIR=$releases/build CARGO_INCREMENTAL=0 \
-            cargo build --quiet --locked -p mainstay-cli --bin mainstay
-    )
-    mv "$releases/build/debug/mainstay" "$binary"
+if [[ ! -d $release ]]; then
+    rm -rf "$release.partial" && mkdir -p "$release.partial"
+    git archive "$commit" | tar -x -m -C "$release.partial"
+    mv "$release.partial" "$release"
 fi
-echo "$binary"
+cd "$release"
+# With `--workspace`, the release's tests can use the same build.
+CARGO_TARGET_DIR=target CARGO_INCREMENTAL=0 cargo build --quiet --locked --workspace --bin mainstay
+echo "$release/target/debug/mainstay"

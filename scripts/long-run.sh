@@ -4,8 +4,8 @@
 #   scripts/long-run.sh [--minutes N] [--binary MAINSTAY] [--seed N] [PART...]
 #
 #   --minutes N         the time budget; by default 100, or the usual minutes of the named parts
-#   --binary MAINSTAY   the binary for the upgrades, etcd's clients, Kubernetes and the load test;
-#                       by default that of the profile `sim`
+#   --binary MAINSTAY   the binary for the last release's manual, the upgrades, etcd's clients,
+#                       Kubernetes and the load test; by default that of the profile `sim`
 #   --seed N            repeats the property tests, the layouts and the order of an earlier run
 #
 # The budget begins after `.ci/run build`. A failed part does not stop the others. The summary, the
@@ -29,7 +29,7 @@ print_help() {
     local name
     sed -n '2,/^set /s/^# \{0,1\}//p' "$0"
     printf '\nThe parts, with their usual minutes:\n'
-    for name in "${parts[@]}"; do printf '  %-14s%2d\n' "$name" "${usual_minutes[$name]}"; done
+    for name in "${parts[@]}"; do printf '  %-17s%2d\n' "$name" "${usual_minutes[$name]}"; done
 }
 
 minutes="" mainstay="" seed=$(date +%s) named=()

@@ -21,11 +21,20 @@ simulation_totals() {
 
 # ---- checks that always run whole ---------------------------------------------------------------
 
+# The first commit in the changelog's table.
+last_release() { grep -m 1 -oE '\| [0-9a-f]{7,} \|' CHANGELOG.md | tr -d '| '; }
+
+define_part released-manual 9
+part_released_manual() {
+    use_test_tools
+    summarised_by test_counts scripts/check-released-manual.sh "$(last_release)" "$mainstay" "$chaos"
+    covered "followed the manual of $(last_release)"
+}
+
 define_part upgrades 1
 part_upgrades() {
     local commit last
-    # The first commit in the changelog's table.
-    commit=$(grep -m 1 -oE '\| [0-9a-f]{7,} \|' CHANGELOG.md | tr -d '| ')
+    commit=$(last_release)
     last=$(scripts/build-release.sh "$commit")
     scripts/check-upgrade.sh "$last" "$mainstay"
     covered "upgraded a running cluster from $commit"
@@ -159,5 +168,5 @@ part_scenarios() { simulate all; }
 define_part damaged-logs 1
 part_damaged_logs() { simulate damaged-logs; }
 
-define_part swarm 17
+define_part swarm 8
 part_swarm() { simulate swarm; }

@@ -1,0 +1,88 @@
+#!/usr/bin/env bash
+# Follows the manual of an earlier release with today's programs.
+#
+#   scripts/check-released-manual.sh COMMIT MAINSTAY CHAOS
+#
+# Today's tests change together with today's manual, so they cannot show that a documented program
+# has broken. This script runs that release's own tests of its tutorial, guides, runbook and example
+# clients, with today's binaries in place of its own. It also compiles that release's Rust examples
+# with today's library.
+#
+# A failure is a bug, or a break that CHANGELOG.md has to name. Apply the upgrade step of such a break
+# in `follow_the_upgrade_steps`, so that the rest of the test still runs.
+#
+# It needs root, and the programs of scripts/install-test-tools.sh in PATH.
+set -euo pipefail
+
+commit=${1:?name the commit of a release; CHANGELOG.md lists them}
+mainstay=$(realpath -e "${2:?name the binary mainstay}")
+chaos=$(realpath -e "${3:?name the binary chaos}")
+export CARGO_INCREMENTAL=0
+export MAINSTAY_TEST_NO_SKIP=${MAINSTAY_TEST_NO_SKIP:-1}
+
+cd "$(dirname "$0")/.."
+today=$PWD
+todays_target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
+released_binary=$(scripts/build-release.sh "$commit")
+cd "${released_binary%/target/debug/mainstay}"
+export CARGO_TARGET_DIR=$PWD/target
+
+# Files without the text stay untouched, so that a second run compiles nothing.
+replace() { # OLD NEW DIRECTORY...: OLD is a pattern of sed, and neither contains `|`
+    { grep -rl -- "$1" "${@:3}" || true; } | xargs --no-run-if-empty sed -i "s|$1|$2|g"
+}
+
+use_todays_binaries() { # some tests expect the two in one directory
+    export TODAYS_MAINSTAY=$CARGO_TARGET_DIR/today/mainstay TODAYS_CHAOS=$CARGO_TARGET_DIR/today/chaos
+    install -D "$mainstay" "$TODAYS_MAINSTAY"
+    install -D "$chaos" "$TODAYS_CHAOS"
+    replace CARGO_BIN_EXE_mainstay_under_test TODAYS_MAINSTAY tests/tests
+    replace CARGO_BIN_EXE_chaos TODAYS_CHAOS chaos/tests
+}
+
+follow_the_upgrade_steps() {
+    replace /v1/cluster/snapshot /v1/snapshot tests/src tests/tests/cluster
+}
+
+# The tests that take commands, configurations or programs from the manual.
+TESTS=(manual:: runbook:: example_clients:: event_source:: haproxy:: dev::workflows:: guide::
+    nginx_changes_no_name the_examples_run)
+# Two demand that the manual lists every command and setting of the binary, and one builds the sources.
+LEFT_OUT=(--skip every_command_has_a_curl_example --skip every_cluster_setting_is_in_the_table
+    --skip builds_the_programs_from_a_git_url)
+
+run_tests() {
+    cargo test --workspace --locked --no-fail-fast --test system --test simulations -- \
+        --include-ignored --test-threads 4 "${LEFT_OUT[@]}" "${TESTS[@]}"
+}
+
+replace_etcd_under_kubernetes() {
+    CARGO_TARGET_DIR=$todays_target scripts/check-kubernetes.sh "$mainstay" guide
+}
+
+compile_rust_examples() {
+    local package=$CARGO_TARGET_DIR/todays-client crate
+    rm -rf "$package" && mkdir -p "$package/tests"
+    cp -r crates/client/examples "$today/Cargo.lock" "$package"
+    find crates/client/tests -name guide.rs -exec cp {} "$package/tests" \;
+    {
+        printf '[workspace]\n[package]\nname = "examples"\nedition = "2024"\n[dependencies]\n'
+        printf 'tokio = { version = "1", features = ["macros", "rt-multi-thread", "time"] }\n'
+        for crate in client tls world; do
+            printf 'mainstay-%s = { path = "%s" }\n' "$crate" "$today/crates/$crate"
+        done
+    } >"$package/Cargo.toml"
+    cargo check --quiet --manifest-path "$package/Cargo.toml" --examples --test guide
+}
+
+use_todays_binaries
+follow_the_upgrade_steps
+failed=()
+for step in compile_rust_examples run_tests replace_etcd_under_kubernetes; do
+    "$step" || failed+=("$step")
+done
+if ((${#failed[@]})); then
+    echo "the manual of $commit does not work with today's programs: ${failed[*]}" >&2
+    exit 1
+fi
+echo "the manual of $commit works with today's programs"
