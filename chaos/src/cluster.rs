@@ -19,6 +19,7 @@ mod open_loop;
 mod operator_actions;
 mod permissions;
 mod processes;
+pub(crate) mod releases;
 mod repairs;
 mod spec;
 mod speeds;

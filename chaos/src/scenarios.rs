@@ -207,6 +207,7 @@ const SCENARIOS: &[Scenario] = &[
     maintenance::ROLLING_RESTARTS,
     maintenance::MAINTENANCE,
     upgrade::SCENARIO,
+    upgrade::OLD_DATA,
     membership::MEMBERS_COME_AND_GO,
     membership::REPLACE_A_LOST_DISK,
     membership::CHANGE_INTERRUPTED,

@@ -15,10 +15,10 @@ use self::episodes::{
     FAILOVERS, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE, MISTAKES_OF_ANY_SITE,
     OTHERS, RESTORE_AGAIN_AND_AGAIN, WITHOUT_WITNESS, draw_episodes, run_episodes,
 };
-use super::{Scenario, archive_damage::require_price, default_workload, upgrade};
+use super::{Scenario, archive_damage::require_price, default_workload};
 use crate::{
     checkers::Rule,
-    cluster::{ClusterSpec, SitesSpec, SlowestTimes, WITNESS},
+    cluster::{ClusterSpec, SitesSpec, SlowestTimes, WITNESS, releases},
     driver::{ScenarioDriver, WaitTimeout},
     history::Call,
     simulated::bucket::{BucketFaults, BucketQuirks},
@@ -291,7 +291,7 @@ fn drawn_spec(nodes_each: u32, rng: &mut Rng) -> ClusterSpec {
     let mut spec = with_spares(with_long_steps(spec(nodes_each, ack)));
     spec.sites = spec.sites.map(|sites| SitesSpec { is_encrypted: rng.percent(40), ..sites });
     (spec.has_cold_values, spec.may_draw_speeds) = (rng.percent(15), true);
-    spec.versions = if rng.percent(15) { upgrade::previous() } else { Versions::default() };
+    spec.versions = if rng.percent(15) { releases::older() } else { Versions::default() };
     if rng.percent(95) { with_short_permit(spec) } else { spec }
 }
 

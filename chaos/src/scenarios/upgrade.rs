@@ -1,9 +1,11 @@
-//! Upgrades a cluster node by node while clients write and another node may have a fault.
+//! Upgrades a cluster while clients write: node by node, or by stopping all nodes.
 //!
-//! The newer version supports a format that the older one does not know. The
-//! format must come into force when the last member is upgraded, and not before, so that each node
-//! can be downgraded until then. A later downgrade is impossible: the node must say so and lose no
-//! data.
+//! In a rolling upgrade, the newer format must come into force when the last member is upgraded, and
+//! not before, so that each node can be downgraded until then. A later downgrade is impossible: the
+//! node must say so and lose no data.
+//!
+//! A release that takes no writes under the stored format must raise it first, even if members are
+//! missing.
 
 use mainstay_replica::versions::Versions;
 use mainstay_world::Rng;
@@ -14,16 +16,24 @@ use super::{
 };
 use crate::{
     checkers::Rule,
-    cluster::ClusterSpec,
+    cluster::{ClusterSpec, releases},
     driver::{ScenarioDriver, WaitTimeout},
 };
 
 pub(super) const SCENARIO: Scenario = Scenario {
     name: "rolling-upgrade",
     summary: "the nodes are upgraded one after the other, and some are downgraded in between",
-    spec: |rng| spec(rng, previous()),
+    spec,
     workload: default_workload,
-    script: |driver| upgrade(driver, previous()),
+    script: upgrade,
+};
+
+pub(super) const OLD_DATA: Scenario = Scenario {
+    name: "old-data",
+    summary: "all nodes stop, and a majority returns with a release that has to raise their format",
+    spec,
+    workload: default_workload,
+    script: open_old_data,
 };
 
 /// The leader checks every second, and repeats the check for members that were unavailable.
@@ -32,21 +42,16 @@ const IN_FORCE_WITHIN_MS: u64 = 30_000;
 /// A node that cannot apply further entries serves stale reads for a minute before it exits.
 const GIVES_UP_WITHIN_MS: u64 = 75_000;
 
-/// The versions of a program without the newest format.
-pub(super) fn previous() -> Versions {
-    let newer = Versions::default();
-    Versions { formats: (newer.formats.0, newer.formats.1 - 1), ..newer }
-}
-
-fn spec(rng: &mut Rng, versions: Versions) -> ClusterSpec {
+fn spec(rng: &mut Rng) -> ClusterSpec {
     let log_bytes_min = *rng.pick(&[16 * 1024, 64 * 1024 * 1024]);
     let nodes = if rng.percent(70) { 3 } else { 5 };
-    ClusterSpec { nodes, log_bytes_min, versions, ..ClusterSpec::default() }
+    ClusterSpec { nodes, log_bytes_min, versions: releases::older(), ..ClusterSpec::default() }
 }
 
-fn upgrade(driver: &mut ScenarioDriver, from: Versions) -> Result<(), WaitTimeout> {
+fn upgrade(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
-    let (before, newest) = (from.formats.1, Versions::default().formats.1);
+    let from = releases::older();
+    let (before, newest) = (from.formats.1, releases::next().formats.1);
     require_format(driver, before);
     let mut waiting: Vec<u32> = driver.nodes().collect();
     let mut goes_back = driver.rng().percent(50).then(|| driver.random_node());
@@ -57,7 +62,7 @@ fn upgrade(driver: &mut ScenarioDriver, from: Versions) -> Result<(), WaitTimeou
         let other = driver.other_node(node);
         let fault =
             if driver.rng().percent(40) { inject_random_fault(driver, other) } else { None };
-        start_with(driver, node, Versions::default());
+        start_with(driver, node, releases::next());
         let ms = driver.rng().between(200..=3_000);
         driver.run_ms(ms);
         if let Some(fault) = fault {
@@ -82,13 +87,33 @@ fn upgrade(driver: &mut ScenarioDriver, from: Versions) -> Result<(), WaitTimeou
     driver.wait_for_writes(10)?;
     let node = driver.random_node();
     start_with(driver, node, from);
-    if newest > before {
-        require_refusal(driver, node)?;
-    } else {
-        driver.wait_for_agreement()?;
-        start_with(driver, node, Versions::default());
-    }
+    require_refusal(driver, node)?;
     require_format(driver, newest);
+    driver.wait_for_writes(10)
+}
+
+fn open_old_data(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    driver.begin()?;
+    let ms = driver.rng().below(3_000);
+    driver.run_ms(ms);
+    let nodes: Vec<u32> = driver.nodes().collect();
+    for node in &nodes {
+        driver.kill(*node);
+        driver.set_versions(*node, releases::later());
+    }
+    // Responses that are still on their way arrive meanwhile.
+    driver.run_ms(1_000);
+    let missing = driver.random_node();
+    nodes.iter().filter(|node| **node != missing).for_each(|node| driver.restart(*node));
+    driver.wait_for_writes(1)?;
+    let wanted = releases::later().write_format_min;
+    let in_force = nodes.iter().filter_map(|node| driver.format(*node)).max();
+    driver.require(in_force == Some(wanted), Rule::FormatInForce, || {
+        format!("a write was acknowledged under format {in_force:?}, before {wanted} was in force")
+    });
+    driver.wait_for_writes(10)?;
+    driver.restart(missing);
+    require_format(driver, wanted);
     driver.wait_for_writes(10)
 }
 
@@ -112,7 +137,7 @@ fn require_refusal(driver: &mut ScenarioDriver, node: u32) -> Result<(), WaitTim
     });
     driver.wait_for_writes(5)?;
     driver.kill(node);
-    driver.set_versions(node, Versions::default());
+    driver.set_versions(node, releases::next());
     driver.restart(node);
     driver.wait_for_agreement()
 }

@@ -3,12 +3,11 @@
 
 use mainstay_client::{Client, PauseRequest, SiteRequest, WitnessRequest};
 use mainstay_kv::{ArchiveAck, SiteRole};
-use mainstay_replica::versions::Versions;
 use mainstay_scenario::Fault;
 
 use crate::{
     checkers::Rule,
-    cluster::SitesSpec,
+    cluster::{SitesSpec, releases},
     simulated::{addresses::client_url, bucket::BucketFaults},
     sites::{
         failure_episodes::{RTO_MS, order_switchover},
@@ -278,7 +277,32 @@ pub(crate) fn upgrade_the_sites(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     }
     pair.begin("upgrade-the-second-site");
     upgrade(pair, 1 - first);
-    let newest = Some(Versions::default().formats.1);
+    require_newest_format(pair);
+}
+
+/// Both sites get a release that takes no writes under their format. The standby may get it first,
+/// and then has to raise the format when it takes over.
+pub(crate) fn open_old_data(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    let mut stopped = pair.site_nodes();
+    stopped.iter().for_each(|node| pair.set_versions(*node, releases::later()));
+    if pair.rng().percent(50) {
+        let standby = pair.sites.cluster(1 - primary);
+        pair.restart_all(&standby);
+        if pair.settle().is_err() {
+            return;
+        }
+        pair.begin("take-over-with-old-data");
+        let primary = pair.primary();
+        stopped = pair.sites.cluster(primary);
+        stopped.iter().for_each(|node| pair.kill_process(*node));
+        await_takeover(pair, primary);
+    }
+    pair.restart_all(&stopped);
+    require_newest_format(pair);
+}
+
+fn require_newest_format(pair: &mut TwoSiteDriver<'_>) {
+    let newest = Some(releases::next().formats.1);
     let is_raised = pair.wait_until(60_000, |pair| {
         pair.site_nodes().into_iter().all(|node| pair.format(node) == newest)
     });
@@ -289,7 +313,7 @@ pub(crate) fn upgrade_the_sites(pair: &mut TwoSiteDriver<'_>, primary: u32) {
 
 fn upgrade(pair: &mut TwoSiteDriver<'_>, site: u32) {
     for node in pair.sites.cluster(site) {
-        pair.set_versions(node, Versions::default());
+        pair.set_versions(node, releases::next());
         pair.restart_all(&[node]);
         pair.run_for(1_500);
     }

@@ -130,7 +130,6 @@ string_enum! {
         NotHealthy = "not_healthy",
         NotPermitted = "not_permitted",
         NotReady = "not_ready",
-        NotUpgraded = "not_upgraded",
         OtherCluster = "other_cluster",
         OtherNode = "other_node",
         OutcomeUnknown = "outcome_unknown",
@@ -186,6 +185,8 @@ pub enum ReadOnly {
     DisasterRecovery,
     /// The stores of the voters differ, and no majority agrees.
     Disputed,
+    /// The data format in force is too old for the node. The client has already retried.
+    OldFormat,
     /// A reason that this version does not know.
     Other(String),
 }
@@ -203,6 +204,7 @@ impl ReadOnly {
             "import" => Self::Import,
             "disaster_recovery" => Self::DisasterRecovery,
             "disputed" => Self::Disputed,
+            "old_format" => Self::OldFormat,
             other => Self::Other(other.to_owned()),
         }
     }

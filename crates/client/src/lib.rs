@@ -109,7 +109,7 @@ pub use mainstay_api::{
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{
-    Event, EventKind, FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease, Origin, RevisionChanges,
+    Event, EventKind, Import, ImportedLease, Origin, RevisionChanges,
     auth::{KeyAccess, Permission},
     command, lock_key, outcome,
     query::{KeyValue, RangeQuery},

@@ -16,4 +16,3 @@ pub(crate) mod format_upgrade;
 pub(crate) mod forwarding;
 pub(crate) mod priority_lanes;
 mod replicated_clock;
-mod settings_change;

@@ -55,6 +55,8 @@ pub enum ReadOnlyReason {
     DisasterRecovery,
     /// The stores of the voters differ, and no majority agrees.
     Disputed,
+    /// The store follows a format that is too old for writes, and the leader has not raised it.
+    OldFormat,
 }
 
 impl ReadOnlyReason {
@@ -70,11 +72,12 @@ impl ReadOnlyReason {
             Self::Import => "import",
             Self::DisasterRecovery => "disaster_recovery",
             Self::Disputed => "disputed",
+            Self::OldFormat => "old_format",
         }
     }
 
     /// All reasons.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::NoQuorum,
         Self::Quota,
         Self::DiskReserve,
@@ -83,6 +86,7 @@ impl ReadOnlyReason {
         Self::Import,
         Self::DisasterRecovery,
         Self::Disputed,
+        Self::OldFormat,
     ];
 
     /// What this reason means for the data and for reads, as a clause for an error message.
@@ -106,6 +110,7 @@ impl ReadOnlyReason {
             Self::Operator => "an operator made the cluster read-only",
             Self::Import => "an import is filling the cluster",
             Self::Disputed => "the stores of the voters differ, and no majority agrees",
+            Self::OldFormat => "the data format in force is older than that of release 0.1.4",
             Self::DisasterRecovery => {
                 "this site is not the primary, or cannot prove that it still is"
             }
@@ -130,6 +135,10 @@ impl ReadOnlyReason {
             Self::Operator => "mainstay read-only off lets writes in again",
             Self::Import => "it ends with the import: repeat mainstay import-etcd to go on with it",
             Self::DisasterRecovery => "use the primary site, which mainstay dr status names",
+            Self::OldFormat => {
+                "use a node that runs 0.1.4; mainstay doctor names the members that hold the format \
+                 up, because they are down or run an older release"
+            }
             Self::Disputed => {
                 "bring missing voters back; if that does not end it, restart one voter after the \
                  other, which loads its store from its disk again"

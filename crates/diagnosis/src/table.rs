@@ -89,6 +89,15 @@ table! {
     LogBehind "log_behind" => Rule::through(&[State::MemberCutOff, State::Joining])
         .fails(Check::Leader, Blocks::Readiness)
         .alerts("log_behind", CATCH_UP_HOLD);
+    /// The node takes no writes, because the data format in force is older than that of 0.1.4.
+    OldFormat "old_format" => Rule::own(OwnCondition {
+        severity: Severity::Critical,
+        headline: "refuses writes, because the data format in force is too old",
+        advice: "Start all members, and the standby if there is one, with 0.1.4 or later.",
+        page: "runbook/rolling-upgrade.md",
+    })
+    .fails(Check::Leader, Blocks::Readiness)
+    .alerts_read_only();
     /// The node is the leader, and cannot send its log to a running member. The subject is that
     /// member's name.
     ReplicationFailing "replication_failing" => Rule::through(&[State::NoQuorum, State::MemberCutOff])

@@ -20,7 +20,7 @@ mod users;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
-use mainstay_client::{Client, Endpoint, IMPORT_FORMAT, ImportedLease};
+use mainstay_client::{Client, Endpoint, ImportedLease};
 use mainstay_world::Net;
 
 use self::{
@@ -199,14 +199,6 @@ impl<'a> Importer<'a> {
         checked.verdict()?;
         self.destination.check_revision(checked.first_revision, data.revision)?;
         Ok(data)
-    }
-
-    /// Waits until the destination follows a format that supports imports.
-    ///
-    /// # Errors
-    /// It does not in time. Nothing was done.
-    pub async fn wait_for_format(&mut self) -> Result<(), ImportError> {
-        self.destination.wait_for_format(IMPORT_FORMAT).await
     }
 
     /// Begins the import, or continues an interrupted one; the destination refuses writes from now

@@ -301,7 +301,7 @@ fn from_read_only(reason: ReadOnlyReason) -> Status {
         ReadOnlyReason::StorageFailed => server_stopped(),
         ReadOnlyReason::Operator => from_refusal(&Refusal::ReadOnly),
         ReadOnlyReason::Import => from_refusal(&Refusal::Importing),
-        ReadOnlyReason::DisasterRecovery => unhealthy(),
+        ReadOnlyReason::DisasterRecovery | ReadOnlyReason::OldFormat => unhealthy(),
         ReadOnlyReason::Disputed => corrupt(),
     }
 }

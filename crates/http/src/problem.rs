@@ -176,6 +176,7 @@ impl Problem {
             | ReadOnlyReason::Operator
             | ReadOnlyReason::Import
             | ReadOnlyReason::Disputed
+            | ReadOnlyReason::OldFormat
             | ReadOnlyReason::DisasterRecovery => Duration::from_secs(1),
         };
         let title = "Writes are refused";

@@ -17,7 +17,6 @@ use serde::{Deserialize, Serialize};
 use self::import::{Import, split_compaction};
 use crate::{
     auth::AuthCommand,
-    pair::PAIR_FORMAT,
     query::RangeQuery,
     settings::{SettingValues, Settings},
     site::SiteCommand,
@@ -262,22 +261,6 @@ impl Command {
     #[must_use]
     pub fn change_settings(values: SettingValues) -> Self {
         Self::Site(Box::new(SiteCommand::ChangeSettings(values)))
-    }
-}
-
-impl Settings {
-    /// The entry that changes `values`. Before [`PAIR_FORMAT`] there is only one that replaces all
-    /// settings, so these must be the ones that it will meet.
-    #[must_use]
-    pub fn change(&self, values: SettingValues) -> Command {
-        if self.format >= PAIR_FORMAT {
-            return Command::change_settings(values);
-        }
-        let mut settings = self.clone();
-        for (name, value) in values {
-            settings.replace(&name, value);
-        }
-        Command::Configure(settings)
     }
 }
 

@@ -11,9 +11,6 @@ use crate::config::Config;
 const ATTEMPT_MAX: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// How long the lines wait for a new cluster to raise its format, without which it refuses users.
-const FORMAT_WAIT_MAX: Duration = Duration::from_secs(3);
-
 /// Logs the lines once a linearizable read succeeds: etcd, too, is silent without a quorum.
 pub(crate) async fn log_when_ready(log: &Log, cluster: &Cluster, config: &Config) {
     if !config.logs_etcd_readiness {
@@ -25,7 +22,6 @@ pub(crate) async fn log_when_ready(log: &Log, cluster: &Cluster, config: &Config
     {
         sleep(PAUSE).await;
     }
-    log.wait_for_format(cluster.versions().formats.1, FORMAT_WAIT_MAX).await;
     info!("ready to serve client requests");
     info!(service = "", status = "SERVING", "grpc service status changed");
     for socket in config.client_sockets() {

@@ -19,8 +19,8 @@ pub struct ProposedOptions {
     pub settings: SettingValues,
     /// Options that stay local, but should be the same on all nodes; by name, without secrets.
     pub compared: BTreeMap<String, String>,
-    /// The fixed memory of the store above which the node refuses writes, once values can be cold.
-    pub fixed_memory_bytes_max: Option<u64>,
+    /// Always `None`. It keeps its place in the encoding of protocol 7.
+    pub unused: Option<u64>,
 }
 
 /// Why a node cannot follow the stored rules, and so leads only if no other voter can.

@@ -217,7 +217,7 @@ impl SharedStore {
 
     /// Whether the write gate is open now.
     pub fn is_gate_open(&self) -> bool {
-        self.gate().is_open(&self.site(), self.format().now())
+        self.gate().is_open(&self.site())
     }
 
     /// The format that the store follows.

@@ -7,8 +7,9 @@
 //! has announced support (`propose::format_upgrade`), which is when the last one was upgraded; from
 //! then on an older program can neither join nor return.
 //!
-//! A release applies every format, so that all stored data opens, and speaks the protocol of the
-//! release before it, so that a running cluster can be upgraded. The version number is not used.
+//! A release applies every format, so that all stored data opens. It speaks the protocol of the last
+//! release, so that a running cluster can be upgraded. It takes writes only under the newest format
+//! of that release or a later one, and raises older data to it first (`propose::batcher`).
 
 use std::{
     collections::BTreeMap,
@@ -27,12 +28,12 @@ use serde::{Deserialize, Serialize};
 /// [`protocol_advice`] names.
 const PROTOCOLS: (u16, u16) = (7, 7);
 
-/// The first replicated format under which every member reads reservations and peer URLs in member
-/// records, and knows the requests that write them.
-pub const RESERVATIONS_FORMAT: u64 = 4;
-
 /// The oldest replicated format that this version applies.
 const FORMAT_MIN: u64 = 1;
+
+/// The oldest replicated format under which this version takes writes: the newest one of the last
+/// release, so that every node that can connect knows it.
+const WRITE_FORMAT_MIN: u64 = 7;
 
 /// The supported versions, oldest and newest of each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,12 +42,18 @@ pub struct Versions {
     pub protocols: (u16, u16),
     /// Replicated formats.
     pub formats: (u64, u64),
+    /// The oldest format under which writes are taken. Older ones are only replayed.
+    pub write_format_min: u64,
 }
 
 impl Default for Versions {
     /// The versions that this program supports.
     fn default() -> Self {
-        Self { protocols: PROTOCOLS, formats: (FORMAT_MIN, SETTINGS_FORMAT) }
+        Self {
+            protocols: PROTOCOLS,
+            formats: (FORMAT_MIN, SETTINGS_FORMAT),
+            write_format_min: WRITE_FORMAT_MIN,
+        }
     }
 }
 
@@ -60,6 +67,11 @@ impl Versions {
     /// Whether the format can be applied.
     pub const fn applies(&self, format: u64) -> bool {
         holds(self.formats, format)
+    }
+
+    /// Whether `format` has to be raised before the next write. An empty store (0) has no format yet.
+    pub const fn is_outdated(&self, format: u64) -> bool {
+        0 < format && format < self.write_format_min
     }
 
     /// Whether this program supports every rule that the command switches on. Settings choose the
@@ -239,7 +251,7 @@ mod tests {
             ((2, 2), (1, 1), None),
             ((1, 1), (2, 3), None),
         ] {
-            let versions = Versions { protocols: ours, formats: (1, 1) };
+            let versions = Versions { protocols: ours, ..Versions::default() };
             assert_eq!(versions.common_protocol(theirs), common, "{ours:?} {theirs:?}");
         }
     }
@@ -257,7 +269,7 @@ mod tests {
                 source_term: 1,
                 envelope,
             };
-            Versions { protocols: (3, 3), formats: (2, 3) }.check_command(&entry, || false)
+            Versions { formats: (2, 3), ..Versions::default() }.check_command(&entry, || false)
         };
         assert_eq!(check(3), Ok(()));
         assert_eq!(check(4), Err(UnsupportedFormat { format: 4, known: (2, 3) }));
@@ -265,7 +277,7 @@ mod tests {
 
     #[test]
     fn the_error_for_an_unknown_format_names_the_known_ones() {
-        let present = Versions { protocols: (1, 1), formats: (1, 2) };
+        let present = Versions { formats: (1, 2), ..Versions::default() };
         let raise = |format| Command::RaiseFormat { format };
         assert!(present.check_command(&raise(2), || false).is_ok());
         let error = present.check_command(&raise(3), || false).expect_err("three is not known");

@@ -16,7 +16,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_kv::{ArchiveAck, Command, Pair, PairRules, Proposal, SITE_FORMAT, Site, SiteCommand};
+use mainstay_kv::{ArchiveAck, Command, Pair, PairRules, Proposal, Site, SiteCommand};
 use mainstay_world::Instant;
 use tokio::sync::watch;
 
@@ -276,13 +276,9 @@ impl WriteGate {
     }
 
     /// Whether the commands of clients, lease expiry and compaction may be appended.
-    pub fn is_open(&self, site: &Site, format: u64) -> bool {
+    pub fn is_open(&self, site: &Site) -> bool {
         let rules = self.rules();
-        // Members that follow an older format cannot read barriers.
-        let is_supported = format >= SITE_FORMAT || rules == WriteGateConfig::default();
-        is_supported
-            && rules.is_primary(site)
-            && rules.is_open(&self.facts(site.chain.epoch), Instant::now())
+        rules.is_primary(site) && rules.is_open(&self.facts(site.chain.epoch), Instant::now())
     }
 }
 

@@ -98,10 +98,8 @@ pub(crate) fn switch_over(facts: &SiteFacts, order: Order) -> Next {
         _ => return Err(Obstacle::StandbyLags.into()),
     };
     let to = Successor { cluster_id: standby.cluster_id, is_drill: order == Order::Drill };
-    // `Draining` archives the last entries while the switchover can still be undone. An older
-    // replicated format cannot store that phase, so it is skipped.
-    let can_drain = facts.format >= DRAINING_FORMAT;
-    Ok(facts.enter(if can_drain { Phase::Draining(to) } else { Phase::HandingOver(to) }, None))
+    // `Draining` archives the last entries while the switchover can still be undone.
+    Ok(facts.enter(Phase::Draining(to), None))
 }
 
 /// Checks an operator's command (`order`) for a failover at the standby, and returns the change of

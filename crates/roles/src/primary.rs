@@ -4,7 +4,7 @@
 //! standby. END is the point of no return. So the site stores that it may send END before it does,
 //! and opens again when it stalls at any earlier point.
 
-use mainstay_kv::{DRAINING_FORMAT, SITE_FORMAT, Successor};
+use mainstay_kv::{DRAINING_FORMAT, Successor};
 
 use crate::{
     ChainEnd, ChainEndKind, EndPut, Event, Obstacle, Order, Phase, Read, SiteFacts, Step, orders,
@@ -15,10 +15,6 @@ use crate::{
 /// back if a switchover drill made it the primary, and commits an empty entry (`Barrier`) if its
 /// archive needs a new segment. `Err` is a fact to read first, or a reason to wait.
 pub(crate) fn serve(facts: &SiteFacts) -> Next {
-    if facts.format < SITE_FORMAT {
-        // A role cannot be stored until all members are upgraded.
-        return Ok(Step::Idle);
-    }
     // The archive or the witness has shown that another site has taken over.
     if facts.has_ended {
         return Ok(facts.enter(Phase::Deposed, None));

@@ -164,10 +164,7 @@ pub enum LockError {
     )]
     AcquisitionEnded,
     /// A transaction that is too large or too deep together with its guard.
-    #[error(
-        "{0}. The guard of the lock counts as one level of nesting, and before format 6 as one \
-         operation; nothing was done"
-    )]
+    #[error("{0}. The guard of the lock counts as one level of nesting; nothing was done")]
     GuardExceeds(Refusal),
     /// Others held for as long as the caller would wait.
     #[error("others hold the lock; this request has no place in its queue")]

@@ -110,7 +110,10 @@ pub(super) const WITHOUT_WITNESS: &[Episode] = &[
     ("force-after-a-replacement", operator_mistakes::force_after_a_replacement),
 ];
 
-const UPGRADE: &[Episode] = &[("upgrade-the-sites", operator_episodes::upgrade_the_sites)];
+const UPGRADE: &[Episode] = &[
+    ("upgrade-the-sites", operator_episodes::upgrade_the_sites),
+    ("open-old-data", operator_episodes::open_old_data),
+];
 
 /// Runs `count` of the episodes, in random order.
 pub(super) fn run_episodes(

@@ -87,5 +87,5 @@ fn decide_on_refusal(problem: &Problem, repeatable: bool, is_read: bool) -> Retr
 /// Whether the cause may pass without any action, so that a retry here or at another node may
 /// succeed.
 const fn is_transient(reason: &ReadOnly) -> bool {
-    matches!(reason, ReadOnly::NoQuorum | ReadOnly::StorageFailed)
+    matches!(reason, ReadOnly::NoQuorum | ReadOnly::StorageFailed | ReadOnly::OldFormat)
 }

@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use mainstay_world as world;
-
 use crate::{
     leader::KnownLeader,
     log::disk_space::LowDiskWritePolicy,
@@ -12,7 +10,7 @@ use crate::{
 };
 
 impl NodeState {
-    /// Why this node rejects writes, as far as quorum and disks are concerned.
+    /// Why this node rejects writes, as far as quorum, disks and format are concerned.
     pub(super) fn read_only_reason(
         &self,
         leadership: KnownLeader,
@@ -30,7 +28,11 @@ impl NodeState {
             return Some(ReadOnlyReason::DiskReserve);
         }
         let lacks_quorum = !has_quorum(leadership, running) && !is_electing(leadership, running);
-        lacks_quorum.then_some(ReadOnlyReason::NoQuorum)
+        if lacks_quorum {
+            return Some(ReadOnlyReason::NoQuorum);
+        }
+        let has_leader = responsive_leader(leadership, Some(running)).is_some();
+        (has_leader && self.awaits_newer_format(leadership)).then_some(ReadOnlyReason::OldFormat)
     }
 
     /// Whether this node or its leader refuses writes because no majority of the voters has the
@@ -64,14 +66,13 @@ impl NodeState {
         self.running().map_or(Duration::ZERO, |running| running.peers.timeouts().commit())
     }
 
-    /// Waits until the cluster has raised its replicated data format to at least `format`. Gives up
-    /// silently after `patience` plus the time of two commits, so the caller must check the format.
-    pub(super) async fn wait_for_format(&self, format: u64, patience: Duration) {
-        // A log entry raises the format, so it is checked whenever entries have been applied.
-        let mut applied = self.store.position();
-        let is_raised = |_applied: &_| self.store.format().now() >= format;
-        let raised = async { drop(applied.wait_for(is_raised).await) };
-        let _in_time = world::timeout(patience + 2 * self.commit_time(), raised).await;
+    /// Whether this node follows another one, and its store has a format that is too old for writes.
+    /// That lasts for a moment after old data was opened, and for as long as a 0.1.4 leader is held
+    /// up by an older node. A standby takes no writes anyway.
+    pub(super) fn awaits_newer_format(&self, leadership: KnownLeader) -> bool {
+        !leadership.leads
+            && self.options().versions.is_outdated(self.store.format().now())
+            && self.store.site().is_primary()
     }
 }
 

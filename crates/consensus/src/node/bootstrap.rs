@@ -17,7 +17,6 @@ use mainstay_peer::{
     dialer::Dialer,
     message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerRequest, PeerResponse},
 };
-use mainstay_replica::versions::VersionRange;
 use mainstay_world::{self as world, planted};
 use tracing::{debug, info, warn};
 
@@ -63,8 +62,8 @@ pub(crate) async fn check_cluster(
 
 /// Polls the other founders until the cluster is initialised on this node. The founders are the
 /// nodes in `list`, which are configured to form a new cluster together. The first of them creates
-/// it once all others respond and agree on the list and the data format. Meanwhile each founder
-/// reports in its status what it is waiting for.
+/// it once all others respond and agree on the list. Meanwhile each founder reports in its status
+/// what it is waiting for.
 ///
 /// If the cluster exists without this node, the node asks to join it if its options allow that.
 /// Otherwise it reports that its data directory is new.
@@ -75,6 +74,12 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
     let mut polls_as_outsider = 0;
     while !core.is_initialised().await {
         let responses = query_all(&others).await;
+        // Any founder may become the first leader, which chooses the format.
+        if responses.len() == others.len() {
+            let newest = responses.iter().map(|state| state.formats.1);
+            let common = newest.fold(core.options().versions.formats.1, u64::min);
+            core.signals.founders_format.send_replace(common);
+        }
         // Another founder is in a cluster that this node is not in. Either the cluster is just
         // being created, or it exists without this node, whose directory may have been lost.
         if let Some(member) = responses.iter().find(|state| belongs_elsewhere(&core, state)) {
@@ -95,7 +100,6 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
         } else if is_first_founder
             && responses.len() == others.len()
             && same_list(&core, &list, &responses)
-            && same_oldest_format(&core, &responses)
         {
             create_cluster(&core, &others, &responses).await;
         } else if started.elapsed() >= WAIT_BEFORE_REPORT {
@@ -172,24 +176,6 @@ fn same_list(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapSta
         core.set_unavailable_reason(&format!(
             "{} was started with another bootstrap list; start all nodes with the same one",
             other.record.name
-        ));
-    }
-    other.is_none()
-}
-
-/// Whether all founders support the same oldest format, with which a new cluster starts. A difference
-/// is reported. Once the cluster exists, the formats of its members may differ.
-fn same_oldest_format(core: &NodeState, responses: &[BootstrapState]) -> bool {
-    // `formats` is the pair of the oldest and the newest data format that a node supports.
-    let ours = core.options().versions.formats;
-    let other = responses.iter().find(|state| state.formats.0 != ours.0);
-    if let Some(BootstrapState { record, formats, .. }) = other {
-        core.set_unavailable_reason(&format!(
-            "{} applies format {} of the log and this node {}; found a cluster with one version of \
-             mainstay on all nodes",
-            record.name,
-            VersionRange(formats.0, formats.1),
-            VersionRange(ours.0, ours.1),
         ));
     }
     other.is_none()

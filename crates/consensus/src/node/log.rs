@@ -83,12 +83,6 @@ impl Log {
         self.core.commit_time()
     }
 
-    /// Waits until the replicated format is at least `format`, because a new cluster raises it just
-    /// after it has begun to serve. It gives up after `patience` and the time of two commits.
-    pub async fn wait_for_format(&self, format: u64, patience: Duration) {
-        self.core.wait_for_format(format, patience).await;
-    }
-
     /// The maximum time by which this node's store may be behind the cluster; `None` if there is no
     /// bound. It needs no synchronised clocks.
     ///

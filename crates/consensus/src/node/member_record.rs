@@ -2,12 +2,14 @@
 //!
 //! If a node was started with another address, zone or version than its record contains, it asks
 //! the leader to update the record until that has happened. Peers identify the node by its id,
-//! which stays the same. Peer URLs are added once the replicated format allows them.
+//! which stays the same.
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_peer::message::{MemberOperation, MemberRequest, MembershipError};
-use mainstay_replica::versions::RESERVATIONS_FORMAT;
+use mainstay_peer::{
+    member_record::MemberRecord,
+    message::{MemberOperation, MemberRequest, MembershipError},
+};
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
@@ -33,13 +35,7 @@ pub(crate) async fn keep_current(cluster: Cluster) {
         let members = Arc::clone(&membership.borrow_and_update());
         // Read in every round, because the node's id changes when it adopts a member id that was
         // reserved for it.
-        let mut record = cluster.own_record();
-        // Older members cannot read peer URLs in a record, so they are included only once the
-        // cluster has raised its data format. Until then (`awaits_format`), the loop polls.
-        if cluster.core.store.format().now() >= RESERVATIONS_FORMAT {
-            record.peer_urls.clone_from(peer_urls);
-        }
-        let awaits_format = record.peer_urls != *peer_urls;
+        let record = MemberRecord { peer_urls: peer_urls.clone(), ..cluster.own_record() };
         // `directory_id` is this node's id.
         let recorded = members.record(record.directory_id);
         // An operator has recorded a new address, and this node still advertises the former one.
@@ -86,7 +82,7 @@ pub(crate) async fn keep_current(cluster: Cluster) {
                 return;
             }
             changed = membership.changed() => if changed.is_err() { return },
-            () = world::sleep(pause), if !is_current || awaits_format => pause = (pause * 2).min(PAUSE_MAX),
+            () = world::sleep(pause), if !is_current => pause = (pause * 2).min(PAUSE_MAX),
         }
     }
 }

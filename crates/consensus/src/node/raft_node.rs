@@ -278,11 +278,9 @@ impl<'a> TaskSpawner<'a> {
             node: self.node.clone(),
             epoch: self.local_identity.epoch,
             gate: self.options.gate.clone(),
-            // A new cluster starts with the oldest format that its founders support.
-            first_settings: Settings {
-                format: self.options.versions.formats.0,
-                ..self.options.settings.clone()
-            },
+            versions: self.options.versions,
+            first_settings: self.options.settings.clone(),
+            founders_format: self.signals.founders_format.subscribe(),
             counters,
         };
         task.start(self.disk_space.write_policy())

@@ -31,6 +31,8 @@ pub(crate) struct NodeWatchSenders {
     pub(crate) trouble: watch::Sender<Option<Trouble>>,
     /// The client URLs of the other founders, if they are in a running cluster without this node.
     pub(crate) excluded_from_bootstrap: watch::Sender<Option<Vec<String>>>,
+    /// The newest format that all founders know; 0 unless this process has heard them all.
+    pub(crate) founders_format: watch::Sender<u64>,
     /// Set when the storage has failed for good, to the reason.
     pub(crate) storage_failure: watch::Sender<Option<String>>,
     /// Set when the node neither leads nor accepts leadership any more.
@@ -53,6 +55,7 @@ impl NodeWatchSenders {
             membership: watch::Sender::new(Arc::default()),
             trouble: watch::Sender::new(None),
             excluded_from_bootstrap: watch::Sender::new(None),
+            founders_format: watch::Sender::new(0),
             storage_failure: watch::Sender::new(None),
             leaving: watch::Sender::new(false),
             removal: watch::Sender::new(false),

@@ -7,8 +7,10 @@
 //! nothing waits. Urgent proposals go first, but leave half of a batch to the others.
 //!
 //! While nobody writes, the task proposes a tick when something in the store is due, or when leases
-//! exist and the store's clock has fallen behind. It also proposes the settings as the first entry
-//! of a new cluster.
+//! exist and the store's clock has fallen behind.
+//!
+//! Two entries have to precede all writes, so the task proposes them itself: the settings of a new
+//! cluster, and the entry that raises the format of old data.
 
 use std::{
     sync::{
@@ -22,7 +24,10 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use mainstay_kv::{ClockStamp, Envelope, Proposal, Settings, command::Command, outcome::Applied};
 use mainstay_peer::message::ProposalFailure;
-use mainstay_replica::write_gate::{WriteGate, passes_closed_gate};
+use mainstay_replica::{
+    versions::Versions,
+    write_gate::{WriteGate, passes_closed_gate},
+};
 use mainstay_world::{self as world, CrashPoint, Instant, planted};
 use openraft::{async_runtime::WatchReceiver as _, errors::ClientWriteError, raft::WriteOption};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
@@ -39,7 +44,6 @@ use crate::{
         cancellation::CancelToken,
         priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
         replicated_clock::ReplicatedClock,
-        settings_change,
     },
     raft::type_config::EncodedCommand,
     write_trace::WriteStage,
@@ -197,7 +201,11 @@ pub(crate) struct BatchingTask {
     pub(crate) node: NodeHandle,
     pub(crate) epoch: u64,
     pub(crate) gate: WriteGate,
+    pub(crate) versions: Versions,
+    /// The settings of a new cluster, except for its format.
     pub(crate) first_settings: Settings,
+    /// The newest format that all founders know; 0 if this process has not heard them all.
+    pub(crate) founders_format: watch::Receiver<u64>,
     pub(crate) counters: Arc<BatchCounters>,
 }
 
@@ -250,7 +258,7 @@ struct Batcher {
     previous_bytes: usize,
     /// `None` until this node leads and has applied an entry of its term.
     clock: Option<ReplicatedClock>,
-    /// The outcome of the tick, or of the first settings, that this task has proposed by itself.
+    /// The outcome of the entry that this task has proposed by itself, usually a tick.
     tick_in_flight: Option<OutcomeReceiver>,
     /// The term in which this leader has proposed the settings.
     settings_sent_in_term: Option<u64>,
@@ -302,10 +310,6 @@ impl Batcher {
 
     /// Waits until another batch may be in flight, then proposes `first` together with the
     /// proposals that are waiting.
-    ///
-    /// In older replicated formats, an entry can only replace all settings. Changes of single
-    /// settings are then taken out of the batch, merged with the current settings, and proposed one
-    /// by one after it.
     async fn propose_batch(&mut self, first: PendingProposal) {
         // Earlier batches get up to `GATHERING_MAX` to finish, so that more proposals gather.
         let permit = self.window.admit_after_earlier(GATHERING_MAX, self.previous_bytes).await;
@@ -313,40 +317,8 @@ impl Batcher {
         // Under load, waits briefly for more proposals, so that the batch is larger.
         let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
         self.task.node.buggify.pause(CrashPoint::BeforeBatch).await;
-        let mut batch = self.fill_batch(batch);
-        let store = &self.task.node.store;
-        let settings_changes: Vec<_> = batch
-            .extract_if(.., |proposal| settings_change::needs_merge(store, &proposal.body))
-            .collect();
+        let batch = self.fill_batch(batch);
         self.propose(batch, permit).await;
-        for change in settings_changes {
-            // Waits until no batch is in flight, so that the merge undoes no other change.
-            let whole_window = self.window.hold().await;
-            if let Some(change) = self.merge_settings(change).await {
-                self.propose(vec![change], whole_window).await;
-            }
-        }
-    }
-
-    /// Turns a change of single settings into a proposal that replaces all settings, by merging it
-    /// with the current ones. If this node cannot propose, the change is rejected and `None` is
-    /// returned.
-    async fn merge_settings(&mut self, mut change: PendingProposal) -> Option<PendingProposal> {
-        let merged = if self.ready_to_stamp().await {
-            self.task.node.store.read(|store| {
-                let is_new = store.sequence() == 0;
-                let current = if is_new { &self.task.first_settings } else { store.settings() };
-                settings_change::merge(current, &change.body)
-            })
-        } else {
-            None
-        };
-        let Some(body) = merged else {
-            change.reject(ProposalFailure::NotLeader);
-            return None;
-        };
-        change.body = body;
-        Some(change)
     }
 
     /// Hands `batch` to openraft; it counts as in flight while `permit` lives. All proposals are
@@ -372,11 +344,10 @@ impl Batcher {
         if batch.is_empty() {
             return;
         }
-        // The first write of a new cluster may arrive before its settings have been proposed.
-        if let Some(command) = self.take_first_settings()
-            && let Some((settings, _outcome)) = internal_proposal(command).await
+        if let Some(command) = self.take_entry_before_writes()
+            && let Some((first, _outcome)) = internal_proposal(command).await
         {
-            batch.insert(0, settings);
+            batch.insert(0, first);
         }
         self.stamp_and_send(batch, permit, writable_epoch);
     }
@@ -386,7 +357,7 @@ impl Batcher {
     fn epoch_if_writable(&self) -> Option<u64> {
         let BatchingTask { gate, node: NodeHandle { store, buggify, .. }, .. } = &self.task;
         let site = store.site();
-        let mut is_open = gate.is_open(&site, store.format().now());
+        let mut is_open = gate.is_open(&site);
         planted!(buggify, ClosedSiteTicks, is_open |= site.is_primary() && site.changes > 0);
         is_open.then_some(site.chain.epoch)
     }
@@ -419,16 +390,25 @@ impl Batcher {
         batch
     }
 
-    /// The command that stores the initial settings, which must be the first entry of a new
-    /// cluster. It is returned once in each term, and only while the store is empty.
-    fn take_first_settings(&mut self) -> Option<Command> {
+    /// The entry that has to precede any write, if there is one:
+    /// - While the store is empty, the settings of the new cluster; once in each term.
+    /// - While a primary follows an outdated format, the entry that raises it. Every member that can
+    ///   connect knows the new format, so none is asked. A repetition of that entry changes nothing.
+    ///
+    /// A standby keeps the format of its primary, until it takes over.
+    fn take_entry_before_writes(&mut self) -> Option<Command> {
+        let BatchingTask { node, versions, first_settings, founders_format, .. } = &self.task;
+        let in_force = node.store.format().now();
+        if versions.is_outdated(in_force) && node.store.site().is_primary() {
+            return Some(Command::RaiseFormat { format: versions.write_format_min });
+        }
         let term = self.clock.as_ref()?.term();
-        let is_new_cluster = self.task.node.store.read(|store| store.sequence() == 0);
-        if !is_new_cluster || self.settings_sent_in_term == Some(term) {
+        if in_force != 0 || self.settings_sent_in_term == Some(term) {
             return None;
         }
         self.settings_sent_in_term = Some(term);
-        Some(Command::Configure(self.task.first_settings.clone()))
+        let format = versions.write_format_min.max(*founders_format.borrow());
+        Some(Command::Configure(Settings { format, ..first_settings.clone() }))
     }
 
     /// Stamps each proposal with the replicated clock, by which leases expire, and with the wall
@@ -467,8 +447,8 @@ impl Batcher {
 
     /// Advances the leader's clock, and proposes a tick if one is due. A tick is an entry that only
     /// moves the store's clock forward. It is due if something in the store has expired, or if
-    /// leases exist and the store's clock is [`CLOCK_LAG_MAX`] behind. In a new cluster, the
-    /// initial settings are proposed instead.
+    /// leases exist and the store's clock is [`CLOCK_LAG_MAX`] behind. If an entry has to precede
+    /// all writes, that is proposed instead.
     ///
     /// Only one tick is in flight at a time. A site that accepts no writes proposes no ticks.
     async fn tick_if_due(&mut self) {
@@ -483,8 +463,8 @@ impl Batcher {
             let clock_lag = Duration::from_millis(time_ms.saturating_sub(store.clock_ms()));
             has_expiry || (store.lease_count() > 0 && clock_lag >= CLOCK_LAG_MAX)
         });
-        let command = match self.take_first_settings() {
-            Some(settings) => settings,
+        let command = match self.take_entry_before_writes() {
+            Some(first) => first,
             None if is_tick_due && self.epoch_if_writable().is_some() => Command::Tick,
             None => return,
         };

@@ -1,16 +1,18 @@
 //! Raises the replicated format once every member, and the other site, supports it.
 //!
-//! The leader checks periodically, and in a new cluster at once. When all members respond, learners
-//! included, and each has announced support for a newer format than the one in force, the newest
-//! common format is proposed as an entry, so that every replica switches at the same log index.
+//! The leader checks periodically. When all members respond, learners included, and each has
+//! announced support for a newer format than the one in force, the newest common format is proposed
+//! as an entry, so that every replica switches at the same log index.
 //! There is no way back, so a member that is away blocks the change; which members do is reported.
 //!
 //! A standby stops following at a format that it does not know. So a cluster that may have one waits
 //! until disaster recovery has found out what the other site supports.
+//!
+//! A format that is too old for writes is not raised here but by `batcher`, which waits for nobody.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use mainstay_kv::{COLD_FORMAT, Command, Proposal, SITE_FORMAT};
+use mainstay_kv::{Command, Proposal};
 use mainstay_peer::peers::Peers;
 use mainstay_replica::{
     proposed_options::VoterOptions,
@@ -139,7 +141,6 @@ impl FormatUpgradeTask {
         let mut warned_at = Instant::now();
         let mut changes = ClusterChanges::of(&self.node);
         loop {
-            let is_new_cluster = self.current_format() == 0;
             // Waits until the leader, the members or the store change. This time does not count
             // towards the warning about a blocked upgrade.
             if !self.may_raise() {
@@ -147,10 +148,7 @@ impl FormatUpgradeTask {
                 changes.next().await;
                 warned_at = Instant::now();
             }
-            // A new cluster raises its format immediately after its first entry.
-            if !is_new_cluster {
-                world::sleep_aligned(INTERVAL).await;
-            }
+            world::sleep_aligned(INTERVAL).await;
             if self.may_raise() {
                 self.raise_as_far_as_possible(&mut warned_at).await;
             }
@@ -161,9 +159,9 @@ impl FormatUpgradeTask {
     fn may_raise(&self) -> bool {
         let leadership = *self.node.leadership.borrow();
         // The format in force is known for certain once an entry of this term is applied.
-        let is_known =
-            self.node.store.applied_term() == leadership.term && self.current_format() > 0;
-        let has_newer = self.current_format() < self.newest_format();
+        let is_known = self.node.store.applied_term() == leadership.term;
+        let has_newer =
+            (self.own.write_format_min..self.newest_format()).contains(&self.current_format());
         leadership.leads && is_known && has_newer && self.node.store.site().is_primary()
     }
 
@@ -228,7 +226,7 @@ impl FormatUpgradeTask {
         }
     }
 
-    /// The highest format that every member supports, and for which every voter has the memory.
+    /// The highest format that every member supports.
     fn allowed_by_members(&self) -> CommonFormat {
         let current = self.current_format();
         let mut common = format_of_members(&self.node.peers, self.newest_format(), current);
@@ -237,44 +235,20 @@ impl FormatUpgradeTask {
             RaiseFormatEarly,
             common = CommonFormat { format: self.newest_format(), blocked_by: BTreeSet::new() }
         );
-        for (voter, memory) in self.memory_of_voters() {
-            if let Some(limit) = memory.format_limit(current) {
-                common.format = common.format.min(limit);
-                common.blocked_by.insert(voter);
-            }
-        }
         common
     }
 
-    /// For each voter, whether the store fits into the memory limit that comes with
-    /// [`COLD_FORMAT`], the format that moves values to files. Empty once that format is in force.
-    fn memory_of_voters(&self) -> Vec<(u64, VoterMemory)> {
-        if self.current_format() >= COLD_FORMAT {
-            return Vec::new();
-        }
-        let needed = self.node.store.read(mainstay_kv::Store::fixed_memory_bytes_once_movable);
-        let voters = (self.voter_options)();
-        let memory = voters.0.iter().map(|(id, options)| match options {
-            Some(options) if options.fixed_memory_bytes_max.is_some_and(|max| needed > max) => {
-                (*id, VoterMemory::TooLittle)
-            }
-            None => (*id, VoterMemory::Unknown),
-            _ => (*id, VoterMemory::Enough),
-        });
-        memory.collect()
-    }
-
-    /// Whether a standby site may be following this cluster through the archive. That needs a
-    /// format that supports sites. It also needs an archive: one that was written already, or one
-    /// that a voter may have configured.
+    /// Whether a standby site may be following this cluster through the archive. That needs an
+    /// archive: one that was written already, or one that a voter may have configured.
     fn may_have_standby(&self) -> bool {
         let voters = (self.voter_options)();
         // A voter whose options have not arrived yet is assumed to have an archive.
-        let mut options = voters.0.iter().map(|(_id, options)| options.as_ref());
-        let has_archive = options.any(|it| it.is_none_or(|options| options.pair.archive.is_some()));
+        let has_archive = voters
+            .0
+            .values()
+            .any(|it| it.as_ref().is_none_or(|options| options.pair.archive.is_some()));
         // The chain is the cluster's history in the archive. Its id is 0 while there is none.
-        self.current_format() >= SITE_FORMAT
-            && (has_archive || self.node.store.site().chain.id != 0)
+        has_archive || self.node.store.site().chain.id != 0
     }
 
     /// Logs the names of the members that keep a newer format from coming into force.
@@ -289,33 +263,8 @@ impl FormatUpgradeTask {
             in_force = self.current_format(),
             held_up_by = names.join(", "),
             "a newer format cannot come into force: start these members with the version that \
-             this node runs and with enough memory for the store, or remove them"
+             this node runs, or remove them"
         );
-    }
-}
-
-/// Whether a voter has enough memory for the store under [`COLD_FORMAT`].
-#[derive(Debug, Clone, Copy)]
-enum VoterMemory {
-    Enough,
-    TooLittle,
-    /// Its options have not arrived yet.
-    Unknown,
-}
-
-impl VoterMemory {
-    /// The highest replicated format that a voter with this memory allows; `None` for no limit. A
-    /// voter with too little memory blocks [`COLD_FORMAT`], which brings a memory limit for the
-    /// store. `current` is the format in force.
-    const fn format_limit(self, current: u64) -> Option<u64> {
-        match self {
-            Self::Enough => None,
-            Self::TooLittle => Some(COLD_FORMAT - 1),
-            // No upgrade until the voter's memory is known, not even to `COLD_FORMAT - 1`. A new
-            // cluster must not pause at that format. If authentication were enabled during the
-            // pause, a write that is retried across that moment would run twice.
-            Self::Unknown => Some(current),
-        }
     }
 }
 
@@ -353,12 +302,5 @@ mod tests {
         assert_eq!(common(&[(2, knows(3)), (3, None)]), (1, vec![3]));
         assert_eq!(common(&[(2, knows(3)), (3, knows(4))]), (3, vec![]));
         assert_eq!(common(&[]), (3, vec![]));
-    }
-
-    #[test]
-    fn the_format_stays_as_it_is_until_the_memory_of_a_voter_is_known() {
-        assert_eq!(VoterMemory::Unknown.format_limit(1), Some(1));
-        assert_eq!(VoterMemory::TooLittle.format_limit(1), Some(3));
-        assert_eq!(VoterMemory::Enough.format_limit(1), None);
     }
 }

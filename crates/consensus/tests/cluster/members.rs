@@ -10,7 +10,7 @@ use mainstay_peer::message::{
 };
 use mainstay_replica::versions::Versions;
 
-use crate::node::{Cluster, Node, block_on, deadline, steady, wait_for, wan_settings};
+use crate::node::{Cluster, Node, block_on, deadline, wait_for, wan_settings};
 
 /// Asks node `at` for a change; waits if another one is in progress.
 fn change(
@@ -85,7 +85,7 @@ fn a_node_that_was_removed_stays_out_over_snapshots_and_restarts() {
 
 #[test]
 fn a_new_member_that_cannot_create_its_files_starts_by_itself_once_it_can() {
-    let mut cluster = Cluster::of(1, steady());
+    let mut cluster = Cluster::of(1, Versions::default());
     let at = cluster.start_waiting("n4");
     let (node, obstacle) = (cluster.node(at), cluster.directories[at].path().join("secret"));
     fs::create_dir(&obstacle).expect("takes the name of the first file");
@@ -127,7 +127,6 @@ fn a_leader_is_reached_at_its_old_address_until_it_responds_at_its_recorded_one(
     let peer_address = cluster.list[leader].peer_address.clone();
     let peer_urls = vec![format!("http://{peer_address}")];
     let update = MemberOperation::SetPeerUrls { id, peer_address, peer_urls };
-    // The cluster takes peer URLs once it has raised its format.
     wait_for("the new address to be recorded", || change(&cluster, follower, &update).ok());
     let is_served_through = |cluster: &Cluster, former: &[(u64, String)], key| {
         wait_for("the follower to use the right address", || {

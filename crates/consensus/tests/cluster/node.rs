@@ -50,7 +50,7 @@ impl Node {
         list: &[BootstrapPeer],
     ) -> Result<Self, StartError> {
         let own = list.iter().find(|peer| peer.name == name).expect("the list names the node");
-        Self::start_as(directory, own, BootstrapMode::Bootstrap(list.to_vec()), steady())
+        Self::start_as(directory, own, BootstrapMode::Bootstrap(list.to_vec()), Versions::default())
     }
 
     /// Starts a node on `directory` that finds its cluster by `mode`, as the program of `versions`.
@@ -156,11 +156,17 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts three nodes and waits until all follow one leader.
     pub(crate) fn three() -> Self {
-        Self::of(3, steady())
+        Self::of(3, Versions::default())
     }
 
     /// Starts `count` nodes of the program of `versions`, and waits until all follow one leader.
     pub(crate) fn of(count: usize, versions: Versions) -> Self {
+        Self::founded_by(vec![versions; count])
+    }
+
+    /// Starts a node of each of these programs, and waits until all follow one leader.
+    pub(crate) fn founded_by(versions: Vec<Versions>) -> Self {
+        let count = versions.len();
         let directories = (0..count).map(|_| temporary_directory()).collect();
         let list = free_ports(count)
             .into_iter()
@@ -171,7 +177,7 @@ impl Cluster {
             })
             .collect();
         let nodes = (0..count).map(|_| None).collect();
-        let mut cluster = Self { directories, list, nodes, versions: vec![versions; count] };
+        let mut cluster = Self { directories, list, nodes, versions };
         for at in 0..count {
             cluster.start(at);
         }
@@ -181,7 +187,7 @@ impl Cluster {
 
     /// Starts one more node that waits to be added; returns its index.
     pub(crate) fn start_waiting(&mut self, name: &str) -> usize {
-        self.start_waiting_as(name, steady())
+        self.start_waiting_as(name, Versions::default())
     }
 
     /// As [`Self::start_waiting`], as the program of `versions`.
@@ -373,12 +379,4 @@ fn small_logs() -> StorageOptions {
         space_check_interval: Duration::from_millis(100),
         ..StorageOptions::default()
     }
-}
-
-/// This program at its oldest format and no other, so that nobody writes an entry, or takes a
-/// snapshot, that a test did not ask for; `versions.rs` has the tests of format upgrades.
-pub(crate) fn steady() -> Versions {
-    let versions = Versions::default();
-    let oldest = versions.formats.0;
-    Versions { formats: (oldest, oldest), ..versions }
 }

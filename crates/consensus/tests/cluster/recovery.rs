@@ -2,7 +2,9 @@
 
 use mainstay_replica::values::snapshots::{IncomingSnapshot, PortableSnapshot};
 
-use crate::node::{Cluster, block_on, stale, steady, wait_for};
+use mainstay_replica::versions::Versions;
+
+use crate::node::{Cluster, block_on, stale, wait_for};
 
 #[test]
 fn a_restart_from_a_snapshot_gives_the_same_store() {
@@ -25,7 +27,7 @@ fn a_restart_from_a_snapshot_gives_the_same_store() {
 
 #[test]
 fn a_snapshot_that_was_received_but_not_installed_is_installed_when_it_is_sent_again() {
-    let mut cluster = Cluster::of(3, steady());
+    let mut cluster = Cluster::of(3, Versions::default());
     let (leader, behind) = (cluster.leader(), cluster.follower());
     cluster.kill(behind);
     for number in 0..50 {

@@ -1,28 +1,31 @@
 //! Two versions of the program in one cluster: nodes that announce different ranges.
 
-use std::{path::Path, sync::Arc};
+use std::{path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{OfflineState, OfflineStateError, StartError};
+use mainstay_consensus::{
+    OfflineState, OfflineStateError, ReadOnlyReason, RequestRejection, StartError,
+};
 use mainstay_kv::{ClockStamp, Envelope, Proposal, command::Command};
 use mainstay_peer::message::{MemberOperation, MemberRequest, MembershipError};
 use mainstay_replica::versions::Versions;
 use mainstay_storage::{
     Identity, LogEntry, LogPosition, NodeRecord, OfflineReader, Storage, StorageOptions,
 };
-use mainstay_test_support::temporary_directory;
-use mainstay_world::{Buggify, Disk, RealDisk, Scope};
+use mainstay_world::{Buggify, Disk, Instant, RealDisk, Scope};
 
 use crate::node::{Cluster, block_on, deadline, put, wait_for};
 
 /// A program that supports the given ranges (oldest, newest) of protocols and formats.
 const fn program(protocols: (u16, u16), formats: (u64, u64)) -> Versions {
-    Versions { protocols, formats }
+    Versions { protocols, formats, write_format_min: 7 }
 }
 
-const PRESENT: Versions = program((2, 2), (1, 1));
-const NEXT: Versions = program((2, 3), (1, 2));
-const AFTER_NEXT: Versions = program((3, 4), (2, 3));
+const PRESENT: Versions = program((7, 7), (1, 7));
+const NEXT: Versions = program((7, 8), (1, 8));
+
+/// A program that writes under format 5.
+const OLD: Versions = Versions { write_format_min: 5, ..program((7, 7), (1, 5)) };
 
 fn format_at(cluster: &Cluster, at: usize) -> u64 {
     cluster.node(at).replica.read(|store| store.settings().format)
@@ -63,25 +66,64 @@ fn add(cluster: &Cluster, at: usize) -> Result<(), MembershipError> {
 }
 
 #[test]
-fn no_entry_is_compressed_while_a_member_could_not_read_it() {
-    const FORMAT_4: Versions = program((2, 4), (1, 4));
-    let mut cluster = Cluster::of(3, FORMAT_4);
-    let value = "v".repeat(10_000);
-    let entry_len = |cluster: &Cluster| {
+fn old_data_is_raised_to_exactly_format_7_before_its_first_write() {
+    let mut cluster = Cluster::of(3, OLD);
+    cluster.put(0, "old", "v").expect("is written");
+    assert_eq!(format_at(&cluster, cluster.leader()), 5);
+    (0..3).for_each(|at| cluster.kill(at));
+    cluster.versions = vec![NEXT; 3];
+    // The missing member holds up format 8, but not format 7.
+    (0..2).for_each(|at| cluster.start(at));
+    wait_for("a write", || cluster.put(0, "new", "v").ok());
+    let leader = cluster.leader();
+    let storage = cluster.node(leader).log.storage().expect("it runs");
+    let end = storage.last().expect("it has entries").index + 1;
+    let entries = block_on(storage.read(1..end, usize::MAX)).expect("reads");
+    let envelopes = entries.iter().filter_map(|entry| Envelope::from_bytes(&entry.payload).ok());
+    let commands: Vec<_> = envelopes.map(|envelope| envelope.proposal.command).collect();
+    let position =
+        |wanted: Command| commands.iter().position(|it| *it == wanted).expect("is there");
+    assert!(position(Command::RaiseFormat { format: 7 }) < position(put("new", "v").command));
+    assert_eq!(format_at(&cluster, leader), 7);
+
+    cluster.start(2);
+    wait_for("format 8", || (0..3).all(|at| format_at(&cluster, at) == 8).then_some(()));
+    assert_eq!(cluster.get(2, "old").as_deref(), Some("v"));
+}
+
+#[test]
+fn a_follower_rejects_writes_while_its_leader_keeps_an_outdated_format() {
+    let mut cluster = Cluster::of(3, OLD);
+    cluster.put(0, "k", "v").expect("is written");
+    let follower = cluster.follower();
+    upgrade(&mut cluster, follower, PRESENT);
+    let (node, reason) = (cluster.node(follower), ReadOnlyReason::OldFormat);
+    wait_for("the rejection", || {
+        let soon = Instant::now() + Duration::from_millis(100);
+        let outcome = block_on(node.log.propose(&put("k", "w"), soon));
+        (outcome.expect_err("it is not written") == RequestRejection::ReadOnly { reason }.into())
+            .then_some(())
+    });
+    wait_for("the status", || (node.cluster.status().read_only == Some(reason)).then_some(()));
+    assert_eq!(cluster.get(follower, "k").as_deref(), Some("v"));
+}
+
+#[test]
+fn a_new_cluster_starts_at_the_newest_format_that_all_founders_know() {
+    let newest = program((7, 8), (1, 9));
+    for (founders, format) in [([newest, NEXT, newest], 8), ([NEXT, NEXT, PRESENT], 7)] {
+        let cluster = Cluster::founded_by(founders.into());
         let leader = cluster.leader();
+        cluster.put(leader, "k", "v").expect("is written");
         let storage = cluster.node(leader).log.storage().expect("it runs");
-        let before = storage.last().expect("it has entries").index;
-        cluster.put(leader, "k", &value).expect("is written");
         let end = storage.last().expect("it has entries").index + 1;
-        let entries = block_on(storage.read(before + 1..end, usize::MAX)).expect("reads");
-        entries.iter().map(|entry| entry.payload.len()).max()
-    };
-    for at in 0..3 {
-        assert!(entry_len(&cluster) > Some(value.len()), "with {at} upgraded");
-        upgrade(&mut cluster, at, Versions::default());
+        let entries = block_on(storage.read(1..end, usize::MAX)).expect("reads");
+        let first = entries.iter().find_map(|entry| Envelope::from_bytes(&entry.payload).ok());
+        match first.expect("there are commands").proposal.command {
+            Command::Configure(settings) => assert_eq!(settings.format, format),
+            other => panic!("the log begins with {other:?}"),
+        }
     }
-    wait_for("format 5", || (0..3).all(|at| format_at(&cluster, at) >= 5).then_some(()));
-    assert!(entry_len(&cluster) < Some(value.len() / 4));
 }
 
 #[test]
@@ -101,7 +143,7 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
     for at in 0..2 {
         upgrade(&mut cluster, at, NEXT);
         write(&cluster, &format!("with {} upgraded", at + 1));
-        assert!((0..3).all(|at| format_at(&cluster, at) == 1), "one node cannot follow yet");
+        assert!((0..3).all(|at| format_at(&cluster, at) == 7), "one node cannot follow yet");
     }
     // An upgraded leader reports which member blocks the new format.
     let old = cluster.node(2).cluster.status().node_id;
@@ -112,15 +154,15 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
             let _may_be_refused = block_on(through.cluster.hand_over(to, deadline()));
         }
         let held = cluster.node(cluster.leader()).cluster.held_up_format()?;
-        (held.format == 2 && held.by.contains(&old)).then_some(())
+        (held.format == 8 && held.by.contains(&old)).then_some(())
     });
     upgrade(&mut cluster, 2, NEXT);
     wait_for("the new format on all nodes", || {
-        (0..3).all(|at| format_at(&cluster, at) == 2).then_some(())
+        (0..3).all(|at| format_at(&cluster, at) == 8).then_some(())
     });
     write(&cluster, "after");
     wait_for("the new protocol between all nodes", || {
-        (0..3).all(|at| protocols(&cluster, at) == [3, 3]).then_some(())
+        (0..3).all(|at| protocols(&cluster, at) == [8, 8]).then_some(())
     });
     wait_for("a leader that waits for nobody", || {
         cluster.node(cluster.leader()).cluster.held_up_format().is_none().then_some(())
@@ -140,39 +182,14 @@ fn a_rolling_upgrade_switches_to_the_new_format_when_the_last_node_supports_it()
         cluster.kill(2);
         cluster.versions[2] = PRESENT;
         let sentence = why_it_stops(&cluster, 2);
-        assert!(sentence.contains("follows format 2"), "{sentence}");
-        assert!(sentence.contains("knows 1 only"), "{sentence}");
+        assert!(sentence.contains("follows format 8"), "{sentence}");
+        assert!(sentence.contains("knows 1 to 7"), "{sentence}");
         assert!(sentence.contains("start this node with the version"), "{sentence}");
         cluster.versions[2] = NEXT;
     }
-    // The version after next can start once the entries of the old format are purged: it still
-    // supports the protocol in use and the format in force.
-    cluster.versions[2] = AFTER_NEXT;
     cluster.start(2);
     cluster.leader();
     assert_eq!(cluster.get(2, &written[0]).as_deref(), Some("v"));
-    assert_eq!(format_at(&cluster, 2), 2, "the others cannot follow further");
-}
-
-#[test]
-fn changes_of_different_settings_at_once_are_all_kept_under_an_old_format() {
-    let old_format = Versions { formats: (1, 4), ..Versions::default() };
-    let cluster = Cluster::of(3, old_format);
-    cluster.leader();
-    let names = ["quota_bytes", "session_ttl_ms", "compaction_revisions"];
-    for value in 1_000_000..1_000_020 {
-        let changes = names.iter().enumerate().map(|(at, name)| {
-            let values = [((*name).to_owned(), value)].into();
-            let (node, change) = (cluster.node(at), Command::change_settings(values));
-            async move { node.log.propose(&Proposal::unattributed(change), deadline()).await }
-        });
-        for applied in block_on(futures_util::future::join_all(changes)) {
-            applied.expect("is taken").result.expect("is valid");
-        }
-        block_on(cluster.node(0).log.read_index(deadline())).expect("has a leader");
-        let kept = cluster.node(0).replica.settings();
-        assert_eq!([kept.quota_bytes, kept.session_ttl_ms, kept.compaction_revisions], [value; 3]);
-    }
 }
 
 /// Starts node `at`, which must fail at or after its start; returns its error message.
@@ -204,12 +221,12 @@ fn nodes_without_a_common_protocol_refuse_each_other_and_the_others_continue() {
     cluster.put(0, "k", "v").expect("is written");
     cluster.kill(2);
     cluster.leader();
-    cluster.versions[2] = program((3, 4), (1, 1));
+    cluster.versions[2] = program((8, 9), (1, 7));
     let node = cluster.try_start(2).expect("its log is its own affair");
     let trouble = wait_for("a node that says why nobody talks to it", || {
         node.consensus.cluster.status().unavailable_reason.map(|text| text.to_string())
     });
-    assert!(trouble.contains("peer protocol 2 only, this node 3 to 4"), "{trouble}");
+    assert!(trouble.contains("peer protocol 7 only, this node 8 to 9"), "{trouble}");
     assert!(trouble.contains("upgrade the older"), "{trouble}");
     cluster.put(0, "k", "w").expect("is written");
     assert!(node.consensus.cluster.status().leader.is_none(), "it follows nobody");
@@ -222,54 +239,15 @@ fn nodes_without_a_common_protocol_refuse_each_other_and_the_others_continue() {
     cluster.start(2);
     cluster.leader();
     assert_eq!(cluster.get(2, "k").as_deref(), Some("w"));
-
-    // A program that does not support the format of its own log reports that.
-    cluster.kill(2);
-    cluster.versions[2] = program((2, 2), (2, 3));
-    let error = cluster.try_start(2).err().expect("the log begins with format 1").to_string();
-    assert!(error.contains("follows format 1") && error.contains("knows 2 to 3"), "{error}");
-}
-
-#[test]
-fn no_id_is_reserved_until_the_last_member_is_upgraded() {
-    let mut cluster = Cluster::of(3, program((2, 3), (1, 3)));
-    let reserve = |cluster: &Cluster| {
-        let peer_address = "127.0.0.1:1".to_owned();
-        let peer_urls = vec![format!("http://{peer_address}")];
-        let operation = MemberOperation::Reserve { peer_address, peer_urls, is_learner: true };
-        let request = MemberRequest { operation, force: false, dry_run: false };
-        block_on(cluster.node(0).cluster.change_members(&request, deadline()))
-    };
-    for at in 0..2 {
-        upgrade(&mut cluster, at, Versions::default());
-    }
-    wait_for("a refusal", || {
-        (reserve(&cluster) == Err(MembershipError::NotUpgraded)).then_some(())
-    });
-    assert_eq!(cluster.node(0).cluster.status().members.len(), 3);
-    upgrade(&mut cluster, 2, Versions::default());
-    let reserved = wait_for("a reservation", || reserve(&cluster).ok());
-    wait_for("the reservation on the last member", || {
-        cluster
-            .node(2)
-            .cluster
-            .status()
-            .members
-            .get(&reserved.id)?
-            .record
-            .is_unclaimed()
-            .then_some(())
-    });
 }
 
 #[test]
 fn a_node_can_join_only_if_it_supports_the_format_in_force() {
     let mut cluster = Cluster::of(3, NEXT);
-    wait_for("the newest format", || (format_at(&cluster, 0) == 2).then_some(()));
+    wait_for("the newest format", || (format_at(&cluster, 0) == 8).then_some(()));
     let cases = [
-        (PRESENT, "the cluster follows format 2, and n4 knows 1 to 1"),
-        (program((2, 3), (3, 4)), "the cluster follows format 2, and n4 knows 3 to 4"),
-        (program((4, 5), (2, 3)), "speaks peer protocol 4 to 5, this node 2 to 3"),
+        (PRESENT, "the cluster follows format 8, and n4 knows 1 to 7"),
+        (program((9, 10), (1, 9)), "speaks peer protocol 9 to 10, this node 7 to 8"),
     ];
     for (versions, reported) in cases {
         let at = cluster.start_waiting_as("n4", versions);
@@ -277,40 +255,12 @@ fn a_node_can_join_only_if_it_supports_the_format_in_force() {
         assert!(refusal.contains(reported), "{refusal}");
         cluster.kill(at);
     }
-    // The log sent to a newer node must not begin with a format that this node has dropped.
-    let purged = |cluster: &Cluster| {
-        let status = cluster.node(0).cluster.status();
-        let leader =
-            (0..3).find(|at| status.leader == Some(cluster.node(*at).cluster.status().node_id))?;
-        cluster.node(leader).log.raft_position().purged.map(drop)
-    };
-    wait_for("the log before the raise to be gone", || purged(&cluster));
-    let at = cluster.start_waiting_as("n4", AFTER_NEXT);
+    let at = cluster.start_waiting_as("n4", program((8, 9), (1, 9)));
     let node = cluster.node(at).clone();
     add(&cluster, at).expect("it can follow");
     wait_for("the log at the new member", || {
-        node.replica.read(|store| (store.settings().format == 2).then_some(()))
+        node.replica.read(|store| (store.settings().format == 8).then_some(()))
     });
-}
-
-#[test]
-fn founders_with_different_oldest_formats_create_no_cluster_and_report_it() {
-    let mut cluster = Cluster::of(1, PRESENT);
-    let newer = program((2, 2), (2, 3));
-    let at = cluster.start_waiting_as("n2", newer);
-    cluster.kill(0);
-    cluster.kill(at);
-    cluster.versions = vec![PRESENT, newer];
-    cluster.directories = (0..2).map(|_| temporary_directory()).collect();
-    for at in 0..2 {
-        cluster.start(at);
-    }
-    let trouble = wait_for("a founder that says what is wrong", || {
-        let reason =
-            cluster.node(0).cluster.status().unavailable_reason.map(|text| text.to_string());
-        reason.filter(|reason| !reason.contains("waits for founders"))
-    });
-    assert!(trouble.contains("n2 applies format 2 to 3 of the log and this node 1 only"));
 }
 
 /// Appends an entry to the log of the stopped node of `directory`, as a newer program would.
@@ -356,7 +306,7 @@ fn an_entry_of_a_newer_program_stops_the_node_with_an_explanation() {
     let rules = Envelope::stamp_bytes(1, stamp, 0, &body);
     let mut layout = rules.to_vec();
     layout[0] = 3;
-    let unknown_rules = format!("follows format {newer}, and this program knows 1 only");
+    let unknown_rules = format!("follows format {newer}, and this program knows 1 to 7");
     let cases = [
         (rules, unknown_rules.as_str()),
         (layout.into(), "envelope format 3 is newer than this program knows (2)"),
@@ -395,7 +345,7 @@ fn a_node_that_cannot_apply_an_entry_serves_stale_reads_and_serves_no_peer() {
     let mut cluster = Cluster::of(1, PRESENT);
     cluster.put(0, "k", "v").expect("is written");
     cluster.kill(0);
-    let proposal = Proposal::unattributed(Command::RaiseFormat { format: 2 });
+    let proposal = Proposal::unattributed(Command::RaiseFormat { format: 8 });
     let body = proposal.to_bytes().expect("encodes");
     let payload = Envelope::stamp_bytes(1, ClockStamp { term: 1, time_ms: 0 }, 0, &body);
     block_on(Scope::production().run(append(cluster.directories[0].path(), payload, false)));

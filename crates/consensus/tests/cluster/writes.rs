@@ -6,9 +6,10 @@ use futures_util::FutureExt as _;
 use mainstay_consensus::{
     ProposeError, ProposeOptions, ReadIndexError, ReadOnlyReason, RequestRejection,
 };
+use mainstay_replica::versions::Versions;
 use mainstay_world::Instant;
 
-use crate::node::{Cluster, block_on, deadline, put, steady, wait_for};
+use crate::node::{Cluster, block_on, deadline, put, wait_for};
 
 #[test]
 fn a_write_through_any_node_is_read_through_every_other() {
@@ -30,7 +31,7 @@ fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
     let (ordinary, urgent) =
         (ProposeOptions::default(), ProposeOptions { is_urgent: true, stopwatch: None });
     for size in [1, 3] {
-        let cluster = Cluster::of(size, steady());
+        let cluster = Cluster::of(size, Versions::default());
         let at = if size == 1 { cluster.leader() } else { cluster.follower() };
         cluster.put(at, "first", "x").expect("the node takes writes");
         let mut written = block_on(async {
@@ -53,7 +54,7 @@ fn an_urgent_proposal_passes_a_backlog_on_the_leader_and_on_a_follower() {
 #[test]
 fn a_read_that_finds_the_queue_full_is_rejected_as_overload() {
     const QUEUED: usize = 64 * 1024;
-    let cluster = Cluster::of(1, steady());
+    let cluster = Cluster::of(1, Versions::default());
     let _frozen = cluster.process(0).freeze();
     block_on(async {
         let read = || cluster.node(0).log.read_index(deadline()).now_or_never();

@@ -5,9 +5,7 @@ use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 use mainstay_api::RulesRequest;
 use mainstay_client::Endpoint;
 use mainstay_consensus::ProposeError;
-use mainstay_kv::{
-    ArchiveAck, Command, FailoverMode, PAIR_FORMAT, Pair, PairRules, PairWitness, Proposal,
-};
+use mainstay_kv::{ArchiveAck, FailoverMode, Pair, PairRules, PairWitness};
 use mainstay_world::{self as world, BoxFuture, Instant};
 
 use crate::{
@@ -79,23 +77,10 @@ impl PairHandle {
             if let Some(sites) = &self.sites {
                 sites.check_not_replaced().await.map_err(refused)?;
             }
-            let is_old_format = self.replica.settings().format < PAIR_FORMAT;
-            let stored = match self.replica.gate().stored_pair() {
-                Some(stored) => stored,
-                None if is_old_format && change == (PairChange::Leave { force: true }) => {
-                    return self.leave_old_standby(dry_run).await;
-                }
-                None if is_old_format => {
-                    return Err(refused(
-                        "no rules are stored before all nodes of both sites are upgraded; finish \
-                         that, or give the standby up with mainstay dr pair leave --force",
-                    ));
-                }
-                None => {
-                    return Err(refused(
-                        "no rules are stored: most voters have no archive, it has not been reached yet, or this cluster is fenced",
-                    ));
-                }
+            let Some(stored) = self.replica.gate().stored_pair() else {
+                return Err(refused(
+                    "no rules are stored: most voters have no archive, it has not been reached yet, or this cluster is fenced",
+                ));
             };
             match change {
                 PairChange::ApplyOptions => self.apply_options(&stored, dry_run).await,
@@ -268,31 +253,6 @@ impl PairHandle {
         refused(
             "the archive did not take the change in time, so this site stays the primary of the pair; repeat this, or stop the standby and add --force",
         )
-    }
-
-    /// Raises the format, which a standby of an earlier release holds up, and leaves the pair.
-    async fn leave_old_standby(&self, dry_run: bool) -> Result<Vec<String>, PairChangeError> {
-        let format = self.cluster.format_of_members();
-        if format < PAIR_FORMAT {
-            return Err(refused("not all members of this cluster respond and are upgraded"));
-        }
-        let mut steps = vec![format!(
-            "format {format} comes into force, which an earlier release cannot follow"
-        )];
-        if dry_run {
-            steps.push(
-                "this cluster goes on without witness and standby; stop the standby first"
-                    .to_owned(),
-            );
-            return Ok(steps);
-        }
-        let raise = Proposal::by_system(Command::RaiseFormat { format });
-        self.log.propose(&raise, Instant::now() + CHANGE_TIMEOUT).await.map_err(change_error)?;
-        let stored = self.wait_for_rules(|_rules| true).await?;
-        if stored.rules.is_paired() {
-            steps.extend(self.leave(&stored, true, false).await?);
-        }
-        Ok(steps)
     }
 
     async fn store(&self, stored: &Pair, rules: PairRules) -> Result<(), PairChangeError> {

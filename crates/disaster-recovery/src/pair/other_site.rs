@@ -72,7 +72,7 @@ impl OtherSiteSearch {
         let format = match (list_others(sites).await, seen.witness_error) {
             _ if rules.has_left => OtherSiteFormat::Absent,
             (Err(why), _) => OtherSiteFormat::Unknown(why.to_string()),
-            // A standby of an early release is known only at the witness.
+            // A standby whose record was deleted is known only at the witness.
             (Ok((others, _)), Some(why)) if others.is_empty() => OtherSiteFormat::Unknown(why),
             (Ok((others, formats)), _) => {
                 let reported = reported.filter(|id| *id != cluster.status().cluster_id);

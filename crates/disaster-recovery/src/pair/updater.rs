@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mainstay_consensus::Role;
-use mainstay_kv::{PAIR_FORMAT, Pair, PairRules, PairSite, PairWitness};
+use mainstay_kv::{Pair, PairRules, PairSite, PairWitness};
 use mainstay_roles::SiteReport;
 use mainstay_world::{self as world, Instant};
 use tracing::{debug, info};
@@ -79,7 +79,7 @@ impl Updater {
         let stored = pair.replica.gate().stored_pair();
         let may_store = stored.is_some()
             || pair.sites.as_ref().is_some_and(|sites| sites.phase() == Phase::Primary);
-        if !may_store || pair.replica.settings().format < PAIR_FORMAT {
+        if !may_store {
             return;
         }
         let mut facts = pair.facts(stored.as_deref());

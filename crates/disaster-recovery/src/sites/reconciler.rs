@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mainstay_kv::{DRAINING_FORMAT, Refusal, SiteEvent};
+use mainstay_kv::{Refusal, SiteEvent};
 use mainstay_roles::{Change, EndPutMemory, Event, Obstacle, Phase, Step, next_step};
 use mainstay_world::{self as world, Instant, with_causes};
 use tracing::warn;
@@ -254,11 +254,7 @@ impl Memory {
         let Some(outage) = self.outage.take() else { return IDLE_PAUSE };
         let rto_ms = Some(world::wall_clock_ms().saturating_sub(outage.began_ms));
         // The event with which the site became the primary is recorded again, now with the RTO.
-        // That is skipped under an older data format, where a member may run release 0.1.2, which
-        // would list both copies.
-        if sites.replica().settings().format >= DRAINING_FORMAT {
-            sites.record(SiteEvent { rto_ms, ..outage.opening }).await;
-        }
+        sites.record(SiteEvent { rto_ms, ..outage.opening }).await;
         Duration::ZERO
     }
 }

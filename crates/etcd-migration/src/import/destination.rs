@@ -3,17 +3,11 @@
 //! Writes go through the native API, one replicated step after the other. Reads go through its etcd
 //! API, with the same code that reads the source.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_client::{
-    Client, Cluster, Endpoint, FOLLOW_FORMAT, Import, ImportState, ImportedLease, KeyValue,
-};
-use mainstay_world::{self as world, Net};
+use mainstay_client::{Client, Cluster, Endpoint, Import, ImportState, ImportedLease, KeyValue};
+use mainstay_world::Net;
 
 use super::{
     ImportError, ImportProgress, ImportSourceData, OnProgress,
@@ -30,11 +24,6 @@ pub(super) const STEP_BYTES: usize = 1024 * 1024;
 
 /// The maximum number of keys or leases in a step. A step with a single revision may have more.
 pub(super) const STEP_ROWS: usize = 2_000;
-
-/// How often to check whether the format that supports imports is in force; a new cluster starts
-/// with an older one.
-const FORMAT_CHECKS_MAX: u32 = 50;
-const FORMAT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The destination cluster.
 pub(super) struct ImportDestination<'a> {
@@ -123,10 +112,6 @@ impl<'a> ImportDestination<'a> {
         }
     }
 
-    fn may_follow(&self) -> bool {
-        setting(&self.cluster, "format").is_ok_and(|format| format >= FOLLOW_FORMAT)
-    }
-
     /// Checks that the cluster is empty, or continues the import of the same source.
     pub(super) fn check(&self, source: &EtcdStatus) -> Result<(), ImportError> {
         let ImportState { keys, leases, .. } = self.state;
@@ -170,23 +155,6 @@ impl<'a> ImportDestination<'a> {
         )))
     }
 
-    /// Waits until the cluster follows the format `wanted` or a newer one.
-    pub(super) async fn wait_for_format(&mut self, wanted: u64) -> Result<(), ImportError> {
-        for _ in 0..FORMAT_CHECKS_MAX {
-            if setting(&self.cluster, "format")? >= wanted {
-                return Ok(());
-            }
-            world::sleep(FORMAT_INTERVAL).await;
-            self.cluster = self.client.cluster().await?.value;
-        }
-        let format = setting(&self.cluster, "format")?;
-        Err(ImportError::Refused(format!(
-            "the cluster follows format {format}, and this import needs format \
-             {wanted}: `mainstay doctor` says which members hold it up; nothing was \
-             done"
-        )))
-    }
-
     /// Begins the import, or continues an interrupted one.
     pub(super) async fn begin(&mut self, source: u64) -> Result<(), ImportError> {
         self.client.import(&Import::Begin { source }).await?;
@@ -195,8 +163,7 @@ impl<'a> ImportDestination<'a> {
     }
 
     /// Before an interrupted import continues: deletes the keys here that have changed or been
-    /// deleted in the source since, and ends the leases that the source no longer has with the same
-    /// time to live.
+    /// deleted in the source since, and ends the leases that the source no longer has.
     pub(super) async fn forget_what_changed(
         &mut self,
         data: &ImportSourceData,
@@ -224,28 +191,18 @@ impl<'a> ImportDestination<'a> {
             )));
         }
         for keys in changed.chunks(STEP_ROWS) {
-            if self.may_follow() {
-                // The history loses these keys. This also fails if another import is writing.
-                self.compact(revision).await?;
-            }
+            // The history loses these keys. This also fails if another import is writing.
+            self.compact(revision).await?;
             self.client.import(&Import::Forget { keys: keys.to_vec() }).await?;
         }
         self.end_leases(&data.leases).await
     }
 
     async fn end_leases(&mut self, wanted: &[ImportedLease]) -> Result<(), ImportError> {
-        let wanted: BTreeMap<u64, u64> =
-            wanted.iter().map(|lease| (lease.id, lease.ttl_ms)).collect();
+        let wanted: BTreeSet<u64> = wanted.iter().map(|lease| lease.id).collect();
         let here = self.etcd.leases(&BTreeSet::new()).await?;
-        let may_change_ttl = self.may_follow();
-        let is_other = |id: u64, ttl_ms: u64| {
-            wanted.get(&id).is_none_or(|wanted| *wanted != ttl_ms && !may_change_ttl)
-        };
-        let ended: Vec<u64> = here
-            .iter()
-            .filter(|lease| is_other(lease.id, lease.ttl_ms))
-            .map(|lease| lease.id)
-            .collect();
+        let ended: Vec<u64> =
+            here.iter().map(|lease| lease.id).filter(|id| !wanted.contains(id)).collect();
         self.remove_leases(&ended).await
     }
 
@@ -308,8 +265,7 @@ impl<'a> ImportDestination<'a> {
     ) -> Result<(), ImportError> {
         let count = pairs.len() as u64;
         // A copy is not the history of its source, so watches must not take it for that.
-        let last = pairs.last().filter(|_| self.may_follow());
-        pairs.extend(last.map(|pair| Import::compaction(pair.mod_revision)));
+        pairs.extend(pairs.last().map(|pair| Import::compaction(pair.mod_revision)));
         self.write_changes(pairs).await?;
         progress(ImportProgress::Keys(count));
         Ok(())

@@ -16,7 +16,7 @@ mod watch;
 
 use std::time::Duration;
 
-use mainstay_client::{ErrorCode, FOLLOW_FORMAT};
+use mainstay_client::ErrorCode;
 use mainstay_world::{self as world, Instant};
 
 pub use self::{lag::FollowLag, switch::SwitchOutcome};
@@ -77,14 +77,11 @@ enum Phase {
 impl<'a> Follower<'a> {
     /// Prepares to follow. Without `may_copy`, only an import that has a complete copy is
     /// continued.
-    ///
-    /// # Errors
-    /// The destination's format is too old. Nothing was done.
-    pub async fn new(mut importer: Importer<'a>, may_copy: bool) -> Result<Self, ImportError> {
-        importer.destination.wait_for_format(FOLLOW_FORMAT).await?;
+    #[must_use]
+    pub fn new(importer: Importer<'a>, may_copy: bool) -> Self {
         let has_begun = importer.destination.has_begun();
         let now = Instant::now();
-        Ok(Self {
+        Self {
             importer,
             may_copy,
             phase: if has_begun || !may_copy { Phase::Compare } else { Phase::Copy },
@@ -98,7 +95,7 @@ impl<'a> Follower<'a> {
             failing: None,
             report_at: now,
             upkeep_at: now,
-        })
+        }
     }
 
     /// Follows until another command ends the import. Outages of either side are waited out.

@@ -1,8 +1,7 @@
 //! The Cluster service: the members in etcd's form, and changes of the membership.
 //!
 //! Changes follow etcd's rules, not the stricter ones of the native API: a member is added before it
-//! runs, promoted as soon as it has caught up, and removed whenever a quorum remains. Until all
-//! members know reservations, the calls do what the native API does.
+//! runs, promoted as soon as it has caught up, and removed whenever a quorum remains.
 
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use mainstay_etcd_protocol::etcdserverpb::{
     MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
 use mainstay_peer::{
-    member_record::{MemberRecord, peer_address_of},
+    member_record::peer_address_of,
     message::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError},
 };
 use mainstay_service::{Access, Authorized, RequestContext, ServiceError};
@@ -51,17 +50,9 @@ pub(crate) async fn member_add(
     let MemberAddRequest { peer_ur_ls, is_learner } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     let peer_address = address(&peer_ur_ls)?;
-    let add = MemberOperation::Add { peer_address: peer_address.clone(), id: None };
     let reserve =
         MemberOperation::Reserve { peer_address, peer_urls: peer_ur_ls.clone(), is_learner };
-    let added = match change_or(api, context, reserve, add).await {
-        // Only the addition of a running node fails so.
-        Err(ServiceError::Membership(MembershipError::Unreachable { .. })) => {
-            Err(MembershipError::NotUpgraded.into())
-        }
-        changed => changed,
-    };
-    let id = added.map_err(error::from_service)?.id;
+    let id = change(api, context, reserve).await.map_err(error::from_service)?.id;
     let mut members = members_after_change(api, context, &authorized).await;
     let listed = members.iter().find(|member| member.id == id).cloned();
     let member = listed.unwrap_or_else(|| {
@@ -98,11 +89,11 @@ pub(crate) async fn member_update(
     let MemberUpdateRequest { id, peer_ur_ls: peer_urls } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     let peer_address = address(&peer_urls)?;
-    let known = record(&authorized, id).ok_or_else(error::member_not_found)?;
-    let describe =
-        MemberOperation::Describe(MemberRecord { peer_address: peer_address.clone(), ..known });
+    if !authorized.cluster().status().members.contains_key(&id) {
+        return Err(error::member_not_found());
+    }
     let set = MemberOperation::SetPeerUrls { id, peer_address, peer_urls };
-    change_or(api, context, set, describe).await.map_err(error::from_service)?;
+    change(api, context, set).await.map_err(error::from_service)?;
     let members = members_after_change(api, context, &authorized).await;
     Ok(MemberUpdateResponse { header: header(api), members })
 }
@@ -117,29 +108,13 @@ pub(crate) async fn member_promote(
     if authorized.cluster().status().members.get(&id).is_some_and(|known| !is_learner(known)) {
         return Err(error::not_a_learner());
     }
-    let (at_once, later) =
-        (MemberOperation::PromoteCaughtUp { id }, MemberOperation::Promote { id });
-    let changed = change_or(api, context, at_once, later).await.map_err(error::from_service)?;
+    let promote = MemberOperation::PromoteCaughtUp { id };
+    let changed = change(api, context, promote).await.map_err(error::from_service)?;
     if changed.kind == MemberChangeKind::Unchanged {
         return Err(error::not_a_learner());
     }
     let members = members_after_change(api, context, &authorized).await;
     Ok(MemberPromoteResponse { header: header(api), members })
-}
-
-/// Makes the change `operation`, or `before_upgrade` while not all members know the first.
-async fn change_or(
-    api: &ApiState,
-    context: &RequestContext,
-    operation: MemberOperation,
-    before_upgrade: MemberOperation,
-) -> Result<MemberChange, ServiceError> {
-    match change(api, context, operation).await {
-        Err(ServiceError::Membership(MembershipError::NotUpgraded)) => {
-            change(api, context, before_upgrade).await
-        }
-        changed => changed,
-    }
 }
 
 /// Makes a change after the one that is in progress: etcd's clients do not repeat these calls.
@@ -168,10 +143,6 @@ fn header(api: &ApiState) -> Option<ResponseHeader> {
 
 fn address(peer_urls: &[String]) -> Result<String, Status> {
     peer_address_of(peer_urls).map(str::to_owned).ok_or_else(error::member_urls_invalid)
-}
-
-fn record(authorized: &Authorized<'_>, id: u64) -> Option<MemberRecord> {
-    authorized.cluster().status().members.get(&id).map(|member| member.record.clone())
 }
 
 /// A reservation is listed as it was added; a running member by whether it votes.

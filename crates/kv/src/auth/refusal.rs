@@ -10,11 +10,9 @@ pub enum AuthRefusal {
     /// The permissions have changed since the request was checked.
     #[error("the permissions changed while the request was on its way; nothing was done: retry")]
     RevisionChanged,
-    /// Members of an older version prevent users and roles.
+    /// The entry is replayed under a format without users and roles.
     #[error(
-        "users and roles need format {AUTH_FORMAT}, and this cluster follows format {in_force}; \
-         it changes by itself once every member runs this version: mainstay doctor names those \
-         that do not"
+        "users and roles need format {AUTH_FORMAT}, and this cluster follows format {in_force}"
     )]
     FormatTooOld {
         /// The present format.

@@ -98,7 +98,6 @@ impl Store {
         command: SiteCommand,
     ) -> Result<Outcome, Refusal> {
         match command {
-            // The leader merges such a change into an entry that replaces all settings.
             SiteCommand::ChangeSettings(_) if self.settings.format < PAIR_FORMAT => {
                 return Err(Refusal::Unsupported);
             }

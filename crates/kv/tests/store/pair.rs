@@ -40,20 +40,20 @@ fn replace(store: &TestStore, rules: PairRules) -> Command {
     site(SiteCommand::ChangePair { replaces, rules: Some(rules) })
 }
 
-fn change(settings: &Settings, name: &str, value: u64) -> Command {
-    settings.change([(name.to_owned(), value)].into())
+fn change(name: &str, value: u64) -> Command {
+    Command::change_settings([(name.to_owned(), value)].into())
 }
 
 #[test]
 fn two_changes_that_were_made_from_the_same_settings_both_take_effect() {
     let mut store = store();
     let read = store.store.settings().clone();
-    store.done(change(&read, "read_only", 1));
-    store.done(change(&read, "quota_bytes", 1 << 30));
+    store.done(change("read_only", 1));
+    store.done(change("quota_bytes", 1 << 30));
     let wanted = Settings { read_only: true, quota_bytes: 1 << 30, ..read.clone() };
     assert_eq!(*store.store.settings(), wanted);
     for (name, value) in [("heartbeat_ms", 9_000), ("format", 9)] {
-        let refusal = store.run(change(&read, name, value));
+        let refusal = store.run(change(name, value));
         assert!(matches!(refusal, Err(Refusal::InvalidSetting { .. })), "{name}: {refusal:?}");
     }
     assert_eq!(*store.store.settings(), wanted);
@@ -62,7 +62,7 @@ fn two_changes_that_were_made_from_the_same_settings_both_take_effect() {
 #[test]
 fn an_earlier_format_has_neither_rules_nor_single_changes() {
     let mut store = TestStore::with(Settings { format: PAIR_FORMAT - 1, ..Settings::default() });
-    assert!(matches!(change(store.store.settings(), "read_only", 1), Command::Configure(_)));
+    assert_eq!(store.run(change("read_only", 1)), Err(Refusal::Unsupported));
     assert_eq!(store.run(replace(&store, rules())), Err(Refusal::Unsupported));
 }
 
@@ -74,7 +74,7 @@ fn rules_and_settings_reach_the_standby_by_base_and_chain_and_no_restored_cluste
     assert_eq!(standby.store.pair().map(|pair| &pair.rules), Some(&rules()));
     let longer = replace(&primary, PairRules { archive_days: 90, ..rules() });
     assert_eq!(standby.run(longer.clone()), Err(Refusal::NotPrimary));
-    for command in [longer.clone(), change(primary.store.settings(), "read_only", 1)] {
+    for command in [longer.clone(), change("read_only", 1)] {
         let hash = standby.store.hash();
         standby.done(replicated(&mut primary, command));
         assert!(standby.store.hash() == primary.store.hash() && standby.store.hash() != hash);
@@ -120,7 +120,7 @@ fn the_commands_and_the_row_of_a_snapshot_have_these_bytes() {
     let mut store = store();
     let encode = |command| mainstay_codec::encode(&command).expect("can be encoded");
     assert_eq!(encode(replace(&store, rules())), [&[14, 6, 0, 1], &golden[..]].concat());
-    assert_eq!(encode(change(store.store.settings(), "x", 7)), [14, 5, 1, 1, b'x', 7]);
+    assert_eq!(encode(change("x", 7)), [14, 5, 1, 1, b'x', 7]);
     store.done(replace(&store, rules()));
     let chunks = chunks(&mut store.store, 4_096);
     assert_eq!(chunks[0][13], 4, "the format of the snapshot");

@@ -17,7 +17,7 @@ pub(crate) fn of(config: &Config, world: &World) -> ProposedOptions {
         ("auth_token", config.security.auth_token.fingerprint()),
     ];
     ProposedOptions {
-        fixed_memory_bytes_max: config.protection.fixed_memory_bytes_max(),
+        unused: None,
         pair: of_pair(config, world),
         settings: config.enforced_settings.values(),
         compared: compared.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),

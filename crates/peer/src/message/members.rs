@@ -73,19 +73,6 @@ pub enum MemberOperation {
     },
 }
 
-impl MemberOperation {
-    /// Whether members with a replicated format below 4 may not know it.
-    pub const fn needs_upgraded_members(&self) -> bool {
-        matches!(
-            self,
-            Self::Reserve { .. }
-                | Self::Claim { .. }
-                | Self::PromoteCaughtUp { .. }
-                | Self::SetPeerUrls { .. }
-        )
-    }
-}
-
 /// What a change of members did, or would do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberChange {

@@ -204,13 +204,9 @@ pub enum MembershipError {
          mainstay member list tells"
     )]
     OutcomeUnknown,
-    /// The request needs replicated format 4.
-    #[error(
-        "members can be added before they run only when all members run this version of mainstay \
-         and format 4 is in force; nothing was done. Finish the upgrade, or start the new node \
-         with mainstay serve --join URL"
-    )]
-    NotUpgraded,
+    /// Never sent. It keeps its place, because the variants are encoded by position.
+    #[error("the leader cannot make the change now; nothing was done")]
+    Unused,
     /// No member has the address of a node that claims an id.
     #[error(
         "no member was added with the peer address {address}; add it with exactly that host and \
@@ -242,7 +238,7 @@ impl MembershipError {
             Self::NoLeader => "no_leader",
             Self::NotReady => "not_ready",
             Self::ShuttingDown => "shutting_down",
-            Self::Busy => "busy",
+            Self::Busy | Self::Unused => "busy",
             Self::NoQuorum => "no_quorum",
             Self::UnknownMember { .. } => "unknown_member",
             Self::Removed { .. } => "removed",
@@ -262,7 +258,6 @@ impl MembershipError {
             Self::TooMany { .. } => "too_many_members",
             Self::NotHandedOver { .. } => "not_handed_over",
             Self::OutcomeUnknown => "outcome_unknown",
-            Self::NotUpgraded => "not_upgraded",
             Self::NoReservation { .. } => "no_reservation",
             Self::AlreadyClaimed { .. } => "already_claimed",
         }

@@ -105,7 +105,7 @@ fn the_call_for_options_has_golden_bytes() {
     options.pair.site = Some("s".to_owned());
     options.settings.insert("a".to_owned(), 7);
     options.compared.insert("b".to_owned(), "c".to_owned());
-    options.fixed_memory_bytes_max = Some(5);
+    options.unused = Some(5);
     let golden =
         [17, 9, 0, 0, 0, 0, 0, 0, 0, 0, 1, 1, b's', 1, 1, b'a', 7, 1, 1, b'b', 1, b'c', 1, 5];
     assert_golden(&PeerResponse::Options { incarnation: 9, options: Box::new(options) }, &golden);
@@ -133,7 +133,7 @@ fn the_calls_about_reservations_have_golden_bytes() {
     ] {
         assert_golden(&operation, golden);
     }
-    assert_golden(&MembershipError::NotUpgraded, &[23]);
+    assert_golden(&MembershipError::Unused, &[23]);
     assert_golden(&MembershipError::NoReservation { address: address() }, &[24, 1, b'h']);
     assert_golden(&MembershipError::AlreadyClaimed { id: 7, name: address() }, &[25, 7, 1, b'h']);
 }

@@ -37,7 +37,7 @@ enum Bug {
     ForgetsPendingEnd,
     /// A standby does not finish a failover whose END it finds.
     IgnoresOwnEnd,
-    /// A switchover cannot be taken back, as before format 6.
+    /// A switchover skips the phase in which it can be taken back.
     NeverDrains,
 }
 

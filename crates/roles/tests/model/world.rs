@@ -272,6 +272,9 @@ impl World {
 
     pub(crate) fn change(&mut self, at: usize, mut change: Change, search: &Search) {
         let before = self.sites[at].clone();
+        if let (Some(Bug::NeverDrains), Phase::Draining(to)) = (search.bug, change.phase) {
+            change.phase = Phase::HandingOver(to);
+        }
         if name(before.phase) != name(change.phase) {
             search
                 .transitions

@@ -221,13 +221,6 @@ impl Protection {
         MemoryLimit(self.memory_bytes.or_else(mainstay_world::memory_bytes_max))
     }
 
-    /// The fixed memory of the store above which writes that add to it are refused, if any.
-    #[must_use]
-    pub fn fixed_memory_bytes_max(&self) -> Option<u64> {
-        let limit = self.memory_limit().0?;
-        self.is_on(ProtectionMechanism::Memory).then_some(limit / 100 * super::FIXED_MEMORY_PERCENT)
-    }
-
     /// Whether `mechanism` is enforced for every request.
     pub(crate) fn is_on(&self, mechanism: ProtectionMechanism) -> bool {
         let Rollout { step, listeners } = &self.rollouts[mechanism as usize];

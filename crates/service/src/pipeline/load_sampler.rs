@@ -2,7 +2,6 @@
 
 use std::{sync::Weak, time::Duration};
 
-use mainstay_kv::COLD_FORMAT;
 use mainstay_world as world;
 
 use crate::{admission::MemorySample, pipeline::Pipeline};
@@ -19,12 +18,10 @@ const IDLE_SAMPLES: u32 = 4;
 pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
     let (mut resident, mut last_activity, mut idle_samples) = (0, None, 0);
     while let Some(pipeline) = pipeline.upgrade() {
-        let (fixed, cached, format) = pipeline.replica.read(|store| {
-            (store.fixed_memory_bytes(), store.cached_value_bytes(), store.settings().format)
-        });
+        let (fixed, cached) =
+            pipeline.replica.read(|store| (store.fixed_memory_bytes(), store.cached_value_bytes()));
         let stored = fixed + cached;
-        // During an upgrade no value can leave memory yet, which must not stop writes.
-        pipeline.admission.record_fixed_memory(if format >= COLD_FORMAT { fixed } else { 0 });
+        pipeline.admission.record_fixed_memory(fixed);
         let load = pipeline.admission.load();
         let activity = Some((stored, load.admitted, load.urgent));
         let is_idle = std::mem::replace(&mut last_activity, activity) == activity;

@@ -1,6 +1,6 @@
 //! The way of a write: authorize, admit, validate, propose, and record in the audit log.
 
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, atomic::Ordering};
 
 use mainstay_consensus::{ProposeOptions, ReadOnlyReason, RequestRejection, frees_space};
 use mainstay_kv::{
@@ -200,7 +200,12 @@ impl Pipeline {
         // Refusing invalid input here avoids a log entry. `apply` checks again with the settings in
         // force then.
         let format = {
-            let settings = self.replica.settings();
+            let mut settings = self.replica.settings();
+            // No write is applied under an older format, also if the store is empty or has one now.
+            let format_min = self.cluster.versions().write_format_min;
+            if settings.format < format_min {
+                Arc::make_mut(&mut settings).format = format_min;
+            }
             check(proposal, &settings)?;
             settings.format
         };

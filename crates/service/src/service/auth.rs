@@ -1,13 +1,10 @@
 //! The operations on users, roles and permissions.
 
-use std::{
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::sync::{Arc, atomic::Ordering};
 
 use bytes::Bytes;
-use mainstay_kv::{AUTH_FORMAT, Auth, AuthCommand, Store, auth::Secret};
-use mainstay_world::{Instant, secret_bytes, timeout};
+use mainstay_kv::{Auth, AuthCommand, Store, auth::Secret};
+use mainstay_world::secret_bytes;
 
 use crate::{
     auth::{authorizer::Caller, passwords::salt, rules::Access, tokens::TokenPolicy},
@@ -20,9 +17,6 @@ use crate::{
 
 /// The length of the key that signs tokens.
 const TOKEN_KEY_LEN: usize = 32;
-
-/// How long a change waits for the format that has users.
-const FORMAT_WAIT: Duration = Duration::from_millis(1_500);
 
 impl Service {
     /// Sets which tokens this node issues, instead of [`TokenPolicy::DEFAULT`].
@@ -173,8 +167,6 @@ impl Service {
         context: &RequestContext,
         change: AuthCommand,
     ) -> Result<WriteResult<u64>, ServiceError> {
-        let raised = self.log().wait_for_format(AUTH_FORMAT, FORMAT_WAIT);
-        let _in_time = timeout(context.deadline.since(Instant::now()), raised).await;
         self.write_audited(context, command::change_auth(change)).await
     }
 

@@ -81,6 +81,7 @@ impl Service {
         ];
         let refusals = [
             (is(ReadOnlyReason::DiskReserve), FactKind::DiskReserve, ReadOnlyReason::DiskReserve),
+            (is(ReadOnlyReason::OldFormat), FactKind::OldFormat, ReadOnlyReason::OldFormat),
             (conditions.is_full, FactKind::Quota, ReadOnlyReason::Quota),
             (conditions.is_read_only, FactKind::Operator, ReadOnlyReason::Operator),
             (conditions.is_importing, FactKind::Import, ReadOnlyReason::Import),

@@ -1,7 +1,6 @@
 //! The operations on leases and sessions.
 
-use mainstay_kv::{KeepAlive, LeaseView, Origin, PAIR_FORMAT, Refusal};
-use mainstay_world::random_u64;
+use mainstay_kv::{KeepAlive, LeaseView, Refusal};
 
 use crate::{
     auth::rules::Access,
@@ -25,11 +24,6 @@ impl Service {
         id: u64,
         ttl_ms: u64,
     ) -> Result<WriteResult<(u64, u64)>, ServiceError> {
-        // Every new cluster begins at a format in which the store would choose the same ids.
-        // A write that can be repeated has to stay the same command.
-        let is_new = context.origin == Origin::Unnumbered && !context.dry_run;
-        let chooses = id == 0 && is_new && self.settings().format < PAIR_FORMAT;
-        let id = if chooses { random_u64() >> 1 } else { id };
         self.0.pipeline.write(context, command::lease_grant(id, ttl_ms)).await
     }
 
@@ -71,8 +65,7 @@ impl Service {
         }
     }
 
-    /// Renews a lease with another time to live, and returns that. It needs
-    /// [`LOCK_RETRY_FORMAT`](mainstay_kv::LOCK_RETRY_FORMAT).
+    /// Renews a lease with another time to live, and returns that.
     pub(crate) async fn lease_extend(
         &self,
         context: &RequestContext,

@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn every_refusal_names_its_reason_and_calls_the_data_safe_only_if_nothing_has_failed() {
-        use ReadOnlyReason::{DiskReserve, Import, Operator, Quota};
+        use ReadOnlyReason::{DiskReserve, Import, OldFormat, Operator, Quota};
         let full = Refusal::SpaceExceeded { bytes: 2, quota_bytes: 1 };
         let mut refusals = vec![
             (ServiceError::Refused(full), Quota),
@@ -105,7 +105,7 @@ mod tests {
         }
         for (error, reason) in refusals {
             assert_eq!(error.read_only(), Some(reason), "{error:?}");
-            let is_safe = matches!(reason, Quota | DiskReserve | Operator | Import);
+            let is_safe = matches!(reason, Quota | DiskReserve | Operator | Import | OldFormat);
             assert_eq!(error.to_string().contains("the data is safe,"), is_safe, "{error}");
         }
         assert_eq!(ServiceError::ReadTimeout.read_only(), None);

@@ -120,7 +120,6 @@ pub(crate) async fn run(
     let data = interruption.or(importer.read().map_err(classified)).await?;
     let mut report = ImportReport::new(&importer.source_status, &data, &importer.users);
     if !arguments.dry_run {
-        interruption.or(importer.wait_for_format().map_err(classified)).await?;
         importer.begin().await.map_err(classified)?;
         let end = interruption.or(importer.write(&data).map_err(classified)).await.context(
             "the import is not complete, and the cluster refuses writes until it is: repeat the \

@@ -11,18 +11,13 @@ use mainstay_peer::{
         MemberRequest, MembershipError, PeerRequest, PeerResponse,
     },
 };
-use mainstay_replica::versions::RESERVATIONS_FORMAT;
-use mainstay_world::{self as world, BoxFuture, Instant};
+use mainstay_world::{BoxFuture, Instant};
 
 use crate::{
     leader::KnownLeader,
     network::leader_call::CalledLeader,
     node::{cluster::Cluster, raft_node::RaftNode, signals::pause_before_retry},
 };
-
-/// How long a request waits for the replicated format that it needs. A new cluster raises its format
-/// within about a second.
-const FORMAT_WAIT_MAX: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// Transfers leadership to `to`, or to the most suitable voter. A follower forwards the
@@ -88,10 +83,6 @@ impl Cluster {
         deadline: Instant,
     ) -> BoxFuture<'a, Result<MemberChange, MembershipError>> {
         Box::pin(async move {
-            // Some operations need the data format that supports reserved member ids.
-            if request.operation.needs_upgraded_members() {
-                self.wait_for_reservations_format(deadline).await?;
-            }
             let mut leadership = self.core.signals.leadership.subscribe();
             loop {
                 if *self.core.signals.stopping.borrow() {
@@ -106,31 +97,6 @@ impl Cluster {
                 }
             }
         })
-    }
-
-    /// Checks that the cluster's replicated data format is new enough for member ids that are
-    /// reserved before their node starts. A new cluster raises its format shortly after it starts,
-    /// so this waits briefly, unless a member is known to be too old for that format.
-    async fn wait_for_reservations_format(&self, deadline: Instant) -> Result<(), MembershipError> {
-        let running = self.core.running().ok_or(MembershipError::NotReady)?;
-        let is_in_force = || self.core.store.format().now() >= RESERVATIONS_FORMAT;
-        let has_old_member = || {
-            let peers = running.peers.links.peer_versions().all();
-            let formats = peers.values().map(|peer| peer.formats).chain([self.versions().formats]);
-            formats.map(|(_oldest, newest)| newest).any(|newest| newest < RESERVATIONS_FORMAT)
-        };
-        if !is_in_force() && !has_old_member() {
-            let raised = self.core.wait_for_format(RESERVATIONS_FORMAT, FORMAT_WAIT_MAX);
-            let _in_time = world::timeout(deadline.since(Instant::now()), raised).await;
-        }
-        if is_in_force() {
-            Ok(())
-        } else if has_old_member() || self.status().has_quorum {
-            Err(MembershipError::NotUpgraded)
-        } else {
-            // No member is known to be too old. The format cannot be raised without a quorum.
-            Err(MembershipError::NoLeader)
-        }
     }
 
     /// Runs a membership change on this node if it leads, or else sends it to the leader once.

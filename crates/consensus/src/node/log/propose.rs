@@ -15,9 +15,7 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_codec::EncodeError;
-use mainstay_kv::{
-    COMPRESSION_FORMAT, Command, ENVELOPE_BYTES_MAX, Origin, Proposal, Refusal, outcome::Applied,
-};
+use mainstay_kv::{Command, ENVELOPE_BYTES_MAX, Origin, Proposal, Refusal, outcome::Applied};
 use mainstay_peer::message::ProposalFailure;
 use mainstay_world::{self as world, Instant, NodeEvent, with_causes};
 
@@ -171,6 +169,8 @@ impl Log {
                 Some(_) if seen.leads => {
                     running.proposals.submit_as(body.clone(), handling.clone())
                 }
+                // The leader might append it under the old format, so it waits as for a leader.
+                Some(_) if self.core.awaits_newer_format(seen) => Err(ProposalFailure::NotLeader),
                 Some(_) => {
                     self.core.world().buggify.note(|| NodeEvent::ProposalForwarded);
                     running.forwarding.submit(body.clone(), handling.clone())
@@ -230,11 +230,11 @@ impl Log {
     }
 
     /// The bytes of `proposal` with compressed values. `None` if compression is off, the proposal
-    /// is too short, the cluster's data format is too old, or compression gains nothing. A large
-    /// proposal is compressed on another thread.
+    /// is too short, or compression gains nothing. A large proposal is compressed on another
+    /// thread.
     async fn compressed(&self, proposal: &Proposal, plain_len: usize) -> Option<Bytes> {
         let len_min = self.core.options().storage.values.compress_len_min?;
-        if plain_len < len_min || self.core.store.format().now() < COMPRESSION_FORMAT {
+        if plain_len < len_min {
             return None;
         }
         let proposal = proposal.clone();

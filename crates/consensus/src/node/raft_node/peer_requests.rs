@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_kv::{Command, PAIR_FORMAT, Proposal, RecordedLoss, SiteCommand, outcome::Applied};
+use mainstay_kv::{Command, Proposal, RecordedLoss, SiteCommand, outcome::Applied};
 use mainstay_peer::message::{
     AutopilotState, CompletedLeaderTransfer, DowntimeReport, ElectionCause, FaultReport,
     FollowedLeader, ForwardOptions, HandOverError, HeartbeatRequest, HeartbeatResponse, LinkReport,
@@ -216,13 +216,8 @@ impl RaftNode {
     }
 
     /// Proposes an entry that records a loss of data: a member has acknowledged writes that the
-    /// rest of the cluster lacks. The entry exists only from the replicated format [`PAIR_FORMAT`]
-    /// on. The leader checks the format, because the reporting member has stopped applying entries
-    /// and may not know the current one.
+    /// rest of the cluster lacks.
     async fn record_loss(&self, loss: RecordedLoss) -> PeerResponse {
-        if self.store.format().now() < PAIR_FORMAT {
-            return PeerResponse::Refused("the format in force cannot record a loss".to_owned());
-        }
         let command = Command::Site(Box::new(SiteCommand::RecordLoss(loss)));
         let body = Proposal::by_system(command).to_bytes().expect("a loss is three numbers");
         PeerResponse::Forwarded(self.propose_forwarded(vec![body], ForwardOptions::default()).await)

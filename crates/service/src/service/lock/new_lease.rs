@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mainstay_kv::{LEASE_TTL_MS_MAX, LOCK_RETRY_FORMAT, Refusal};
+use mainstay_kv::{LEASE_TTL_MS_MAX, Refusal};
 use mainstay_world::{Instant, planted, sleep, sleep_until};
 
 use crate::{context::RequestContext, error::ServiceError, service::Service};
@@ -47,9 +47,7 @@ impl NewLease {
         // A request without an idempotency key or session number cannot find its lease again.
         let mut begins_short = context.has_unrepeatable_effect()
             // A time to live above the maximum is passed on unchanged, for the store to reject.
-            && (SHORT_TTL_MS + 1..=LEASE_TTL_MS_MAX).contains(&wanted_ms)
-            // With an older format, the cluster could not extend the lease later.
-            && service.settings().format >= LOCK_RETRY_FORMAT;
+            && (SHORT_TTL_MS + 1..=LEASE_TTL_MS_MAX).contains(&wanted_ms);
         planted!(service.buggify(), LongUnknownLease, begins_short = false);
         let first_ms = if begins_short { SHORT_TTL_MS } else { wanted_ms };
         let began = Instant::now();

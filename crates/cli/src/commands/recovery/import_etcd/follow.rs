@@ -63,7 +63,7 @@ pub(super) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let mut follower = Follower::new(importer, arguments.follow).await.map_err(classified)?;
+    let mut follower = Follower::new(importer, arguments.follow);
     let mut interruption = StopSignals::listen()?;
     if !arguments.switch {
         interruption.or(follower.run().map_err(classified)).await.context(

@@ -209,7 +209,7 @@ impl EventWriter {
     /// The message that gives a view an id with the history; empty for other watches.
     fn position(&mut self) -> Vec<u8> {
         let Some(history) = &self.options.view_of else { return Vec::new() };
-        self.history_id = self.history_id.or_else(|| history.id_for_events());
+        self.history_id = self.history_id.or_else(|| history.settled_id());
         let revision = self.next_revision - 1;
         let id = self.history_id.map(|history| format!("{revision}@{history}"));
         id.map(|id| message("position", Some(&id), &self.progress(revision))).unwrap_or_default()

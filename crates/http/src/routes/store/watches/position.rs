@@ -18,9 +18,6 @@ pub(super) const HISTORY_ID: HeaderName = HeaderName::from_static("mainstay-hist
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 const LAST_HISTORY_ID: HeaderName = HeaderName::from_static("last-history-id");
 
-/// From this replicated format on, every member accepts an event id that names a history.
-const HISTORY_IN_ID_FORMAT: u64 = 7;
-
 /// What the headers of a watch say about its client.
 pub(crate) struct Resumption {
     /// The last revision that it has received.
@@ -79,12 +76,6 @@ impl HistorySource {
     pub(super) fn settled_id(&self) -> Option<u64> {
         let is_settled = self.replica.site().chain.id != 0 || self.replica.is_site_open();
         Some(self.cluster.history_id()).filter(|id| is_settled && *id != 0)
-    }
-
-    /// The id to name in event ids; `None` while a member of an earlier release would reject them.
-    pub(super) fn id_for_events(&self) -> Option<u64> {
-        let format = self.replica.read(|store| store.settings().format);
-        (format >= HISTORY_IN_ID_FORMAT).then(|| self.settled_id())?
     }
 }
 
