@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::query::{KeyValue, RangeQuery, SortTarget};
 
-/// The lowest replicated format in which values may be cold.
+/// The lowest replicated format that limits the values which a transaction compares.
 pub const COLD_FORMAT: u64 = 4;
 
 /// Where a cold value is and what it is, as a node's own snapshot records it.

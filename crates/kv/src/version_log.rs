@@ -221,7 +221,6 @@ impl VersionLog {
                 len_min,
                 was_cold: self.values.was_cold,
                 was_compressed: self.values.was_compressed,
-                ignores_format: self.values.ignores_format,
                 ..ValueTotals::default()
             };
             self.from(0).for_each(|(_ordinal, version)| values.add(&version.value));

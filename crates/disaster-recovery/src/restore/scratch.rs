@@ -65,10 +65,7 @@ impl ValueScratch {
 
     /// Moves the values that exceed the cache out of `store`.
     pub(crate) async fn trim(&mut self, store: &mut impl MovableValues) -> io::Result<()> {
-        let cached = store.with_placement(|mut placement| {
-            placement.ignore_format();
-            placement.cached_bytes()
-        });
+        let cached = store.with_placement(|placement| placement.cached_bytes());
         if cached <= self.cache_bytes {
             return Ok(());
         }

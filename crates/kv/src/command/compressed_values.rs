@@ -12,9 +12,6 @@ use crate::command::{
     envelope::{ENVELOPE_BYTES_MAX, EnvelopeError, Proposal},
 };
 
-/// The lowest replicated format in which values and snapshots may be compressed.
-pub const COMPRESSION_FORMAT: u64 = 5;
-
 /// The first byte. No number in the codec's format begins with it.
 pub(super) const TAG: u8 = 255;
 
@@ -28,8 +25,8 @@ pub struct CompressedValue {
 }
 
 impl Proposal {
-    /// The proposal's bytes with its values of `len_min` bytes or more compressed, for
-    /// [`COMPRESSION_FORMAT`] and later; `None` if no value gains.
+    /// The proposal's bytes with its values of `len_min` bytes or more compressed; `None` if no
+    /// value gains.
     #[must_use]
     pub fn into_compressed_bytes(mut self, len_min: usize) -> Option<Bytes> {
         let mut numbers = Vec::new();

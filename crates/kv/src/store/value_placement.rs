@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use crate::{
-    cold::{COLD_FORMAT, ColdValue, LoadedValues, MissingValues, StoredValue},
-    command::{Command, compressed_values::COMPRESSION_FORMAT, envelope::Envelope},
+    cold::{ColdValue, LoadedValues, MissingValues, StoredValue},
+    command::{Command, envelope::Envelope},
     store::{ENDED_LEASES_MAX, Store},
     version_log::{
         VersionLog,
@@ -39,7 +39,6 @@ pub struct ValueBatch {
     values: Vec<(u64, StoredValue)>,
     bytes: usize,
     is_at_end: bool,
-    may_be_compressed: bool,
 }
 
 /// Access to where the values of a store are, and to nothing else.
@@ -62,12 +61,6 @@ impl ValueBatch {
     #[must_use]
     pub const fn is_at_end(&self) -> bool {
         self.is_at_end
-    }
-
-    /// Whether the format of their store allows to compress them.
-    #[must_use]
-    pub const fn may_be_compressed(&self) -> bool {
-        self.may_be_compressed
     }
 
     /// Drops the values; the walk goes on after them.
@@ -103,7 +96,6 @@ impl ValueBatch {
 
 impl Store {
     /// The bytes of the values in memory that may be moved out, also of a base that is arriving.
-    /// Before [`COLD_FORMAT`] there are none.
     #[must_use]
     pub fn cached_value_bytes(&self) -> u64 {
         self.own_cached_bytes() + self.filled().map_or(0, Self::own_cached_bytes)
@@ -121,12 +113,6 @@ impl Store {
         self.keyspace.log.values.was_compressed
     }
 
-    /// Whether its format allows compression.
-    #[must_use]
-    pub const fn allows_compression(&self) -> bool {
-        self.settings.format >= COMPRESSION_FORMAT
-    }
-
     /// An estimate of the memory that moving values cannot free: keys, the index, small values and
     /// kept outcomes. With [`Self::cached_value_bytes`], it is the memory of the store.
     #[must_use]
@@ -136,13 +122,6 @@ impl Store {
         self.space().bytes.saturating_sub(cold_bytes + self.own_cached_bytes())
             + versions * VERSION_EXTRA_BYTES
             + cold_values_max * COLD_VALUE_BYTES
-    }
-
-    /// [`Self::fixed_memory_bytes`] under a format that lets values be moved.
-    #[must_use]
-    pub fn fixed_memory_bytes_once_movable(&self) -> u64 {
-        let not_yet_movable = self.keyspace.log.values.cached_bytes - self.own_cached_bytes();
-        self.fixed_memory_bytes().saturating_sub(not_yet_movable)
     }
 
     /// Access to move values.
@@ -160,7 +139,6 @@ impl Store {
         wanted: impl Fn(&ColdValue) -> bool,
     ) -> bool {
         batch.end.get_or_insert(self.keyspace.log.next_ordinal());
-        batch.may_be_compressed = self.allows_compression();
         batch.collect(&self.keyspace.log, bytes_max, |value| value.as_cold().is_some_and(&wanted))
     }
 
@@ -243,11 +221,7 @@ impl Store {
     }
 
     const fn own_cached_bytes(&self) -> u64 {
-        if self.may_move_values() { self.keyspace.log.values.cached_bytes } else { 0 }
-    }
-
-    const fn may_move_values(&self) -> bool {
-        self.settings.format >= COLD_FORMAT || self.keyspace.log.values.ignores_format
+        self.keyspace.log.values.cached_bytes
     }
 
     fn filled(&self) -> Option<&Self> {
@@ -280,12 +254,6 @@ impl ValuePlacement<'_> {
         self.0.cold_value_bytes()
     }
 
-    /// Lets values be moved out also before [`COLD_FORMAT`]. For a store that is not in a node's
-    /// directory, which an older program might have to read.
-    pub const fn ignore_format(&mut self) {
-        self.0.keyspace.log.values.ignores_format = true;
-    }
-
     /// Sets the length from which values may be moved out, instead of
     /// [`COLD_LEN_MIN`](crate::COLD_LEN_MIN). A change reads every version.
     pub fn set_len_min(&mut self, len_min: usize) {
@@ -303,7 +271,6 @@ impl ValuePlacement<'_> {
         let is_of_fill = *batch.is_of_fill.get_or_insert(is_fill_larger);
         let store = if is_of_fill { self.0.filled_mut() } else { Some(&mut *self.0) };
         let Some(store) = store.filter(|store| store.own_cached_bytes() > 0) else { return false };
-        batch.may_be_compressed = store.allows_compression();
         let log = &mut store.keyspace.log;
         batch.next = batch.next.max(log.values.cached_from);
         let is_at_front = batch.values.is_empty() && batch.next == log.values.cached_from;
@@ -337,7 +304,7 @@ impl ValuePlacement<'_> {
                 Some(true) if self.0.fill.is_some() => self.0.filled_mut(),
                 _ => Some(&mut *self.0),
             };
-            if let Some(store) = store.filter(|store| store.may_move_values()) {
+            if let Some(store) = store {
                 store.keyspace.log.replace_value(*ordinal, earlier, next);
             }
         }

@@ -18,8 +18,6 @@ pub(crate) struct ValueTotals {
     pub(crate) was_cold: bool,
     /// Whether a cold value ever was compressed.
     pub(crate) was_compressed: bool,
-    /// Whether values may be moved whatever the format of the store.
-    pub(crate) ignores_format: bool,
     /// No version below this ordinal has a value that counts as cached.
     pub(crate) cached_from: u64,
 }
@@ -62,7 +60,6 @@ impl Default for ValueTotals {
             cold_bytes: 0,
             was_cold: false,
             was_compressed: false,
-            ignores_format: false,
             cached_from: 0,
         }
     }

@@ -233,13 +233,9 @@ fn a_limited_read_after_a_deletion_needs_the_values_that_move_up() {
 }
 
 #[test]
-fn no_value_is_moved_before_the_format_that_allows_it() {
+fn only_values_of_the_minimum_length_can_be_moved() {
     let mut harness = TestStore::new();
     harness.put("key", &"v".repeat(1_000));
-    let mut batch = ValueBatch::default();
-    assert!(!harness.store.placement().collect_cached(&mut batch, usize::MAX));
-    assert_eq!((batch.bytes(), harness.store.cached_value_bytes()), (0, 0));
-    harness.done(Command::RaiseFormat { format: COLD_FORMAT });
     harness.put("short", &"v".repeat(511));
     assert_eq!(harness.store.cached_value_bytes(), 1_000);
 }

@@ -170,11 +170,11 @@ impl ValueMover {
         if values.iter().all(Option::is_none) {
             return Ok(unreadable);
         }
-        let (options, may_compress) = (self.options, batch.may_be_compressed());
+        let options = self.options;
         let recent = self.recent.clone();
         let compress = move |value: &[u8], digest| {
             let compress = || mainstay_codec::compress(value).map(Bytes::from);
-            let is_wanted = may_compress && options.compresses(value.len());
+            let is_wanted = options.compresses(value.len());
             is_wanted.then(|| recent.take(digest).or_else(compress)).flatten()
         };
         let (joined, references) = world::offload(move || join(values, &compress)).await;

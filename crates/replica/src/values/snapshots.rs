@@ -133,8 +133,7 @@ async fn to_portable(
 /// The format for a node's own snapshot of `store`: the oldest that does what `options` ask for.
 #[must_use]
 pub fn snapshot_format(store: &Store, options: ValueOptions) -> SnapshotFormat {
-    let compresses = options.compress_len_min.is_some() && store.allows_compression();
-    if compresses || store.has_compressed_values() {
+    if options.compress_len_min.is_some() || store.has_compressed_values() {
         SnapshotFormat::Compressed
     } else if store.cold_value_bytes() > 0 {
         SnapshotFormat::WithValueFiles

@@ -1,10 +1,7 @@
 //! Estimates the memory of a store from the chunks of its snapshot, without building it.
 
 use super::{RestoreError, RowReader, StoreRestorer};
-use crate::{
-    cold::COLD_FORMAT, store::snapshot::format::SnapshotChunkKind,
-    version_log::value_totals::COLD_LEN_MIN,
-};
+use crate::{store::snapshot::format::SnapshotChunkKind, version_log::value_totals::COLD_LEN_MIN};
 
 /// The memory of a row beyond its encoding.
 const ROW_EXTRA_BYTES: u64 = 80;
@@ -15,8 +12,7 @@ const MOVED_ROW_BYTES: usize = 128;
 /// Sums the memory that the rows of a snapshot take when all values are cold that can be.
 #[derive(Debug, Default)]
 pub struct SnapshotMeasure {
-    /// The replicated format; known after the first chunk.
-    format: Option<u64>,
+    has_header: bool,
     bytes: u64,
 }
 
@@ -26,18 +22,14 @@ impl SnapshotMeasure {
     /// # Errors
     /// [`RestoreError`] if the chunk is damaged.
     pub fn push(&mut self, chunk: &[u8]) -> Result<(), RestoreError> {
-        let Some(format) = self.format else {
-            let mut restorer = StoreRestorer::new();
-            restorer.push(chunk)?;
-            self.format = restorer.stated().map(|stated| stated.format);
-            return Ok(());
-        };
+        if !std::mem::replace(&mut self.has_header, true) {
+            return StoreRestorer::new().push(chunk);
+        }
         let (kind, mut rows) = RowReader::of(chunk, None)?;
         let has_versions = kind == SnapshotChunkKind::Versions as u8
             || kind == SnapshotChunkKind::StoredVersions as u8;
-        let may_move = has_versions && format >= COLD_FORMAT;
         while let Some(row) = rows.next()? {
-            let is_moved = may_move && row.len() > COLD_LEN_MIN + MOVED_ROW_BYTES;
+            let is_moved = has_versions && row.len() > COLD_LEN_MIN + MOVED_ROW_BYTES;
             let len = if is_moved { MOVED_ROW_BYTES } else { row.len() };
             self.bytes += len as u64 + ROW_EXTRA_BYTES;
         }
@@ -59,13 +51,13 @@ mod tests {
     use crate::{ClockStamp, Command, ENVELOPE_FORMAT, Envelope, Proposal, Put, Store};
 
     /// The estimates from the snapshot and from the store, for 1,000 values of `len` bytes.
-    fn estimates(format: u64, len: usize) -> [u64; 2] {
+    fn estimates(len: usize) -> [u64; 2] {
         let put = |number: u32| {
             let (key, value) = (format!("key/{number}").into(), Some(Bytes::from(vec![7; len])));
             Command::Put(Put { key, value, lease: Some(0), want_previous: false })
         };
         let mut store = Store::new();
-        for command in std::iter::once(Command::RaiseFormat { format }).chain((0..1_000).map(put)) {
+        for command in (0..1_000).map(put) {
             let envelope = Envelope {
                 format: ENVELOPE_FORMAT,
                 epoch: 1,
@@ -84,14 +76,11 @@ mod tests {
 
     #[test]
     fn only_values_that_cannot_become_cold_count() {
-        for (format, len, expected) in [
-            (COLD_FORMAT, 16, 100_000..200_000),
-            (COLD_FORMAT, 400, 480_000..600_000),
-            (COLD_FORMAT, 4_000, 100_000..250_000),
-            (COLD_FORMAT - 1, 4_000, 4_000_000..4_200_000),
-        ] {
-            let found = estimates(format, len);
-            assert!(found.iter().all(|it| expected.contains(it)), "{format}, {len}: {found:?}");
+        for (len, expected) in
+            [(16, 100_000..200_000), (400, 480_000..600_000), (4_000, 100_000..250_000)]
+        {
+            let found = estimates(len);
+            assert!(found.iter().all(|it| expected.contains(it)), "{len}: {found:?}");
         }
     }
 }
