@@ -3,13 +3,13 @@
 //!
 //! The node reads requests from a stream in memory and writes scripted replies, and the clock is
 //! paused, so a test controls every byte and every timeout. The black-box tests use real nodes and
-//! sockets. `released_api` is only compiled.
+//! sockets. `guide` compiles the Rust of the user guide.
 
 mod calls;
+mod guide;
 mod leader_changes;
 mod limits;
 mod older_nodes;
-mod released_api;
 mod scripted_node;
 mod sessions_and_discovery;
 mod watches;
