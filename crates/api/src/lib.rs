@@ -106,7 +106,3 @@ pub use store::{
     watch::{Cancelled, Change, EventForm, InitialState, Progress, StartCompacted, WatchProgress},
 };
 pub use understood::Understood;
-
-/// The former name of [`TxnResponse`].
-#[deprecated(note = "renamed to `TxnResponse`")]
-pub type TxnAnswer = TxnResponse;

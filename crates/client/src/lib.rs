@@ -56,7 +56,6 @@ mod admin;
 mod client;
 mod cluster;
 mod credentials;
-mod deprecated;
 pub mod doctor;
 mod endpoint;
 mod error;
@@ -77,7 +76,6 @@ pub use admin::{
 pub use client::Client;
 pub use cluster::{Cluster, Member, NodeState};
 pub use credentials::Credentials;
-pub use deprecated::*;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{CallError, Failure};
 pub use json::{pair_json, txn_from_json, txn_outcome_json};

@@ -44,7 +44,3 @@ pub use level::Level;
 pub use normal_tail::PHI_MAX;
 pub use reading::{Change, OwnReading, Reading};
 pub use settings::{Settings, SettingsError};
-
-/// The former name of [`AcceptedHeartbeat`].
-#[deprecated(note = "renamed to `AcceptedHeartbeat`")]
-pub type Heard = AcceptedHeartbeat;

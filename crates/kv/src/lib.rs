@@ -126,7 +126,3 @@ pub use store::{
 };
 pub use txn_depth::TXN_DEPTH_MAX;
 pub use version_log::{ReleasedVersions, value_totals::COLD_LEN_MIN};
-
-/// The former name of [`RangeOutcome`].
-#[deprecated(note = "renamed to `RangeOutcome`")]
-pub type RangeAnswer = RangeOutcome;

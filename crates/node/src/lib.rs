@@ -51,8 +51,6 @@ pub use config::{
     TlsOptions, UnknownChoice, WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration,
 };
 pub use join::JoinError;
-#[expect(deprecated, reason = "programs may still use it")]
-pub use lifecycle::entry::Life;
 pub use lifecycle::{
     entry::{NodeFuture, run, run_in, run_observed, runtime},
     exit::ExitReason,

@@ -197,10 +197,6 @@ impl AdaptiveShare {
     }
 }
 
-/// The former name of [`NeighbourLatency`].
-#[deprecated(note = "renamed to `NeighbourLatency`")]
-pub type Neighbours = NeighbourLatency;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -81,10 +81,6 @@ impl Drop for BulkheadPermit<'_> {
     }
 }
 
-/// The former name of [`BulkheadPermit`].
-#[deprecated(note = "renamed to `BulkheadPermit`")]
-pub type Place<'a> = BulkheadPermit<'a>;
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

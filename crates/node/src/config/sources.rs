@@ -45,24 +45,6 @@ static PARSER: LazyLock<Command> = LazyLock::new(|| {
 });
 
 impl Options {
-    /// The names of the options of version 0.1.0.
-    #[deprecated = "use `Options::declared`, which also has the later options"]
-    #[rustfmt::skip]
-    pub const NAMES: [&'static str; 59] = [
-        "name", "data_dir", "client_addr", "peer_addr", "advertise_client_urls",
-        "advertise_peer_addr", "bootstrap", "join", "join_timeout_ms", "join_user_file", "zone",
-        "site", "profile", "quota_bytes", "watch_progress_interval_ms", "archive", "archive_days",
-        "archive_daily_days", "archive_log_bytes", "archive_drills", "archive_ack", "standby_of",
-        "standby_cluster", "witness", "witness_user_file", "failover", "switchover_drills", "log",
-        "log_format", "audit_log", "audit_detail", "runtime", "allowed_hosts", "metrics_access",
-        "console_access", "auth_token", "tls_mode", "cert_file", "key_file", "trusted_ca_file",
-        "client_cert_auth", "client_crl_file", "peer_tls_mode", "peer_cert_file", "peer_key_file",
-        "peer_trusted_ca_file", "peer_client_cert_auth", "peer_crl_file",
-        "health_check_interval_ms", "availability_objective", "latency_budget_ms",
-        "latency_objective", "breaker_failures", "breaker_open_ms", "webhook_urls",
-        "webhook_secret_file", "trace_url", "trace_percent", "protection",
-    ];
-
     /// The flags of all options. The id of a flag is the option's name as written in the file.
     pub fn declared() -> impl Iterator<Item = &'static Arg> {
         PARSER.get_arguments()

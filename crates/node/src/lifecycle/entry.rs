@@ -42,10 +42,6 @@ pub fn runtime(kind: RuntimeKind) -> io::Result<Runtime> {
 /// again in every crate that awaits it, and this one contains the whole node.
 pub type NodeFuture<'a> = Pin<Box<dyn Future<Output = Result<ExitReason, RunError>> + Send + 'a>>;
 
-/// The earlier name of [`NodeFuture`].
-#[deprecated = "renamed to `NodeFuture`"]
-pub type Life<'a> = NodeFuture<'a>;
-
 /// Runs a node on this machine until `shutdown` completes or its storage fails.
 ///
 /// # Errors
