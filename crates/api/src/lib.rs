@@ -31,7 +31,6 @@ pub mod error_advice;
 mod jobs;
 mod node;
 mod problem;
-mod released_routes;
 mod report;
 mod states;
 mod store;
@@ -83,8 +82,6 @@ pub use node::{
     warnings::{Forecast, OptionDifference, SlowVoter, Warnings},
 };
 pub use problem::{ErrorCode, Problem, ReadOnly, TookEffect};
-#[expect(deprecated, reason = "only its users are to be warned")]
-pub use released_routes::{Content, Kind, Operation, Parameter, ROUTES, Route};
 pub use report::{Fact, Report};
 pub use states::{
     cluster::{CancelReason, ElectionCause, MemberChangeKind, MemberRole, ScoreReason},
