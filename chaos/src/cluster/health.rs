@@ -46,7 +46,7 @@ impl Cluster {
 
     /// What the probes of `node` say, and `mainstay status` with the endpoints of its cluster.
     fn verdict(&self, node: u32, view: &NodeView, alerts: &[String]) -> Verdict {
-        let (cluster, health) = (&view.cluster, NodeHealth::of(view.stated_facts()));
+        let (cluster, health) = (&view.cluster, NodeHealth::of(view.facts.clone()));
         let deployment = self.deployment_of(self.spec.topology().cluster_of(node));
         let site = deployment.sites.iter().find(|site| site.cluster_id == cluster.cluster_id);
         let diagnosis = diagnose(&deployment);

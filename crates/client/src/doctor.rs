@@ -5,20 +5,15 @@
 //! links. Start at [`examine`], whose result the commands and the console show. Nothing is changed.
 
 mod examination;
-mod older_nodes;
 mod probing;
 
 use std::time::Duration;
 
 pub use mainstay_diagnosis::doctor::{ClockOffset, Finding, Verdict};
-use mainstay_diagnosis::{
-    NodeView,
-    doctor::{Observation, judge},
-};
-use mainstay_world::{BoxFuture, whole_ms};
+use mainstay_world::whole_ms;
 
 pub use self::examination::{Examination, examine};
-use crate::{Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, NodeReport};
+use crate::{Backup, CallError, Cluster, Failure, FailureDetector, NodeReport};
 
 /// The responses of all nodes.
 #[derive(Debug)]
@@ -49,8 +44,8 @@ pub struct NodeObservation {
     pub clock: ClockOffset,
     /// Its failure detector; `None` if it is in no cluster.
     pub detector: Option<FailureDetector>,
-    /// Its archive; `None` if its version has none.
-    pub backup: Option<Backup>,
+    /// Its archive.
+    pub backup: Backup,
 }
 
 /// The offset of a clock that showed `node_ms` in a response. The request was sent at `before_ms`,
@@ -60,13 +55,6 @@ fn clock_offset(node_ms: u64, before_ms: u64, took: Duration) -> ClockOffset {
     let middle_ms = before_ms.saturating_add(half_ms);
     let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
     ClockOffset { offset_ms: signed(node_ms) - signed(middle_ms), uncertainty_ms: half_ms + 1 }
-}
-
-impl NodeObservation {
-    /// The form that the diagnosis takes.
-    fn with_view(&self, view: NodeView) -> Observation {
-        Observation::new(view, self.node.clone(), self.clock)
-    }
 }
 
 impl EndpointProbe {
@@ -79,31 +67,6 @@ impl EndpointProbe {
     fn id(&self) -> Option<u64> {
         self.observation.as_ref().ok().map(|status| status.node.id)
     }
-}
-
-impl ClusterProbe {
-    /// Judges the responses. [`examine`] also asks for the state of sites, and so judges them better.
-    #[must_use]
-    pub fn findings(&self) -> Vec<Finding> {
-        judge(&older_nodes::responses_of(self), self.now_ms).findings
-    }
-}
-
-/// Asks these endpoints, and every member that any of them knows. Each has the timeout of `client`
-/// to respond.
-pub fn probe_cluster(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, ClusterProbe> {
-    Box::pin(async move { probing::ask_members(client, endpoints).await.0 })
-}
-
-/// What one node has said, in the forms that programs and the diagnosis take.
-struct NodeResponse {
-    observation: NodeObservation,
-    view: NodeView,
-}
-
-/// Whether the node has said that its version has no such route.
-fn lacks_route(error: &CallError) -> bool {
-    error.problem().is_some_and(|problem| problem.status == 404)
 }
 
 /// Why a call has failed, without saying that it had no effect.

@@ -1,7 +1,6 @@
 //! The sentences in which a node reports the alarms of its site.
 //!
-//! They are for people. Only those of releases that state no facts are recognised, by `older_nodes`,
-//! as are these words by the commands of such releases; so they stay as they are.
+//! They are for people, and may change. The diagnosis decides by the facts that they are details of.
 
 /// The primary has neither a permit nor its archive.
 pub const ROLE_UNPROVEN: &str =
@@ -40,9 +39,3 @@ pub const STANDBY_BEHIND: &str = "this standby falls behind";
 
 /// The beginning of the alarm of a site that cannot use its witness.
 pub const WITNESS_AWAY: &str = "the witness cannot be used: ";
-
-/// The beginning of the alarm of a forked cluster.
-pub const FORKED: &str = "this cluster has lost entries that it had committed";
-
-/// The beginning of a founder's trouble; `NAME=ADDRESS` of the missing ones follow, with commas.
-pub const WAITS_FOR_FOUNDERS: &str = "this node waits for founders that do not respond: ";

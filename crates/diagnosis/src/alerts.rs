@@ -50,10 +50,9 @@ pub fn alert_conditions(view: &NodeView, now_ms: u64) -> Vec<AlertCondition> {
     let deployment = Deployment::of(slice::from_ref(view), &[], now_ms);
     let diagnosis = diagnose(&deployment);
     let own = deployment.sites.iter().filter(|site| site.responded());
-    let facts = view.stated_facts();
     let all = own
         .flat_map(|site| of_members(site, &diagnosis))
-        .chain(facts.iter().filter_map(|fact| of_fact(fact, &diagnosis)))
+        .chain(view.facts.iter().filter_map(|fact| of_fact(fact, &diagnosis)))
         .chain(failover(view, &diagnosis, now_ms))
         .chain(diagnosis.conditions().flat_map(of_condition));
     let mut conditions: Vec<AlertCondition> = Vec::new();

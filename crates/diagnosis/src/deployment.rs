@@ -73,11 +73,11 @@ pub struct Site {
     pub replaced_by: Option<u64>,
     /// The times of each member that reported them, by its id.
     pub times: BTreeMap<u64, Times>,
-    /// The warnings of each member that reported them, by its id.
+    /// The warnings of each member that responded, by its id.
     pub warnings: BTreeMap<u64, Warnings>,
-    /// What each member that reported it has verified, by its id.
+    /// What each member that responded has verified, by its id.
     pub integrity: BTreeMap<u64, Integrity>,
-    /// The repairs of each member that reported them, by its id.
+    /// The repairs of each member that responded, by its id.
     pub repairs: BTreeMap<u64, Repairs>,
 }
 

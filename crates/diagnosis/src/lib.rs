@@ -25,7 +25,6 @@ mod deployment;
 pub mod doctor;
 mod health;
 mod merge;
-mod older_nodes;
 mod rule;
 mod rules;
 mod state;

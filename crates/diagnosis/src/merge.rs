@@ -126,11 +126,11 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
     note_replacements(&mut members);
     let with_status = iter::once(best).chain(views.iter().copied()).find(|it| it.site.is_some());
     let status = with_status.and_then(|view| view.site.clone());
-    let mut alarm_facts = with_status.map(NodeView::stated_facts).unwrap_or_default();
+    let mut alarm_facts = with_status.map(|view| view.facts.clone()).unwrap_or_default();
     alarm_facts
         .retain(|fact| FactKind::of(fact).is_some_and(|it| it.rule().check == Some(Check::Site)));
     let own = cluster.members.iter().find(|member| member.id == cluster.node.id)?;
-    let backup = best.backup.as_ref().filter(|backup| backup.archive.is_some());
+    let backup = Some(&best.backup).filter(|backup| backup.archive.is_some());
     let read_only =
         read_only(best).filter(|why| !matches!(why, ReadOnly::NoQuorum | ReadOnly::StorageFailed));
     Some(Site {
@@ -148,22 +148,13 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
         read_only,
         status,
         alarm_facts,
-        repairs: views
-            .iter()
-            .filter_map(|it| Some((it.cluster.node.id, it.repairs.clone()?)))
-            .collect(),
-        warnings: views
-            .iter()
-            .filter_map(|it| Some((it.cluster.node.id, it.warnings.clone()?)))
-            .collect(),
+        repairs: views.iter().map(|it| (it.cluster.node.id, it.repairs.clone())).collect(),
+        warnings: views.iter().map(|it| (it.cluster.node.id, it.warnings.clone())).collect(),
         times: views
             .iter()
             .filter_map(|it| Some((it.cluster.node.id, it.times.clone()?)))
             .collect(),
-        integrity: views
-            .iter()
-            .filter_map(|it| Some((it.cluster.node.id, it.integrity.clone()?)))
-            .collect(),
+        integrity: views.iter().map(|it| (it.cluster.node.id, it.integrity.clone())).collect(),
         ..Site::default()
     })
 }
@@ -209,7 +200,7 @@ fn member(
         lag: own.map(|own| committed.saturating_sub(own.cluster.node.applied_index)),
         read_only: own.and_then(read_only),
         trouble: own.and_then(|own| own.cluster.node.trouble.clone()),
-        facts: own.map(NodeView::stated_facts).unwrap_or_default(),
+        facts: own.map(|view| view.facts.clone()).unwrap_or_default(),
         ..Member::default()
     };
     if let Some(own) = own {
@@ -334,7 +325,7 @@ fn archive(views: &[NodeView], sites: &[Site]) -> Option<Archive> {
     let is_replaced = |view: &NodeView| {
         sites.iter().any(|it| it.cluster_id == view.cluster.cluster_id && it.replaced_by.is_some())
     };
-    let backups = views.iter().filter(|view| !is_replaced(view)).flat_map(|view| &view.backup);
+    let backups = views.iter().filter(|view| !is_replaced(view)).map(|view| &view.backup);
     let backups = backups.filter(|backup| backup.archive.is_some());
     let backup = backups.max_by_key(|backup| (backup.archives, backup.trouble.is_some()))?;
     Some(Archive {
@@ -346,7 +337,8 @@ fn archive(views: &[NodeView], sites: &[Site]) -> Option<Archive> {
 
 fn outsider(view: &NodeView) -> Outsider {
     let trouble = view.cluster.node.trouble.clone();
-    let missing = view.stated_facts().into_iter().filter(|it| FactKind::FounderMissing.is(it));
-    let founders = missing.map(|it| MissingFounder { name: it.subject, peer_address: it.detail });
+    let missing = view.facts.iter().filter(|it| FactKind::FounderMissing.is(it));
+    let founders = missing
+        .map(|it| MissingFounder { name: it.subject.clone(), peer_address: it.detail.clone() });
     Outsider { endpoint: view.endpoint.clone(), missing_founders: founders.collect(), trouble }
 }

@@ -61,8 +61,9 @@ pub(crate) fn diagnose_with(deployment: &Deployment, failed: &[Condition]) -> Di
     if conditions.is_empty() {
         conditions.extend(facts::unexplained_refusals(deployment));
     }
-    let is_sound = conditions.is_empty();
-    conditions.extend(facts::not_checked(deployment, is_sound));
+    if conditions.is_empty() {
+        conditions.extend(facts::not_checked(deployment));
+    }
     let role = conditions.is_empty().then(|| sound(deployment, failed));
     conditions.extend(failed_checks::conditions(failed, &conditions));
     // A standby's role explains its refusals, whatever the measurements say.

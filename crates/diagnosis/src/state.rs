@@ -89,7 +89,7 @@ pub enum State {
     PreferredZone,
     /// Options of a member differ from the replicated rules, or from those of the others.
     OptionsDiffer,
-    /// Nothing wrong was found, but a member or a part of its state could not be checked.
+    /// Nothing wrong was found, but a member could not be checked.
     Unknown,
     /// The nodes that were asked are a sound standby.
     Standby,

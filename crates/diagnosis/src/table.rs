@@ -240,9 +240,6 @@ table! {
     BreakerOpen "breaker_open" => Rule::remark().alerts("breaker_open", HOLD);
     /// Old versions of keys are filling the store, and nothing compacts them.
     HistoryGrows "history_grows" => Rule::remark();
-
-    /// A node of an older release did not return a part of its state. The subject is that part.
-    NotChecked "not_checked" => Rule::through(&[State::Unknown]);
 }
 
 const ETCD_ALARM: Rule = Rule::own(OwnCondition {

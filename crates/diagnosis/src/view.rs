@@ -15,40 +15,40 @@ pub struct NodeView {
     pub cluster: Cluster<()>,
     /// Its connections; empty if unknown.
     pub peers: Vec<PeerReport>,
-    /// Its failure detector.
+    /// Its failure detector; `None` if it is in no cluster.
     pub detector: Option<FailureDetector>,
-    /// Its times; `None` if its version does not measure them.
+    /// Its times; `None` if it is in no cluster.
     pub times: Option<Times>,
     /// Its archive.
-    pub backup: Option<Backup>,
+    pub backup: Backup,
     /// What it has verified, and the damage that it knows of.
-    pub integrity: Option<Integrity>,
-    /// Its site.
+    pub integrity: Integrity,
+    /// Its site; `None` without an archive.
     pub site: Option<SiteStatus>,
-    /// Its warnings; `None` if its version has none.
-    pub warnings: Option<Warnings>,
-    /// Its repairs; `None` if its version makes none.
-    pub repairs: Option<Repairs>,
-    /// Its facts; `None` if its version states none.
-    pub facts: Option<Vec<Fact>>,
+    /// Its warnings.
+    pub warnings: Warnings,
+    /// Its repairs.
+    pub repairs: Repairs,
+    /// Its facts.
+    pub facts: Vec<Fact>,
 }
 
 impl NodeView {
     /// A view with nothing but the cluster.
     #[must_use]
-    pub const fn new(endpoint: String, cluster: Cluster<()>) -> Self {
+    pub fn new(endpoint: String, cluster: Cluster<()>) -> Self {
         Self {
             endpoint,
             cluster,
             peers: Vec::new(),
             detector: None,
             times: None,
-            backup: None,
+            backup: Backup::default(),
             site: None,
-            integrity: None,
-            warnings: None,
-            repairs: None,
-            facts: None,
+            integrity: Integrity::default(),
+            warnings: Warnings::default(),
+            repairs: Repairs::default(),
+            facts: Vec::new(),
         }
     }
 
@@ -61,12 +61,12 @@ impl NodeView {
             peers: report.node.peers.clone(),
             detector: report.detector.clone(),
             times: report.times.clone(),
-            backup: Some(report.backup.clone()),
+            backup: report.backup.clone(),
             site: report.site.clone(),
-            integrity: Some(report.integrity.clone()),
-            warnings: Some(report.warnings.clone()),
-            repairs: Some(report.repairs.clone()),
-            facts: Some(report.facts.clone()),
+            integrity: report.integrity.clone(),
+            warnings: report.warnings.clone(),
+            repairs: report.repairs.clone(),
+            facts: report.facts.clone(),
         }
     }
 }

@@ -19,7 +19,7 @@ impl Client {
     /// All that the responding node says about itself, with settings that this client may not know.
     ///
     /// # Errors
-    /// [`CallError`]; with the status 404 if the node's version has no such report.
+    /// [`CallError`].
     pub async fn report(
         &self,
     ) -> Result<Response<Report<Option<BTreeMap<String, Value>>>>, CallError> {

@@ -1,15 +1,13 @@
 //! Examines a deployment: probes its nodes, and has their responses judged.
 
-use std::collections::BTreeMap;
-
 use mainstay_diagnosis::{
-    Deployment, Diagnosis, Unanswered,
-    doctor::{Judgement, Observation, judge},
+    Deployment, Diagnosis,
+    doctor::{Judgement, judge},
 };
 use mainstay_world::BoxFuture;
 
-use super::{ClusterProbe, Finding, older_nodes, probing};
-use crate::{Client, Endpoint, Integrity, Repairs, SiteStatus, Warnings};
+use super::{ClusterProbe, Finding, probing};
+use crate::{Client, Endpoint};
 
 /// The state of a deployment, from the responses to the diagnosis.
 #[derive(Debug)]
@@ -33,32 +31,7 @@ pub struct Examination {
 pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Examination> {
     Box::pin(async move {
         let (probe, responses) = probing::ask_members(client, endpoints).await;
-        Examination::judged(probe, &responses)
+        let Judgement { deployment, diagnosis, findings, .. } = judge(&responses, probe.now_ms);
+        Examination { probe, deployment, diagnosis, findings }
     })
-}
-
-impl Examination {
-    /// Judges responses; the maps have those of each endpoint that reported them.
-    #[must_use]
-    pub fn of(
-        probe: ClusterProbe,
-        sites: &BTreeMap<String, SiteStatus>,
-        warnings: &BTreeMap<String, Warnings>,
-        integrity: &BTreeMap<String, Integrity>,
-        repairs: &BTreeMap<String, Repairs>,
-    ) -> Self {
-        let mut responses = older_nodes::responses_of(&probe);
-        for Observation { view, .. } in responses.iter_mut().flatten() {
-            view.site = sites.get(&view.endpoint).cloned();
-            view.warnings = warnings.get(&view.endpoint).cloned();
-            view.integrity = integrity.get(&view.endpoint).cloned();
-            view.repairs = repairs.get(&view.endpoint).cloned();
-        }
-        Self::judged(probe, &responses)
-    }
-
-    fn judged(probe: ClusterProbe, responses: &[Result<Observation, Unanswered>]) -> Self {
-        let Judgement { deployment, diagnosis, findings, .. } = judge(responses, probe.now_ms);
-        Self { probe, deployment, diagnosis, findings }
-    }
 }

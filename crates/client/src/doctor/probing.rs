@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use mainstay_diagnosis::{NodeView, Unanswered, doctor::Observation};
 use mainstay_world::{Instant, spawn, wall_clock_ms};
 
-use super::{
-    ClusterProbe, EndpointProbe, NodeObservation, NodeResponse, clock_offset, lacks_route,
-    older_nodes, reason,
-};
+use super::{ClusterProbe, EndpointProbe, NodeObservation, clock_offset, reason};
 use crate::{CallError, Client, Endpoint};
 
 /// Asks these endpoints, and every member that any of them knows.
@@ -46,8 +43,12 @@ async fn ask_all(
             Err(error) => Err(error.to_string()),
         };
         let observation = match response {
-            Ok(NodeResponse { observation, view }) => {
-                responses.push(Ok(observation.with_view(view)));
+            Ok((observation, view)) => {
+                responses.push(Ok(Observation::new(
+                    view,
+                    observation.node.clone(),
+                    observation.clock,
+                )));
                 Ok(observation)
             }
             Err(error) => {
@@ -61,15 +62,10 @@ async fn ask_all(
     (probes, responses)
 }
 
-async fn ask(client: &Client, endpoint: String) -> Result<NodeResponse, CallError> {
+/// What one node says, in the forms that programs and the diagnosis take.
+async fn ask(client: &Client, endpoint: String) -> Result<(NodeObservation, NodeView), CallError> {
     let (before_ms, started) = (wall_clock_ms(), Instant::now());
-    let report = match client.report().await {
-        Ok(response) => response.value,
-        Err(error) if lacks_route(&error) => {
-            return Box::pin(older_nodes::ask(client, endpoint)).await;
-        }
-        Err(error) => return Err(error),
-    };
+    let report = client.report().await?.value;
     let clock = clock_offset(report.node.wall_clock_ms, before_ms, started.elapsed());
     let view = NodeView::of(endpoint, &report);
     let observation = NodeObservation {
@@ -77,7 +73,7 @@ async fn ask(client: &Client, endpoint: String) -> Result<NodeResponse, CallErro
         node: report.node,
         clock,
         detector: report.detector,
-        backup: Some(report.backup),
+        backup: report.backup,
     };
-    Ok(NodeResponse { observation, view })
+    Ok((observation, view))
 }

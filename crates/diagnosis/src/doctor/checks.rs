@@ -52,8 +52,7 @@ pub(super) fn conditions(nodes: &[&Observation], deployment: &Deployment) -> Vec
         let of_node = of_node.into_iter().chain(certificates(&observed.node));
         conditions.extend(of_node.map(|result| result.about(&observed.name())));
     }
-    let backups =
-        || nodes.iter().filter_map(|node| Some((node.name(), node.view.backup.as_ref()?)));
+    let backups = || nodes.iter().map(|node| (node.name(), &node.view.backup));
     // All nodes share the archive, so its worst result stands for the others.
     let archives = backups()
         .filter_map(|(name, backup)| Some((archive(backup)?.about(&name), backup.archives)));

@@ -74,26 +74,12 @@ pub(super) fn unexplained_refusals(deployment: &Deployment) -> Vec<Condition> {
     sites.flat_map(|site| site.members.iter().filter_map(|it| refusal(site, it))).collect()
 }
 
-/// What could not be checked: the parts whose calls have failed, and, if `is_sound` says that
-/// nothing else was found, the members that were not asked.
-pub(super) fn not_checked(deployment: &Deployment, is_sound: bool) -> Option<Condition> {
-    let facts = deployment.sites.iter().flat_map(of_members);
-    let failed: Vec<_> = facts.filter(|(_member, fact)| FactKind::NotChecked.is(fact)).collect();
-    if !failed.is_empty() {
-        let mut parts: Vec<&str> = failed.iter().map(|(_, fact)| fact.subject.as_str()).collect();
-        parts.sort_unstable();
-        parts.dedup();
-        let evidence = failed.iter().map(|(member, Fact { subject, detail, .. })| {
-            format!("The call to {} for its {subject} failed: {detail}.", member.name)
-        });
-        let headline = format!("Unknown: {} could not be checked", list(parts));
-        let condition = Condition::new(State::Unknown, Severity::Warning, headline);
-        return Some(condition.with_all(evidence).advise("Ask again.", "", ESCALATION));
-    }
+/// The members that are up and were not asked.
+pub(super) fn not_checked(deployment: &Deployment) -> Option<Condition> {
     let members = deployment.sites.iter().flat_map(|site| &site.members);
     let unasked = members.filter(|member| member.state == MemberState::Up && !member.responded);
     let names: Vec<&str> = unasked.map(|member| member.name.as_str()).collect();
-    (is_sound && !names.is_empty()).then(|| {
+    (!names.is_empty()).then(|| {
         let (was, them) = (agree(names.len(), "was", "were"), agree(names.len(), "it", "them"));
         let headline = format!("Unknown: {} {was} not checked", list(names));
         Condition::new(State::Unknown, Severity::Notice, headline)

@@ -5,7 +5,7 @@ use std::path::Path;
 use mainstay_api::{Backup, Cluster, NodeState, OtherSite, SiteHistoryEvent, SiteStatus};
 
 use super::*;
-use crate::{FactKind, NodeView, Unanswered, alarms};
+use crate::{Fact, FactKind, NodeView, Unanswered, alarms};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 
@@ -99,14 +99,21 @@ fn site(name: &str, role: &str, change: impl Fn(&mut SiteStatus)) -> Vec<NodeVie
     change(&mut status);
     let views = changed(cluster(first), |view| {
         view.cluster.members.iter_mut().for_each(|member| name.clone_into(&mut member.site));
-        (view.site, view.backup) = (Some(status.clone()), Some(archive()));
+        (view.site, view.backup) = (Some(status.clone()), archive());
     });
     if role == "primary" { views } else { refusing(views, "disaster_recovery") }
 }
 
-fn raising(alarms: &[&str]) -> impl Fn(&mut SiteStatus) {
-    |status| status.alarms = alarms.iter().map(|alarm| (*alarm).to_owned()).collect()
+/// The views of a site whose nodes all raise these alarms.
+fn raising(views: Vec<NodeView>, alarms: &[(FactKind, &str)]) -> Vec<NodeView> {
+    changed(views, |view| {
+        let status = view.site.as_mut().expect("is a site");
+        status.alarms = alarms.iter().map(|(_kind, text)| (*text).to_owned()).collect();
+        view.facts = alarms.iter().map(|(kind, text)| kind.fact(*text)).collect();
+    })
 }
+
+const NO_STANDBY: (FactKind, &str) = (FactKind::NoStandby, alarms::NO_STANDBY);
 
 fn last_report(age_ms: u64) -> impl Fn(&mut SiteStatus) {
     move |status| status.other.as_mut().expect("has reported").age_ms = age_ms
@@ -169,7 +176,7 @@ fn hearing(change: impl Fn(&mut mainstay_api::MemberDamage)) -> Vec<NodeView> {
     let mut member = mainstay_api::MemberDamage::default();
     member.id = 3;
     change(&mut member);
-    changed(cluster(1), |view| view.integrity.get_or_insert_default().members.push(member.clone()))
+    changed(cluster(1), |view| view.integrity.members.push(member.clone()))
 }
 
 #[test]
@@ -182,7 +189,7 @@ fn damage_is_one_condition_under_the_name_of_its_node_even_if_only_peers_tell() 
     }
     let mut views = hearing(|it| it.damage = Some("so".to_owned()));
     only(&model(&views, &[]), Severity::Warning, "A file of n3 is damaged");
-    views[2].integrity = Some(mainstay_api::Integrity::default());
+    views[2].integrity = mainstay_api::Integrity::default();
     only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
 }
 
@@ -202,9 +209,11 @@ fn without_any_response_the_errors_are_listed() {
 
 #[test]
 fn a_waiting_founder_names_the_missing_ones() {
-    let trouble = format!("{}n2=n2:2380, n3=n3:2380", alarms::WAITS_FOR_FOUNDERS);
+    let mut founder = outsider(1, "it waits for founders");
+    let missing = |name| FactKind::FounderMissing.fact(format!("{name}:2380")).about(name);
+    founder.facts = vec![missing("n2"), missing("n3")];
     let headline = "The cluster is not founded yet: waiting for n2 and n3";
-    let found = only(&model(&[outsider(1, &trouble)], &[2]), Severity::Warning, headline);
+    let found = only(&model(&[founder], &[2]), Severity::Warning, headline);
     assert_says(&found, &["n3 does not respond at n3:2380", "Start n2 and n3"]);
 }
 
@@ -293,7 +302,7 @@ fn a_node_that_responds_during_an_election_is_not_called_cut_off() {
     let mut views = cluster(1);
     let candidate = &mut views[1];
     (candidate.cluster.leader, candidate.cluster.term) = (None, 3);
-    candidate.facts = Some(vec![FactKind::NoLeader.fact("there is no leader with a quorum")]);
+    candidate.facts = vec![FactKind::NoLeader.fact("there is no leader with a quorum")];
     only(&model(&views, &[]), Severity::Notice, "n2 does not know the leader yet");
 
     let mut uncounted = views.clone();
@@ -373,14 +382,15 @@ fn a_lost_primary_is_critical_before_its_permit_has_expired() {
     });
     let found = only(&model(&automatic, &[1, 2, 3]), Severity::Critical, headline);
     assert_says(&found, &["site b takes over by itself", "http://n3:2379 do not respond"]);
-    let expired = site("b", "standby", raising(&[alarms::PERMIT_EXPIRED]));
+    let expired =
+        raising(site("b", "standby", |_| {}), &[(FactKind::PermitExpired, alarms::PERMIT_EXPIRED)]);
     only(&model(&expired, &[]), Severity::Critical, headline);
 }
 
 #[test]
 fn a_failover_is_a_warning_until_a_standby_follows() {
     let took_over = |age_ms: u64, is_alone: bool| {
-        site("b", "primary", |status| {
+        let views = site("b", "primary", |status| {
             status.history.push(SiteHistoryEvent {
                 time_ms: NOW_MS - age_ms,
                 event: "failover".to_owned(),
@@ -389,9 +399,9 @@ fn a_failover_is_a_warning_until_a_standby_follows() {
             });
             if is_alone {
                 status.other = None;
-                raising(&[alarms::NO_STANDBY])(status);
             }
-        })
+        });
+        if is_alone { raising(views, &[NO_STANDBY]) } else { views }
     };
     let headline = "Failover: site b took over 3 s ago, and has no standby";
     let found = only(&model(&took_over(3_000, true), &[1, 2, 3]), Severity::Warning, headline);
@@ -430,13 +440,15 @@ fn a_lost_standby_is_a_warning() {
 #[test]
 fn an_archive_that_is_away_explains_the_alarms_of_both_sites() {
     let away = |view: &mut NodeView| {
-        view.backup = Some(Backup { trouble: Some("timed out".to_owned()), ..archive() });
+        view.backup = Backup { trouble: Some("timed out".to_owned()), ..archive() };
     };
     let headline = "The archive is failing";
     let found = only(&model(&changed(cluster(1), away), &[]), Severity::Warning, headline);
     assert_says(&found, &["timed out", "mainstay backup status", "archive-unreachable.md"]);
-    let primary = site("a", "primary", raising(&[alarms::UNARCHIVED_WRITES, alarms::NO_STANDBY]));
-    let standby = site("b", "standby", raising(&["cannot list", alarms::UNARCHIVED_WRITES]));
+    let unarchived = (FactKind::UnarchivedWrites, alarms::UNARCHIVED_WRITES);
+    let primary = raising(site("a", "primary", |_| {}), &[unarchived, NO_STANDBY]);
+    let standby =
+        raising(site("b", "standby", |_| {}), &[(FactKind::SiteError, "cannot list"), unarchived]);
     let views = changed([primary, standby].concat(), away);
     let found = only(&model(&views, &[]), Severity::Warning, headline);
     assert_says(&found, &["do not force a failover", "sites-without-archive.md"]);
@@ -445,7 +457,7 @@ fn an_archive_that_is_away_explains_the_alarms_of_both_sites() {
 /// The views of a site that cannot use the archive, and refuses writes for that.
 fn without_archive(views: Vec<NodeView>) -> Vec<NodeView> {
     changed(refusing(views, "disaster_recovery"), |view| {
-        view.backup = Some(Backup { trouble: Some("timed out".to_owned()), ..archive() });
+        view.backup = Backup { trouble: Some("timed out".to_owned()), ..archive() };
     })
 }
 
@@ -455,7 +467,8 @@ fn advised_command(views: &[NodeView]) -> Option<String> {
 
 #[test]
 fn an_outage_that_a_failover_ends_without_a_loss_is_answered_with_that_failover() {
-    let primary = without_archive(site("a", "primary", raising(&[alarms::PRIMARY_YIELDS])));
+    let yields = (FactKind::PrimaryYields, alarms::PRIMARY_YIELDS);
+    let primary = without_archive(raising(site("a", "primary", |_| {}), &[yields]));
     let views = [primary, site("b", "standby", |status| status.loss_ms_max = Some(0))].concat();
     let found = diagnose(&model(&views, &[])).main;
     assert_says(&found, &["Fail over to site b, which loses no acknowledged write"]);
@@ -488,17 +501,15 @@ fn a_primary_of_an_earlier_epoch_is_reported_as_replaced() {
 #[test]
 fn without_the_witness_an_old_report_is_no_lost_site() {
     let away = format!("{}refused", alarms::WITNESS_AWAY);
-    let views = site("b", "standby", |status| {
-        last_report(60_000)(status);
-        raising(&[&away])(status);
-    });
+    let views =
+        raising(site("b", "standby", last_report(60_000)), &[(FactKind::WitnessAway, &away)]);
     let found = only(&model(&views, &[]), Severity::Warning, "The witness cannot be used");
     assert_says(&found, &["refused", "lost-witness.md"]);
 }
 
 #[test]
-fn an_unknown_alarm_is_shown_as_it_is() {
-    let views = site("b", "standby", raising(&["something new"]));
+fn an_alarm_without_a_rule_of_its_own_is_shown_as_it_is() {
+    let views = raising(site("b", "standby", |_| {}), &[(FactKind::SiteError, "something new")]);
     let found = only(&model(&views, &[]), Severity::Warning, "Site b raises an alarm");
     assert_says(&found, &["Site b reports: something new."]);
 }
@@ -523,7 +534,7 @@ fn a_serious_measurement_takes_the_headline_from_a_healthy_cluster_but_not_from_
 }
 
 fn warning(change: impl Fn(&mut mainstay_api::Warnings)) -> Vec<NodeView> {
-    changed(cluster(1), |view| change(view.warnings.insert(mainstay_api::Warnings::default())))
+    changed(cluster(1), |view| change(&mut view.warnings))
 }
 
 #[test]
@@ -563,7 +574,7 @@ fn a_preferred_zone_without_a_voter_and_differing_preferences_are_reported() {
     only(&model(&views, &[]), Severity::Warning, "No voter is in the preferred zone a");
     let mut views = changed(views, |view| "a".clone_into(&mut view.cluster.members[2].zone));
     assert_eq!(diagnose(&model(&views, &[])).main.state, State::Healthy);
-    views[0].warnings.as_mut().expect("has warnings").other_preference = vec!["n3".to_owned()];
+    views[0].warnings.other_preference = vec!["n3".to_owned()];
     let found = only(&model(&views, &[]), Severity::Notice, "The preferred zones differ");
     assert_eq!(found.consequences[0], "n1 prefers zone a, and n3 differs.");
 }
@@ -578,7 +589,7 @@ fn a_repair_is_reported_while_it_runs_or_waits_and_when_it_is_given_up() {
         ("lost_writes", State::LostWrites, "Acknowledged writes are lost, and n2 has them"),
     ] {
         let mut views = cluster(1);
-        let repairs = views[1].repairs.insert(mainstay_api::Repairs::default());
+        let repairs = &mut views[1].repairs;
         (repairs.phase, repairs.detail) = (phase.to_owned(), "folder is damaged".to_owned());
         let main = diagnose(&Deployment::of(&views, &[], NOW_MS)).main;
         assert_eq!((main.state, main.headline.as_str()), (state, headline));
@@ -597,7 +608,7 @@ fn a_loss_that_the_cluster_has_recorded_is_reported_without_its_holder() {
 #[test]
 fn the_files_that_a_repair_has_kept_are_mentioned_whatever_the_headline() {
     let mut views = cluster(1);
-    views[1].repairs.insert(mainstay_api::Repairs::default()).kept_files = 2;
+    views[1].repairs.kept_files = 2;
     let found = only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
     assert_says(&found, &["n2 keeps 2 damaged files"]);
 
@@ -628,7 +639,7 @@ fn a_member_whose_options_differ_is_named_with_the_option_and_the_remedy() {
         (difference.in_force, difference.prevents_leading) =
             (Some("/a".to_owned()), prevents_leading);
         let mut views = cluster(1);
-        views[2].warnings.get_or_insert_default().options.push(difference);
+        views[2].warnings.options.push(difference);
         let main = diagnose(&Deployment::of(&views, &[], NOW_MS)).main;
         assert_eq!((main.state, main.severity), (State::OptionsDiffer, severity));
         let text = main.to_string();
@@ -639,10 +650,10 @@ fn a_member_whose_options_differ_is_named_with_the_option_and_the_remedy() {
     }
 }
 
-fn stating(views: Vec<NodeView>, id: u64, fact: &crate::Fact) -> Vec<NodeView> {
+fn stating(views: Vec<NodeView>, id: u64, fact: &Fact) -> Vec<NodeView> {
     changed(views, |view| {
         let own = (view.cluster.node.id == id).then(|| fact.clone());
-        view.facts = Some(own.into_iter().collect());
+        view.facts = own.into_iter().collect();
     })
 }
 
@@ -668,16 +679,13 @@ fn no_fact_that_refuses_writes_leaves_a_cluster_healthy() {
 
 #[test]
 fn a_fact_of_a_later_version_is_a_warning() {
-    let views = stating(cluster(1), 3, &crate::Fact::new("flooded", "water"));
+    let views = stating(cluster(1), 3, &Fact::new("flooded", "water"));
     only(&model(&views, &[]), Severity::Warning, "n3 reports the condition \"flooded\"");
 }
 
 #[test]
 fn what_was_not_checked_is_unknown() {
     only(&model(&cluster(1)[..1], &[]), Severity::Notice, "Unknown: n2 and n3 were not checked");
-    let failed = FactKind::NotChecked.fact("status 503").about("integrity");
-    let views = stating(cluster(1), 2, &failed);
-    only(&model(&views, &[]), Severity::Warning, "Unknown: integrity could not be checked");
 }
 
 #[test]
@@ -697,10 +705,10 @@ fn a_member_that_is_away_for_a_repair_is_waited_for() {
 }
 
 /// The views of a cluster in which these nodes state these facts.
-fn with_facts(facts: &[(u64, crate::Fact)]) -> Vec<NodeView> {
+fn with_facts(facts: &[(u64, Fact)]) -> Vec<NodeView> {
     changed(cluster(1), |view| {
         let own = facts.iter().filter(|(id, _fact)| *id == view.cluster.node.id);
-        view.facts = Some(own.map(|(_id, fact)| fact.clone()).collect());
+        view.facts = own.map(|(_id, fact)| fact.clone()).collect();
     })
 }
 
