@@ -78,10 +78,10 @@ async fn a_holder_learns_that_its_key_was_deleted_and_a_free_lock_needs_no_patie
     assert!(!lock.is_sure());
 }
 
-/// No route serves the empty name, so the client does what it does at a node of an older release.
+/// The empty name does not fit into a path, so it goes into the query.
 #[tokio::test]
 #[ignore = "second tier"]
-async fn without_the_routes_of_locks_a_waiter_still_holds_only_after_the_holder() {
+async fn a_waiter_for_the_lock_with_the_empty_name_holds_only_after_the_holder() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = client(endpoints(&cluster));
     let request = LockRequest { ttl: Duration::from_secs(600), ..LockRequest::new("") };

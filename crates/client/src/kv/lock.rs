@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
-use mainstay_api::{ErrorCode, LockList, LockStatus};
+use mainstay_api::{LockList, LockStatus};
 use mainstay_world::whole_ms;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 use crate::{
     client::Client,
-    error::{CallError, Failure},
+    error::CallError,
     kv::keys::{QueryBuilder, in_path},
     response::Response,
-    retry::{Call, unsendable},
+    retry::Call,
 };
 
 const IF_LOCK: HeaderName = HeaderName::from_static("mainstay-if-lock");
@@ -38,7 +38,7 @@ impl Client {
     /// Who holds the lock `name`, and how many wait for it.
     ///
     /// # Errors
-    /// [`CallError`]; the code is `unknown_route` at a node of a release without this route.
+    /// [`CallError`].
     pub async fn lock_status(&self, name: &[u8]) -> Result<Response<LockStatus>, CallError> {
         self.read_lock(name, &[], Duration::ZERO).await
     }
@@ -75,30 +75,13 @@ impl Client {
         wait: Duration,
     ) -> Result<Response<LockStatus>, CallError> {
         let deadline = self.deadline() + wait;
-        let read = async |mut path: String| {
-            let mut query = QueryBuilder::new(&mut path);
-            parameters.iter().for_each(|(parameter, value)| query.number(parameter, *value));
-            self.call_json_until::<LockStatus>(&Call::read(path).long_polling(wait), deadline).await
-        };
         let mut path = String::from("/v1/locks/");
-        if let Some(encoded) = in_path(name) {
-            path.extend(encoded);
-            return read(path).await;
+        match in_path(name) {
+            Some(encoded) => path.extend(encoded),
+            None => QueryBuilder::new(&mut path).base64("name_base64", name),
         }
-        QueryBuilder::new(&mut path).base64("name_base64", name);
-        match read(path).await {
-            // An older node takes a name only in the path.
-            Err(error) if error.has_code(ErrorCode::BadParameter) => {}
-            read => return read,
-        }
-        let may_be_another = |error: &CallError| {
-            matches!(error.failure, Failure::Malformed { .. })
-                || error.problem().is_some_and(|problem| matches!(problem.status, 400 | 404))
-        };
-        match read(format!("/v1/locks/{}", percent_encode(name, NON_ALPHANUMERIC))).await {
-            Ok(status) if status.value.name == name => Ok(status),
-            Err(error) if !may_be_another(&error) => Err(error),
-            _ => Err(unsendable("this name of a lock does not reach a node of an older release")),
-        }
+        let mut query = QueryBuilder::new(&mut path);
+        parameters.iter().for_each(|(parameter, value)| query.number(parameter, *value));
+        self.call_json_until(&Call::read(path).long_polling(wait), deadline).await
     }
 }

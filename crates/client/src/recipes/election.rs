@@ -16,9 +16,7 @@ use crate::{
         keys::PutRequest,
         watch::{Watch, WatchError, WatchMessage, WatchRequest},
     },
-    recipes::wait_queue::{
-        DEFAULT_TTL, OutageBackoff, QueueError, QueueRequest, WaitQueueEntry, older_nodes,
-    },
+    recipes::wait_queue::{DEFAULT_TTL, OutageBackoff, QueueError, QueueRequest, WaitQueueEntry},
 };
 
 /// The parameters of a candidate.
@@ -113,25 +111,13 @@ impl Client {
 
     /// The elected programs, the first one first, and the revision of that result.
     async fn elected_at(&self, election: &Bytes) -> Result<(Vec<ElectedLeader>, u64), CallError> {
-        let leader = |value, key, fencing_token| ElectedLeader { value, key, fencing_token };
-        match self.lock_status(election).await {
-            Ok(status) => {
-                let holders = status.value.holders.into_iter();
-                Ok((
-                    holders.map(|it| leader(it.value, it.key, it.token)).collect(),
-                    status.value.revision,
-                ))
-            }
-            Err(error) if older_nodes::lacks_route(&error) => {
-                let (keys, revision) = older_nodes::read(self, election, false).await?;
-                let first = keys.into_iter().next().filter(|first| first.lease != 0);
-                Ok((
-                    Vec::from_iter(first.map(|it| leader(it.value, it.key, it.create_revision))),
-                    revision,
-                ))
-            }
-            Err(error) => Err(error),
-        }
+        let status = self.lock_status(election).await?.value;
+        let leaders = status.holders.into_iter().map(|holder| ElectedLeader {
+            value: holder.value,
+            key: holder.key,
+            fencing_token: holder.token,
+        });
+        Ok((leaders.collect(), status.revision))
     }
 }
 

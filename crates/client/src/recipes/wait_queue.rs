@@ -13,7 +13,6 @@
 //! share a queue.
 
 mod deletion;
-pub(crate) mod older_nodes;
 
 use std::time::Duration;
 
@@ -186,9 +185,6 @@ impl WaitQueueEntry {
                 Ok(holds.then_some(status.revision))
             }
             Err(error) if error.has_code(ErrorCode::LockLost) => Err(QueueError::Lost),
-            Err(error) if older_nodes::lacks_route(&error) => {
-                Box::pin(older_nodes::look(client, &request.name, self.token, wait)).await
-            }
             Err(error) => Err(error.into()),
         }
     }

@@ -9,7 +9,6 @@ mod calls;
 mod guide;
 mod leader_changes;
 mod limits;
-mod older_nodes;
 mod scripted_node;
 mod sessions_and_discovery;
 mod watches;
