@@ -488,7 +488,7 @@ fn rejection_problem(rejection: &RequestRejection, detail: String) -> Problem {
         RequestRejection::NotReady | RequestRejection::NoData => {
             Problem::unavailable(ErrorCode::NotReady, detail)
         }
-        // At this code, every released client goes to another node at once.
+        // At this code, clients go to another node immediately.
         RequestRejection::Damaged(_) => {
             let mut problem = Problem::unavailable(ErrorCode::NotReady, detail);
             problem.0.document.reason = Some("damaged".to_owned());

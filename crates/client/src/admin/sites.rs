@@ -80,7 +80,7 @@ impl Client {
     /// this succeeds and changes nothing, so the call can be repeated.
     ///
     /// # Errors
-    /// As [`Self::order_site`]. Nodes before 0.1.4 reject it with the status 400.
+    /// As [`Self::order_site`].
     pub async fn switch_over_to(
         &self,
         site: &str,
@@ -171,7 +171,7 @@ impl Client {
     /// Checks that the responding site could use another witness, and changes nothing.
     ///
     /// # Errors
-    /// As [`Self::order_site`]. Nodes before 0.1.4 respond with the status 404.
+    /// As [`Self::order_site`].
     pub async fn check_witness(
         &self,
         request: &WitnessRequest,

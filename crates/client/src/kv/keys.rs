@@ -255,7 +255,7 @@ impl Client {
     }
 }
 
-/// A read that may be as stale as `fallback` if no leader responds. Older nodes ignore that.
+/// A read that may be as stale as `fallback` if no leader responds.
 fn read(path: String, fallback: Option<Duration>) -> Call {
     let Some(staleness_max) = fallback else { return Call::read(path) };
     let directive = format!("stale-if-error={}", staleness_max.as_secs());

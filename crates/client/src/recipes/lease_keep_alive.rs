@@ -55,8 +55,8 @@ impl Client {
     pub async fn keep_lease(&self, ttl: Duration) -> Result<LeaseKeepAlive, CallError> {
         let requested_at = Instant::now();
         let ttl_ms = whole_ms(ttl).max(1);
-        // Clusters of earlier releases all choose the same ids, so after a wipe this would renew
-        // the lease of another program.
+        // With a random id, a renewal cannot reach the lease of another program in a cluster that
+        // has replaced this one.
         let id = random_u64() >> 1;
         let Response { value: granted, header } = self.lease_grant(ttl_ms, id).await?;
         let (renewed_by, cluster_id) = watch::channel(header.cluster_id);

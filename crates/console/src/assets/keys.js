@@ -1,10 +1,5 @@
 // Small aids on the page for keys, which works without them.
 
-// Bookmarks of earlier versions have the prefix after a `#`.
-if (!location.search && location.hash.length > 1 && location.hash !== "#content") {
-  location.replace(`keys?prefix=${location.hash.slice(1)}`);
-}
-
 // Every click in the tree loads a page, which would begin at the top of a long list again.
 const tree = document.querySelector(".tree");
 const marks = tree?.querySelectorAll("[aria-current], [aria-expanded=true]") ?? [];

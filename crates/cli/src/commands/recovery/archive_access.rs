@@ -6,7 +6,7 @@
 use std::{pin::pin, time::Duration};
 
 use anyhow::Context as _;
-use mainstay_client::{Backup, Client};
+use mainstay_client::Client;
 use mainstay_disaster_recovery::{
     Archive, ArchiveContents, CLEAR_ENTRY, ClusterName, EncryptionKeys, RestoreSource,
 };
@@ -53,7 +53,9 @@ impl ArchiveAccess {
         let backup = backup
             .context("the cluster cannot say where its archive is; name it with --from")?
             .value;
-        let url = url_of(&backup)?;
+        let url = backup.url.ok_or_else(|| {
+            CommandRefused("this cluster has no archive; name one with --from".to_owned())
+        })?;
         if cluster.is_some() {
             return Self::named(&url, cluster, keys).await;
         }
@@ -64,7 +66,7 @@ impl ArchiveAccess {
         // Opening only lists the objects. A wrong key is reported later, so no node hides that error.
         let lacks_key = is_encrypted && !has_key;
         let opened = if lacks_key { None } else { timeout(LISTING_MAX, &mut opening).await.ok() };
-        // A node that is too old for jobs, or a user without the role root, leaves only this machine.
+        // For a user without the role root, only this machine is left.
         if !checks_key && !matches!(opened, Some(Ok(_))) && client.jobs().await.is_ok() {
             note("this machine cannot read the archive, so a node of the cluster reads it", output);
             return Ok(Self::Node);
@@ -102,38 +104,5 @@ async fn open(
             let why = format!("{} is a file; --from is the URL of an archive", path.display());
             Err(UsageError(why).into())
         }
-    }
-}
-
-/// The whole URL of the cluster's archive.
-fn url_of(backup: &Backup) -> Result<String, CommandRefused> {
-    match (&backup.url, &backup.archive) {
-        (Some(url), _) => Ok(url.clone()),
-        (None, Some(place)) if place.starts_with("file://") => Ok(place.clone()),
-        // Without its endpoint, signed requests would go to another service.
-        (None, Some(place)) => Err(CommandRefused(format!(
-            "the cluster archives to {place}, and this node is too old to tell the settings of that \
-             URL, such as its endpoint; give the whole URL with --from"
-        ))),
-        (None, None) => {
-            Err(CommandRefused("this cluster has no archive; name one with --from".to_owned()))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_bucket_is_not_opened_without_its_settings() {
-        let url = |archive: &str, url: Option<&str>| {
-            let (archive, url) = (Some(archive.to_owned()), url.map(str::to_owned));
-            url_of(&Backup { archive, url, ..Backup::default() }).map_err(|refusal| refusal.0)
-        };
-        let whole = "s3://bucket/path?endpoint=http://127.0.0.1:9000";
-        assert_eq!(url("s3://bucket/path", Some(whole)).as_deref(), Ok(whole));
-        assert_eq!(url("file:///backup", None).as_deref(), Ok("file:///backup"));
-        assert!(url("s3://bucket/path", None).is_err_and(|why| why.contains("--from")));
     }
 }

@@ -10,7 +10,7 @@ const GUIDE: &str = "guides/encrypted-backups.md";
 /// The name by which a node reports the entry of its key file that stands for no encryption.
 const CLEAR_ENTRY: &str = "clear";
 
-/// The entries of a node's key file. A version that does not report them does not encrypt.
+/// The entries of a node's key file. A node that reports none does not encrypt.
 fn entries(backup: &Backup) -> Vec<&str> {
     let entries = backup.keys.iter().map(String::as_str);
     if backup.keys.is_empty() { vec![CLEAR_ENTRY] } else { entries.collect() }

@@ -57,7 +57,7 @@ impl<'a> KeyedRoleChange<'a> {
             marked = self.service.add_mark(self.context, self.id, epoch).await;
             plan = checked.carry_out().await?;
         }
-        // Earlier releases ignored the key, so it is no reason to fail.
+        // A store that rejects writes must not prevent a role change, so this is only reported.
         plan.steps.extend(marked.err().map(|error| {
             format!(
                 "a retry may run again, because the idempotency key could not be stored: {error}"

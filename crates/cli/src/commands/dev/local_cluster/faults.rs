@@ -82,10 +82,6 @@ pub(super) fn change<T>(
 
 /// Notes that the process of `name` has ended, and so is no longer paused.
 pub(super) fn forget_pause(directory: &Path, name: &str) -> anyhow::Result<()> {
-    // A cluster that an earlier version has started has no such file.
-    if !file(directory).exists() {
-        return Ok(());
-    }
     change(directory, |faults| {
         faults.retain_mut(|fault| {
             let Some(at) = fault.paused.iter().position(|paused| paused == name) else {

@@ -148,9 +148,6 @@ async fn check_witness_at_standby(
                 problem.detail,
             )))
         }
-        Failure::Refused(problem) if problem.status == 404 => {
-            unchecked("it runs an earlier release")
-        }
         failure => unchecked(&format!("asking it has failed: {failure}")),
     }
 }
