@@ -41,7 +41,6 @@ pub struct Cluster<S> {
     /// The members.
     pub members: Vec<Member>,
     /// The state of the answering node.
-    #[serde(default)]
     pub node: NodeState,
 }
 
@@ -86,13 +85,10 @@ pub struct Member {
     /// The URLs for clients.
     pub client_urls: Vec<String>,
     /// The failure zone, or empty.
-    #[serde(default)]
     pub zone: String,
     /// The site, or empty.
-    #[serde(default)]
     pub site: String,
     /// The version of its program.
-    #[serde(default)]
     pub version: String,
     /// Whether the answering node receives heartbeats from it.
     pub healthy: bool,
@@ -101,7 +97,6 @@ pub struct Member {
 /// The positions of a node's log and store, and why it does not serve requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(default)]
 pub struct NodeState {
     /// The node id.
     #[serde(with = "As::<Decimal>")]

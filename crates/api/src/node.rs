@@ -25,12 +25,10 @@ pub struct NodeReport {
     pub name: Option<String>,
     /// The program's version.
     pub version: String,
-    /// The supported peer protocols; `None` if the node is too old to report them.
-    #[serde(default)]
-    pub protocols: Option<Span>,
-    /// The supported replicated formats; `None` if the node is too old to report them.
-    #[serde(default)]
-    pub formats: Option<FormatReport>,
+    /// The supported peer protocols.
+    pub protocols: Span,
+    /// The supported replicated formats.
+    pub formats: FormatReport,
     /// Its wall clock at the time of the response, in milliseconds since 1970.
     pub wall_clock_ms: u64,
     /// Its disk.
@@ -40,7 +38,6 @@ pub struct NodeReport {
     /// The other members that it is connected to.
     pub peers: Vec<PeerReport>,
     /// The certificates that it presents; empty without TLS.
-    #[serde(default)]
     pub certificates: Vec<CertificateReport>,
 }
 
@@ -149,9 +146,7 @@ pub struct PeerReport {
     #[serde(with = "As::<Decimal>")]
     pub failures: u64,
     /// The protocol used with it; `None` before the handshake.
-    #[serde(default)]
     pub protocol: Option<u64>,
     /// The replicated formats that it supports.
-    #[serde(default)]
     pub formats: Option<Span>,
 }

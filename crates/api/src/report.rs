@@ -19,8 +19,7 @@ pub struct Report<S> {
     pub node: NodeReport,
     /// Its failure detector; `None` if it is in no cluster.
     pub detector: Option<FailureDetector>,
-    /// Its times; `None` if it is in no cluster, or its version does not measure them.
-    #[serde(default)]
+    /// Its times; `None` if it is in no cluster.
     pub times: Option<Times>,
     /// Its archive.
     pub backup: Backup,

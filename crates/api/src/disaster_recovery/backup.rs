@@ -11,16 +11,13 @@ pub struct Backup {
     /// Where the archive is, without credentials; `None` if this node has none.
     pub archive: Option<String>,
     /// The URL of the archive with its settings, as `restore --from` takes it; `None` if this node
-    /// has none, or is too old to say.
-    #[serde(default)]
+    /// has none.
     pub url: Option<String>,
     /// The entries of this node's key file: the ids of its keys, and `clear` for no encryption. The
     /// first one writes.
-    #[serde(default)]
     pub keys: Vec<String>,
     /// The chain that this node writes or follows, by the name of its directory; `None` if it is
     /// not known.
-    #[serde(default)]
     pub chain: Option<String>,
     /// The cluster whose id names the archive: this one, or the first primary of its pair of sites.
     #[serde(with = "As::<Decimal>")]
@@ -32,10 +29,8 @@ pub struct Backup {
     /// The newest point that can be restored.
     pub newest: Option<BackupPoint>,
     /// The points from before each change of roles that can be restored, the oldest first.
-    #[serde(default)]
     pub earlier: Vec<BackupRange>,
     /// The time since the last inventory of the archive's objects; `None` before the first one.
-    #[serde(default)]
     pub audit_age_ms: Option<u64>,
     /// The newest base.
     pub newest_base: Option<BackupPoint>,

@@ -10,7 +10,6 @@ use crate::{
 /// The rules as a node has them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(default)]
 #[non_exhaustive]
 pub struct PairStatus {
     /// Whether the rules are stored; until then they are this node's own options.

@@ -7,7 +7,6 @@ use crate::encoding::{As, Decimal};
 /// A site as one of its nodes sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(default)]
 pub struct SiteStatus {
     /// Its name; may be empty.
     pub site: String,

@@ -13,10 +13,8 @@ pub struct Health {
     #[cfg_attr(feature = "schema", schemars(extend("enum" = ["true", "false"])))]
     pub health: String,
     /// The problem, or empty.
-    #[serde(default)]
     pub reason: String,
     /// The individual checks.
-    #[serde(default)]
     pub checks: Vec<HealthCheck>,
 }
 
@@ -37,7 +35,6 @@ pub struct HealthCheck {
     /// Whether it passed.
     pub ok: bool,
     /// The details.
-    #[serde(default)]
     pub detail: String,
 }
 

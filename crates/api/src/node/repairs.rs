@@ -14,7 +14,6 @@ pub struct Repairs {
     /// What the node is doing and why; empty while idle.
     pub detail: String,
     /// The number of damaged files that are kept in its data directory.
-    #[serde(default)]
     pub kept_files: u32,
     /// From its local history, newest first.
     pub events: Vec<RepairEvent>,

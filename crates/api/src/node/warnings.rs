@@ -18,7 +18,6 @@ pub struct Warnings {
     /// The names of the voters whose preferred zone differs from this node's.
     pub other_preference: Vec<String>,
     /// The options of this node that differ from what is in force.
-    #[serde(default)]
     pub options: Vec<OptionDifference>,
 }
 

@@ -20,8 +20,7 @@ pub struct LockGranted {
     #[serde(with = "As::<Decimal>")]
     pub lease: u64,
     /// For how many milliseconds the lock holds without a renewal. Count them from when the request
-    /// was sent. It is 0 in a dry run, and from a node of a release without this field.
-    #[serde(default)]
+    /// was sent. It is 0 in a dry run.
     pub ttl_ms: u64,
     /// A revision at which the caller held the lock.
     #[serde(with = "As::<Decimal>")]
@@ -66,7 +65,7 @@ pub struct LockStatus {
     #[serde(with = "As::<Decimal>")]
     pub waiting: u64,
     /// A key without a lease below the name, which blocks all later requests.
-    #[serde(default, with = "As::<Option<Base64>>")]
+    #[serde(with = "As::<Option<Base64>>")]
     pub blocked_by: Option<Bytes>,
 }
 

@@ -127,7 +127,6 @@ pub struct InitialState {
     /// A put for each key.
     pub events: Vec<EventForm>,
     /// Whether this is the first part. A client discards any incomplete state that it has.
-    #[serde(default)]
     pub first: bool,
     /// Whether another part follows.
     pub more: bool,
@@ -149,7 +148,7 @@ pub struct Cancelled {
     /// Why, in one of the words that `docs/reference/http-api.md` explains.
     pub reason: String,
     /// The revision at which a new watch continues.
-    #[serde(default, with = "As::<Decimal>")]
+    #[serde(with = "As::<Decimal>")]
     pub resume_revision: u64,
 }
 

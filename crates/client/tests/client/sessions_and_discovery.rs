@@ -57,8 +57,10 @@ async fn when_an_endpoint_fails_the_members_are_asked_for_and_the_leader_is_pref
     let members = |urls: &str| {
         json(&format!(
             r#"{{"cluster_id":"9","epoch":"1","term":"2","leader":"12","revision":"9",
-            "failures_tolerated":0,"members":[{{"id":"12","name":"n2","role":"leader",
-            "voter":true,"peer_address":"","client_urls":[{urls}],"healthy":true}}],"leases":[]}}"#
+            "failures_tolerated":0,"settings":{{}},"members":[{{"id":"12","name":"n2","role":"leader",
+            "voter":true,"peer_address":"","client_urls":[{urls}],"zone":"","site":"","version":"1",
+            "healthy":true}}],"node":{{"id":"12","revision":"9","last_log_index":"9",
+            "committed_index":"9","applied_index":"9","snapshot_index":"0"}},"leases":[]}}"#
         ))
     };
     let dead = dead_endpoint();

@@ -76,10 +76,8 @@ fn versions(nodes: &[&Observation]) -> Condition {
 
 /// Whether every node supports the format in force, and which nodes prevent a newer one.
 fn formats(nodes: &[&Observation]) -> Option<Condition> {
-    let known: Vec<(&Observation, &FormatReport)> = nodes
-        .iter()
-        .filter_map(|observed| Some((*observed, observed.node.formats.as_ref()?)))
-        .collect();
+    let known: Vec<(&Observation, &FormatReport)> =
+        nodes.iter().map(|observed| (*observed, &observed.node.formats)).collect();
     let in_force = known.iter().map(|(_observed, formats)| formats.in_force).max()?;
     let newest = known.iter().map(|(_observed, formats)| formats.newest).max()?;
     let behind: Vec<String> = known

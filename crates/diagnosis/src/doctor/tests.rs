@@ -49,8 +49,8 @@ fn status(id: u64) -> Observation {
         id,
         name: Some(format!("n{id}")),
         version: "1.0.0".to_owned(),
-        protocols: Some(Span { oldest: 1, newest: 1 }),
-        formats: Some(FormatReport { oldest: 1, newest: 1, in_force: 1, held_up: None }),
+        protocols: Span { oldest: 1, newest: 1 },
+        formats: FormatReport { oldest: 1, newest: 1, in_force: 1, held_up: None },
         wall_clock_ms: 0,
         disk: DiskReport {
             syncs: 10,
@@ -206,14 +206,12 @@ fn problems_that_nodes_report_become_findings() {
 fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
     use Verdict::{Fail, Ok, Warn};
     let knows = |status: &mut Observation, oldest, newest, in_force| {
-        status.node.formats = Some(FormatReport { oldest, newest, in_force, held_up: None });
+        status.node.formats = FormatReport { oldest, newest, in_force, held_up: None };
     };
     let all = |status: &mut [Observation], oldest, newest, in_force| {
         status.iter_mut().for_each(|status| knows(status, oldest, newest, in_force));
     };
     assert_verdict("format", Ok, |status| all(status, 1, 2, 2));
-    // A node whose version does not report its formats yet.
-    assert_verdict("format", Ok, |status| status[2].node.formats = None);
     assert_verdict("format", Warn, |status| knows(&mut status[0], 1, 2, 1));
     assert_verdict("format", Fail, |status| {
         all(status, 1, 2, 2);
@@ -223,7 +221,7 @@ fn an_unsupported_format_is_reported_with_the_node_that_lacks_it() {
         knows(&mut status[0], 1, 2, 1);
         let by = vec!["n3".to_owned()];
         let held_up = Some(HeldUpFormat { newest: 2, for_ms: 7_200_000.0, by });
-        status[0].node.formats.as_mut().expect("is there").held_up = held_up;
+        status[0].node.formats.held_up = held_up;
     });
     let findings = findings_of(&held);
     assert_eq!(verdict(&findings, "format"), Warn);

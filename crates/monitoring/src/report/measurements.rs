@@ -39,8 +39,8 @@ pub fn of(
         id: status.node_id,
         name: names.owned(status.node_id),
         version: VERSION.to_owned(),
-        protocols: Some(protocols),
-        formats: Some(formats),
+        protocols,
+        formats,
         // Taken after everything that waits, because the client compares it with its own clock.
         wall_clock_ms: mainstay_world::wall_clock_ms(),
         disk: disk(&status, log.storage().as_ref(), free_bytes),
