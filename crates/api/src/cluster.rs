@@ -7,7 +7,10 @@ pub(crate) mod settings;
 pub(crate) mod status;
 pub(crate) mod times;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::{
     encoding::{As, Decimal},
@@ -18,7 +21,7 @@ use crate::{
 // The client keeps the settings as it got them, because newer nodes may have more.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Cluster"))]
-pub struct Cluster<S> {
+pub struct Cluster<S = BTreeMap<String, Value>> {
     /// The cluster.
     #[serde(with = "As::<Decimal>")]
     pub cluster_id: u64,

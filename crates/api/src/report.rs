@@ -1,6 +1,9 @@
 //! Everything that a node says about itself, in one response.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::{
     Backup, Cluster, FailureDetector, Integrity, NodeReport, Repairs, SiteStatus, Times, Warnings,
@@ -10,7 +13,7 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Report"))]
 #[non_exhaustive]
-pub struct Report<S> {
+pub struct Report<S = BTreeMap<String, Value>> {
     /// What is wrong with the node or limits it; empty if it has found nothing.
     pub facts: Vec<Fact>,
     /// Its cluster.

@@ -54,7 +54,6 @@
 
 mod admin;
 mod client;
-mod cluster;
 mod credentials;
 pub mod doctor;
 mod endpoint;
@@ -74,7 +73,6 @@ pub use admin::{
     snapshot::SnapshotStream,
 };
 pub use client::Client;
-pub use cluster::{Cluster, Member, NodeState};
 pub use credentials::Credentials;
 pub use endpoint::{Endpoint, EndpointError};
 pub use error::{CallError, Failure};
@@ -89,21 +87,22 @@ pub use kv::{
 pub use mainstay_api::{
     Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
     Backup, BackupPoint, BackupRange, BackupVerification, BaseList, BreakerState, BudgetKind,
-    BurnRate, CancelReason, Capacity, CircuitBreaker, Compacted, DamageKind, DamageReport, Deleted,
-    DiskReport, Drill, DrillPoint, DrillStarted, Drills, Election, ElectionCause, ElectionPhases,
-    ErrorBudget, ErrorCode, Fact, FailoverState, FailureDetector, Forecast, FormatReport, Health,
-    HealthCheck, HealthMonitor, HeldUpFormat, IgnoredHeartbeats, ImportProgress, ImportState,
-    Integrity, Job, JobList, JobProgress, JobState, KeyAuthor, KeyChange, KeyRestoreRequest,
-    KeyRestoreResult, KeyUse, KeyWatcher, LatencyBudget, LatencyStage, LeaderChange, Lease,
-    LeaseGranted, LimitReport, ListedBase, LockHolder, LockList, LockStatus, LostWrite,
-    LostWritePage, MemberChange, MemberChangeKind, MemberDamage, MemberResults, MemberRole,
-    MonitorCheck, NewMember, NodeReport, OptionDifference, OtherSite, OwnReading, Page, PairPlan,
-    PairSite, PairStatus, Password, PauseRequest, PeerReading, PeerReport, Problem, Protection,
-    ProtectionChange, ReadOnly, Refusals, RefusedRequest, Reliability, RepairEvent, RepairPhase,
-    RepairStep, Repairs, Report, Resource, Role, RoundTrip, RulesRequest, ScoreReason, Scrubbed,
-    SiteEventKind, SiteHistoryEvent, SitePlan, SiteRequest, SiteRole, SiteStatus, SlowPart,
-    SlowVoter, Span, StoreReport, Times, TookEffect, TxnResponse, Uptime, Urgency, User,
-    VerifiedPart, Version, Warnings, WitnessRequest, Written, error_advice,
+    BurnRate, CancelReason, Capacity, CircuitBreaker, Cluster, Compacted, DamageKind, DamageReport,
+    Deleted, DiskReport, Drill, DrillPoint, DrillStarted, Drills, Election, ElectionCause,
+    ElectionPhases, ErrorBudget, ErrorCode, Fact, FailoverState, FailureDetector, Forecast,
+    FormatReport, Health, HealthCheck, HealthMonitor, HeldUpFormat, IgnoredHeartbeats,
+    ImportProgress, ImportState, Integrity, Job, JobList, JobProgress, JobState, KeyAuthor,
+    KeyChange, KeyRestoreRequest, KeyRestoreResult, KeyUse, KeyWatcher, LatencyBudget,
+    LatencyStage, LeaderChange, Lease, LeaseGranted, LimitReport, ListedBase, LockHolder, LockList,
+    LockStatus, LostWrite, LostWritePage, Member, MemberChange, MemberChangeKind, MemberDamage,
+    MemberResults, MemberRole, MonitorCheck, NewMember, NodeReport, NodeState, OptionDifference,
+    OtherSite, OwnReading, Page, PairPlan, PairSite, PairStatus, Password, PauseRequest,
+    PeerReading, PeerReport, Problem, Protection, ProtectionChange, ReadOnly, Refusals,
+    RefusedRequest, Reliability, RepairEvent, RepairPhase, RepairStep, Repairs, Report, Resource,
+    Role, RoundTrip, RulesRequest, ScoreReason, Scrubbed, SiteEventKind, SiteHistoryEvent,
+    SitePlan, SiteRequest, SiteRole, SiteStatus, SlowPart, SlowVoter, Span, StoreReport, Times,
+    TookEffect, TxnResponse, Uptime, Urgency, User, VerifiedPart, Version, Warnings,
+    WitnessRequest, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv::{

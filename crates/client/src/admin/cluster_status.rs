@@ -1,16 +1,10 @@
 //! Asks a node for the state of the cluster, on request and to discover the members.
 
 use http::StatusCode;
-use mainstay_api::{Health, Version};
+use mainstay_api::{Cluster, Health, Version};
 use mainstay_world::{Instant, spawn};
 
-use crate::{
-    client::Client,
-    cluster::{Cluster, ClusterResponse},
-    error::CallError,
-    response::Response,
-    retry::Call,
-};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 impl Client {
     /// Starts a refresh of the members in the background if it is due.
@@ -34,8 +28,8 @@ impl Client {
             }
             tried.push(node.endpoint().clone());
             match shared.attempt(&node, &call, now + shared.options.attempt_timeout).await {
-                Ok(response) => match serde_json::from_slice::<ClusterResponse>(&response.body) {
-                    Ok(json) => break Some(Cluster::from(json)),
+                Ok(response) => match serde_json::from_slice::<Cluster>(&response.body) {
+                    Ok(cluster) => break Some(cluster),
                     Err(error) => tracing::debug!(%error, "the members cannot be read"),
                 },
                 Err(error) => tracing::debug!(%error, "the members were not told"),
@@ -49,8 +43,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn cluster(&self) -> Result<Response<Cluster>, CallError> {
-        let call = Call::read("/v1/cluster".to_owned());
-        Ok(self.call_json::<ClusterResponse>(&call).await?.map(Cluster::from))
+        self.call_json(&Call::read("/v1/cluster".to_owned())).await
     }
 
     /// The health of the responding node; nodes that cannot serve requests respond as well.

@@ -1,9 +1,6 @@
 //! The measurements of a node: disk, store and connections.
 
-use std::collections::BTreeMap;
-
 use mainstay_api::{NodeReport, Report};
-use serde_json::Value;
 
 use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
@@ -20,9 +17,7 @@ impl Client {
     ///
     /// # Errors
     /// [`CallError`].
-    pub async fn report(
-        &self,
-    ) -> Result<Response<Report<Option<BTreeMap<String, Value>>>>, CallError> {
+    pub async fn report(&self) -> Result<Response<Report>, CallError> {
         self.call_json(&Call::read("/v1/node/report".to_owned())).await
     }
 }

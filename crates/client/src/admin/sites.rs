@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::Method;
 use mainstay_api::{
-    Cluster, PairPlan, PairStatus, PauseRequest, RulesRequest, SitePlan, SiteRequest, SiteStatus,
+    PairPlan, PairStatus, PauseRequest, RulesRequest, SitePlan, SiteRequest, SiteStatus,
     WitnessRequest,
 };
 use mainstay_world::Instant;
@@ -38,24 +38,6 @@ impl Client {
     /// [`CallError`]; the code is `no_archive` if the node has none.
     pub async fn site(&self) -> Result<Response<SiteStatus>, CallError> {
         self.call_json(&Call::read("/v1/dr".to_owned())).await
-    }
-
-    /// The site of each voter; empty for one without the option `site`.
-    ///
-    /// # Errors
-    /// [`CallError`].
-    pub async fn sites_of_voters(&self) -> Result<Response<Vec<String>>, CallError> {
-        let cluster = self
-            .call_json::<Cluster<serde::de::IgnoredAny>>(&Call::read("/v1/cluster".to_owned()))
-            .await?;
-        Ok(cluster.map(|cluster| {
-            cluster
-                .members
-                .into_iter()
-                .filter(|member| member.voter)
-                .map(|voter| voter.site)
-                .collect()
-        }))
     }
 
     /// Changes the roles, and waits until the new primary takes writes.

@@ -69,7 +69,7 @@ async fn ask(client: &Client, endpoint: String) -> Result<(NodeObservation, Node
     let clock = clock_offset(report.node.wall_clock_ms, before_ms, started.elapsed());
     let view = NodeView::of(endpoint, &report);
     let observation = NodeObservation {
-        cluster: report.cluster.into(),
+        cluster: report.cluster,
         node: report.node,
         clock,
         detector: report.detector,

@@ -13,11 +13,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_api::Cluster;
 use mainstay_world::{Buggify, Instant, Net};
 use parking_lot::Mutex;
 
 use crate::{
-    cluster::Cluster,
     endpoint::Endpoint,
     options::ClientOptions,
     transport::{Transport, circuit_breaker::EndpointBreaker},
@@ -304,7 +304,7 @@ impl TransportFactory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Member, NodeState};
+    use crate::{Member, NodeState};
     use mainstay_world::RealNet;
 
     fn endpoint(port: u16) -> Endpoint {
@@ -326,6 +326,8 @@ mod tests {
             peer_address: String::new(),
             client_urls: vec![format!("http://127.0.0.1:{port}")],
             zone: String::new(),
+            site: String::new(),
+            version: String::new(),
             healthy: true,
         };
         Cluster {

@@ -112,7 +112,7 @@ impl WitnessClient {
             timeout: 2 * ATTEMPT_MAX,
             ..self.client.options().clone()
         };
-        Some(self.client.with_options(options).sites_of_voters().await.ok()?.header.cluster_id)
+        Some(self.client.with_options(options).cluster().await.ok()?.header.cluster_id)
     }
 
     /// Checks a witness before the pair begins to use it. It must respond, must be independent of
@@ -189,9 +189,10 @@ impl WitnessClient {
     /// Returns the cluster id of the witness, unless it would be lost together with one of these `sites`:
     /// because it is that site's own cluster, or has at least half of its voters there.
     async fn check_independent_of(&self, sites: &[PairSite]) -> Result<u64, WitnessError> {
-        let response = self.client.sites_of_voters().await.map_err(witness_error)?;
+        let response = self.client.cluster().await.map_err(witness_error)?;
         let witness_id = response.header.cluster_id;
-        let voter_sites = response.value;
+        let members = response.value.members.into_iter();
+        let voter_sites: Vec<_> = members.filter(|it| it.voter).map(|it| it.site).collect();
         let voters = voter_sites.len();
         if voters == 0 {
             return Err(WitnessError("it has no members yet".to_owned()));

@@ -355,6 +355,8 @@ mod tests {
             peer_address: "127.0.0.1:2380".to_owned(),
             client_urls: vec!["http://127.0.0.1:2379".to_owned()],
             zone: String::new(),
+            site: String::new(),
+            version: String::new(),
             healthy,
         };
         Cluster {
