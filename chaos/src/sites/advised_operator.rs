@@ -60,9 +60,9 @@ impl Remedy {
             client.order_site(SiteCommand::Failover, SiteRequest { dry_run, force: false }).await
         };
         match self {
-            Self::Cancel => {
-                pair.order(site, "dr cancel", async |client| client.cancel_failover(false).await)
-            }
+            Self::Cancel => pair.order(site, "dr cancel", async |client| {
+                client.cancel_order(SiteRequest::default()).await
+            }),
             Self::Failover => {
                 pair.order(site, "dr failover", move |client| fail_over(client, false))
             }

@@ -153,7 +153,9 @@ pub(crate) fn fail_a_forced_failover(pair: &mut TwoSiteDriver<'_>, primary: u32)
     if pair.rng().percent(50) {
         let ms = pair.rng().below(3_000);
         pair.run_for(ms);
-        pair.order(1 - primary, "dr cancel", async |client| client.cancel_failover(false).await);
+        pair.order(1 - primary, "dr cancel", async |client| {
+            client.cancel_order(SiteRequest::default()).await
+        });
     }
     pair.end_forced_failover(order);
     nodes.iter().for_each(|node| pair.restart(*node));
@@ -189,7 +191,9 @@ pub(crate) fn abandon_a_switchover(pair: &mut TwoSiteDriver<'_>, primary: u32) {
     if is_killed {
         pair.restart_all(&nodes);
     } else if pair.rng().percent(40) {
-        pair.order(primary, "dr cancel", async |client| client.cancel_failover(false).await);
+        pair.order(primary, "dr cancel", async |client| {
+            client.cancel_order(SiteRequest::default()).await
+        });
     }
     // A put that was under way may have completed the archive; only its sender knows of END then.
     let is_decided = is_killed

@@ -69,7 +69,7 @@ pub use node::{
     CertificateReport, DiskReport, FormatReport, HeldUpFormat, NodeReport, PeerReport, Span,
     StoreReport,
     capacity::Capacity,
-    health::{AllVersions, Health, HealthCheck, Version},
+    health::{Health, HealthCheck, Version},
     integrity::{DamageReport, Integrity, MemberDamage, Scrubbed, VerifiedPart},
     key_use::{KeyAuthor, KeyUse, KeyWatcher},
     overload_protection::{LimitReport, Protection, ProtectionChange},
@@ -93,7 +93,7 @@ pub use states::{
 pub use store::{
     import::{ImportProgress, ImportRequest, ImportState},
     key_restore::{KeyChange, KeyRestoreRequest, KeyRestoreResult},
-    keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, RestoreKeysRequest, Written},
+    keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, Written},
     lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened},
     lock::{LockGranted, LockHolder, LockList, LockStatus},
     pair::Pair,

@@ -25,8 +25,6 @@ pub struct Deployment {
     pub outsiders: Vec<Outsider>,
     /// The endpoints that did not respond and belong to no known member.
     pub unanswered: Vec<Unanswered>,
-    /// The measurements that are beyond their thresholds.
-    pub failed_checks: Vec<FailedCheck>,
 }
 
 /// One cluster.
@@ -222,21 +220,6 @@ pub struct MissingFounder {
     pub name: String,
     /// Its address for peers.
     pub peer_address: String,
-}
-
-/// A measurement beyond its threshold, such as slow syncs or a certificate that expires.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FailedCheck {
-    /// The name of the check.
-    pub check: &'static str,
-    /// The node; empty for the whole cluster.
-    pub node: String,
-    /// Whether something does not work or is in danger, rather than worth a look.
-    pub is_serious: bool,
-    /// What was measured.
-    pub found: String,
-    /// What to do, followed by `; docs/PAGE` if there is a page.
-    pub remedy: String,
 }
 
 impl Site {

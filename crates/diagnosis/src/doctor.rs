@@ -15,10 +15,7 @@ pub use self::{
     observation::{ClockOffset, Observation},
 };
 use crate::{
-    condition::Diagnosis,
-    deployment::{Deployment, FailedCheck},
-    rules::diagnose_with,
-    state::Severity,
+    condition::Diagnosis, deployment::Deployment, rules::diagnose_with, state::Severity,
     view::Unanswered,
 };
 
@@ -40,15 +37,12 @@ pub fn judge(responses: &[Result<Observation, Unanswered>], now_ms: u64) -> Judg
     let nodes: Vec<&Observation> = responses.iter().flatten().collect();
     let views: Vec<_> = nodes.iter().map(|observed| observed.view.clone()).collect();
     let unanswered = responses.iter().filter_map(|response| response.as_ref().err().cloned());
-    let mut deployment = Deployment::of(&views, &unanswered.collect::<Vec<_>>(), now_ms);
+    let deployment = Deployment::of(&views, &unanswered.collect::<Vec<_>>(), now_ms);
 
     let results = checks::conditions(&nodes, &deployment);
     let failed = results.iter().filter(|result| result.severity > Severity::Ok);
     let failed: Vec<_> = failed.cloned().collect();
     let diagnosis = diagnose_with(&deployment, &failed);
     let findings = findings::list(responses, &deployment, &diagnosis, &results);
-
-    // Programs may read these, and pass the model to `diagnose` again.
-    deployment.failed_checks = failed.iter().map(FailedCheck::of).collect();
     Judgement { deployment, diagnosis, findings }
 }

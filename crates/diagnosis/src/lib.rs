@@ -36,8 +36,8 @@ mod view;
 pub use alerts::{AlertCondition, alert_conditions};
 pub use condition::{Advice, Condition, Diagnosis};
 pub use deployment::{
-    Archive, Deployment, FailedCheck, Link, Member, MemberRole, MemberState, MissingFounder,
-    Outsider, Site, SiteRole, Witness,
+    Archive, Deployment, Link, Member, MemberRole, MemberState, MissingFounder, Outsider, Site,
+    SiteRole, Witness,
 };
 pub use health::NodeHealth;
 pub use mainstay_api::Fact;

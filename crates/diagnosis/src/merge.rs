@@ -47,7 +47,6 @@ impl Deployment {
             archive: archive(views, &sites),
             outsiders: outsiders.map(outsider).collect(),
             unanswered: unknown.cloned().collect(),
-            failed_checks: Vec::new(),
             sites,
         }
     }

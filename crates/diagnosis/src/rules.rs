@@ -30,7 +30,7 @@ use mainstay_api::{FailoverState, SiteStatus};
 pub(crate) use self::sites::FAILOVER_SHOWN_MS;
 use crate::{
     condition::{Condition, Diagnosis},
-    deployment::{Deployment, FailedCheck, MemberState, Site, SiteRole},
+    deployment::{Deployment, MemberState, Site, SiteRole},
     state::{Severity, State},
     text::{agree, count, duration, list},
 };
@@ -38,8 +38,7 @@ use crate::{
 /// Says what is the case, why, and what to do.
 #[must_use]
 pub fn diagnose(deployment: &Deployment) -> Diagnosis {
-    let failed: Vec<_> = deployment.failed_checks.iter().map(FailedCheck::condition).collect();
-    diagnose_with(deployment, &failed)
+    diagnose_with(deployment, &[])
 }
 
 /// The diagnosis, given the results of the doctor's checks that have `failed`.

@@ -39,6 +39,7 @@ pub struct HealthCheck {
 }
 
 /// The versions of a node.
+// Only `mainstay` is required, so that a node that cannot join another release can name it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Version {
@@ -47,17 +48,10 @@ pub struct Version {
     /// The version of etcd whose API it implements.
     #[serde(default)]
     pub etcdserver: String,
-}
-
-/// The versions of a node, with those that etcd reports.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct AllVersions {
-    /// The versions of the program and of the etcd API.
-    #[serde(flatten)]
-    pub version: Version,
     /// etcd's cluster version.
+    #[serde(default)]
     pub etcdcluster: String,
     /// etcd's storage version.
+    #[serde(default)]
     pub storage: String,
 }

@@ -71,22 +71,6 @@ pub struct CompactRequest {
     pub revision: u64,
 }
 
-/// A request to put keys back as they were at a revision.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct RestoreKeysRequest {
-    /// What the keys start with; an empty prefix stands for all.
-    #[serde(with = "As::<Vec<Base64>>")]
-    pub prefixes: Vec<Bytes>,
-    /// Keys that start with one of these stay as they are.
-    #[serde(default, with = "As::<Vec<Base64>>")]
-    pub exclude: Vec<Bytes>,
-    /// The revision, which must not be compacted.
-    #[serde(with = "As::<Decimal>")]
-    pub revision: u64,
-}
-
 /// The result of putting keys back.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]

@@ -104,14 +104,6 @@ impl Client {
         self.order("/v1/dr/resume", &SiteRequest { dry_run, force: false }).await
     }
 
-    /// As [`Self::cancel_order`], without `force`.
-    ///
-    /// # Errors
-    /// As [`Self::order_site`].
-    pub async fn cancel_failover(&self, dry_run: bool) -> Result<Response<PairPlan>, CallError> {
-        self.cancel_order(SiteRequest { dry_run, force: false }).await
-    }
-
     /// The rules of the archive and of the pair of sites, as the responding node has them.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use mainstay_api::{
 };
 
 use super::{checks::is_unplanned, *};
-use crate::{NodeView, diagnose};
+use crate::NodeView;
 
 type Response = Result<Observation, Unanswered>;
 
@@ -85,9 +85,7 @@ fn silent(id: u64) -> Response {
 }
 
 fn findings_of(responses: &[Response]) -> Vec<Finding> {
-    let judgement = judge(responses, 1_000_000_000);
-    assert_eq!(diagnose(&judgement.deployment), judgement.diagnosis, "the model is complete");
-    judgement.findings
+    judge(responses, 1_000_000_000).findings
 }
 
 /// The worst verdict of a check.

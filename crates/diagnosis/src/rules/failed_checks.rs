@@ -1,10 +1,9 @@
-//! The rule about the doctor's checks that have failed, and their public form, [`FailedCheck`].
+//! The rule about the doctor's checks that have failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     condition::{Advice, Condition},
-    deployment::FailedCheck,
     state::{Severity, State},
     text::{capitalised, list},
 };
@@ -53,23 +52,4 @@ fn merged(check: &str, results: &[&Condition]) -> Condition {
         advice.map(|advice| Advice { text: format!("{}.", capitalised(&advice.text)), ..advice });
     let condition = Condition::new(State::CheckFailed, Severity::Warning, headline).with_all(found);
     Condition { advice, ..condition }
-}
-
-impl FailedCheck {
-    pub(crate) fn of(result: &Condition) -> Self {
-        Self {
-            check: result.check,
-            node: result.subject.clone(),
-            is_serious: result.severity == Severity::Critical,
-            found: result.headline.clone(),
-            remedy: result.remedy(),
-        }
-    }
-
-    pub(super) fn condition(&self) -> Condition {
-        let severity = if self.is_serious { Severity::Critical } else { Severity::Warning };
-        let (advice, page) = self.remedy.rsplit_once("; docs/").unwrap_or((&self.remedy, ""));
-        let result = Condition::of_check(self.check, severity, &self.found);
-        result.about(&self.node).advise(advice, "", page)
-    }
 }

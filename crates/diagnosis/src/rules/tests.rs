@@ -127,7 +127,18 @@ fn model(views: &[NodeView], silent: &[u64]) -> Deployment {
 /// Requires exactly one condition, with this severity and headline.
 #[track_caller]
 fn only(deployment: &Deployment, severity: Severity, headline: &str) -> Condition {
-    let Diagnosis { main, others } = diagnose(deployment);
+    only_with(deployment, &[], severity, headline)
+}
+
+/// The same, given the doctor's checks that have `failed`.
+#[track_caller]
+fn only_with(
+    deployment: &Deployment,
+    failed: &[Condition],
+    severity: Severity,
+    headline: &str,
+) -> Condition {
+    let Diagnosis { main, others } = diagnose_with(deployment, failed);
     assert_eq!((main.severity, main.headline.as_str()), (severity, headline), "{main}");
     assert_eq!(others, [], "one cause is one condition");
     assert_eq!(main.advice.is_none(), severity == Severity::Ok, "{main}");
@@ -317,9 +328,10 @@ fn planned_read_only_mode_is_a_notice_and_a_full_store_is_critical() {
     let headline = "Read-only as planned: an operator made the cluster read-only";
     let found = only(&model(&refusing(cluster(1), "operator"), &[]), Severity::Notice, headline);
     assert_says(&found, &["mainstay read-only off", "read-only.md"]);
-    let mut full = model(&refusing(cluster(1), "quota"), &[]);
-    full.failed_checks.push(failed("quota", "n1", true));
-    assert_says(&only(&full, Severity::Critical, "The store is at its quota"), &["full-disk.md"]);
+    let full = model(&refusing(cluster(1), "quota"), &[]);
+    let checks = [failed("quota", "n1", Severity::Critical)];
+    let found = only_with(&full, &checks, Severity::Critical, "The store is at its quota");
+    assert_says(&found, &["full-disk.md"]);
 }
 
 #[test]
@@ -514,22 +526,24 @@ fn an_alarm_without_a_rule_of_its_own_is_shown_as_it_is() {
     assert_says(&found, &["Site b reports: something new."]);
 }
 
-fn failed(check: &'static str, node: &str, is_serious: bool) -> FailedCheck {
-    let remedy = "use a faster disk; docs/runbook/slow-disk.md".to_owned();
-    FailedCheck { check, node: node.to_owned(), is_serious, found: "slow".to_owned(), remedy }
+fn failed(check: &'static str, node: &str, severity: Severity) -> Condition {
+    let result = Condition::of_check(check, severity, "slow").about(node);
+    result.advise("use a faster disk", "", "runbook/slow-disk.md")
 }
 
 #[test]
 fn a_serious_measurement_takes_the_headline_from_a_healthy_cluster_but_not_from_a_dead_node() {
-    let mut deployment = model(&cluster(1), &[]);
-    deployment.failed_checks = vec![failed("sync", "n1", false)];
-    let found = only(&deployment, Severity::Ok, "Healthy: all 3 members are up");
+    let healthy = model(&cluster(1), &[]);
+    let mild = [failed("sync", "n1", Severity::Warning)];
+    let found = only_with(&healthy, &mild, Severity::Ok, "Healthy: all 3 members are up");
     assert_says(&found, &["recommendations on: sync"]);
-    deployment.failed_checks = vec![failed("sync", "n1", true), failed("sync", "n2", true)];
-    let found = only(&deployment, Severity::Warning, "The disk is too slow on n1 and n2");
+    let serious = ["n1", "n2"].map(|node| failed("sync", node, Severity::Critical));
+    let found =
+        only_with(&healthy, &serious, Severity::Warning, "The disk is too slow on n1 and n2");
     assert_says(&found, &["Use a faster disk. See docs/runbook/slow-disk.md"]);
-    deployment.sites = model(&without(cluster(1), &[3]), &[3]).sites;
-    let states: Vec<_> = diagnose(&deployment).conditions().map(|it| it.state).collect();
+    let degraded = model(&without(cluster(1), &[3]), &[3]);
+    let states: Vec<_> =
+        diagnose_with(&degraded, &serious).conditions().map(|it| it.state).collect();
     assert_eq!(states, [State::MemberDown, State::CheckFailed]);
 }
 
@@ -612,9 +626,9 @@ fn the_files_that_a_repair_has_kept_are_mentioned_whatever_the_headline() {
     let found = only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
     assert_says(&found, &["n2 keeps 2 damaged files"]);
 
-    let mut slow = model(&views, &[]);
-    slow.failed_checks = vec![failed("sync", "n1", true)];
-    let found = only(&slow, Severity::Warning, "The disk is too slow on n1");
+    let slow = [failed("sync", "n1", Severity::Critical)];
+    let found =
+        only_with(&model(&views, &[]), &slow, Severity::Warning, "The disk is too slow on n1");
     assert_says(&found, &["n2 keeps 2 damaged files"]);
 }
 

@@ -15,7 +15,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use http::{StatusCode, Uri, header::CONTENT_TYPE, request::Parts};
-use mainstay_api::{AllVersions, OPENAPI, Version};
+use mainstay_api::{OPENAPI, Version};
 use mainstay_diagnosis::{FactKind, NodeHealth};
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
 use mainstay_monitoring::{VERSION, report::facts};
@@ -156,8 +156,11 @@ async fn ready_check(
     Ok((status_code(passes), TextResponse(text)))
 }
 
-async fn version(_: NoQuery) -> Json<AllVersions> {
-    let version = Version { mainstay: VERSION.to_owned(), etcdserver: ETCD_VERSION.to_owned() };
-    let storage = STORAGE_VERSION.to_owned();
-    Json(AllVersions { version, etcdcluster: storage.clone(), storage })
+async fn version(_: NoQuery) -> Json<Version> {
+    Json(Version {
+        mainstay: VERSION.to_owned(),
+        etcdserver: ETCD_VERSION.to_owned(),
+        etcdcluster: STORAGE_VERSION.to_owned(),
+        storage: STORAGE_VERSION.to_owned(),
+    })
 }
