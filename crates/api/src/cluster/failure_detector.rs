@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    cluster::times::Times,
+    encoding::{As, Decimal},
+};
 
 /// The state of a node's failure detector. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -16,6 +19,9 @@ pub struct FailureDetector {
     pub peers: Vec<PeerReading>,
     /// The latest changes of leader, newest first.
     pub elections: Vec<Election>,
+    /// The leader lease, and the times that it follows from. A node of 0.1.4 does not send them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub times: Option<Times>,
 }
 
 /// The answering node's own health.

@@ -136,7 +136,8 @@ fn slow_syncs_beside_busy_processors_do_not_blame_the_disk() {
             unknown_heartbeats: 0,
         };
         let (peers, elections) = Default::default();
-        status[1].view.detector = Some(mainstay_api::FailureDetector { node, peers, elections });
+        status[1].view.detector =
+            Some(mainstay_api::FailureDetector { node, peers, elections, times: None });
     });
     assert_eq!(verdict(&findings_of(&probe), "sync"), Verdict::Warn);
 }

@@ -20,6 +20,7 @@ pub fn of(cluster: &Cluster, limit: usize) -> Option<FailureDetector> {
         node: own_reading(&detection, &status, &names),
         peers: detection.peers.iter().map(|peer| peer_reading(peer, &names)).collect(),
         elections: cluster.elections(limit).iter().map(|held| election(held, &names)).collect(),
+        times: times(cluster),
     })
 }
 

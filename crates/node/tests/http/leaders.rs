@@ -14,6 +14,7 @@ fn a_node_reports_its_health_and_why_it_leads() {
         assert!(own["stall_budget_ms"].as_f64().is_some_and(|ms| ms >= 300.0), "{own}");
         assert!(own["score"].is_u64() && own["reason"].is_string(), "{own}");
         assert_eq!(told["peers"], serde_json::json!([]));
+        assert!(told["times"]["lease_ms"].as_f64() > Some(0.0), "{told}");
         // The election may be recorded a moment after the first responses.
         node.until("the first election is told", async |node| {
             let told = node.get("/v1/failure-detector").await.json();

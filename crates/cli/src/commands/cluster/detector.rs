@@ -37,14 +37,6 @@ pub(crate) struct DetectorArguments {
     verbose: bool,
 }
 
-/// The output in JSON.
-#[derive(serde::Serialize)]
-struct Document<'a> {
-    #[serde(flatten)]
-    detector: &'a FailureDetector,
-    times: Option<Times>,
-}
-
 pub(crate) async fn run(
     arguments: &DetectorArguments,
     client: &Client,
@@ -54,20 +46,22 @@ pub(crate) async fn run(
     if output != Output::Json {
         detector.peers.sort_by(|one, other| one.name.cmp(&other.name));
     }
-    // An earlier release has no times, and another node may have responded meanwhile.
-    let report = client.report().await.ok().map(|response| response.value);
-    let times = report.filter(|it| it.node.id == detector.node.id).and_then(|it| it.times);
     let mut screen = BufferedStdout::new();
     match output {
-        Output::Json => screen.json(&Document { detector: &detector, times })?,
-        Output::Simple => screen.write_all(lines(&detector, times.as_ref()).as_bytes())?,
+        Output::Json => screen.json(&detector)?,
+        Output::Simple => screen.write_all(lines(&detector).as_bytes())?,
         Output::Table if output.is_brief(arguments.verbose) => {
             screen.write_all(elections_table(&detector.elections, BRIEF_COLUMNS).as_bytes())?;
         }
         Output::Table => {
             screen.write_all(headline(&detector.node).as_bytes())?;
             screen.write_all(
-                times.as_ref().map(|it| measured(&detector, it)).unwrap_or_default().as_bytes(),
+                detector
+                    .times
+                    .as_ref()
+                    .map(|it| measured(&detector, it))
+                    .unwrap_or_default()
+                    .as_bytes(),
             )?;
             screen.write_all(b"\n")?;
             screen.write_all(peers_table(&detector).as_bytes())?;
@@ -83,13 +77,13 @@ pub(crate) async fn run(
 }
 
 /// One line for this node, each peer and each election, with tabs between the columns.
-fn lines(detector: &FailureDetector, times: Option<&Times>) -> String {
+fn lines(detector: &FailureDetector) -> String {
     let mut text = String::new();
     let mut line = |cells: &[String]| {
         text.push_str(&cells.join("\t"));
         text.push('\n');
     };
-    let node = &detector.node;
+    let (node, times) = (&detector.node, detector.times.as_ref());
     line(&[
         "node".to_owned(),
         name(node.name.as_deref(), node.id),
@@ -370,6 +364,7 @@ mod tests {
                 election("silence", &[("phi", 8.25), ("threshold", 8.0)]),
                 election("stall", &[("oldest_sync_ms", 1_234.0), ("budget_ms", 1_000.0)]),
             ],
+            times: None,
         }
     }
 
@@ -409,9 +404,8 @@ mod tests {
         let mut detector = detector();
         detector.peers = vec![PeerReading { phi: None, ..peer(13, None) }];
         detector.elections = vec![Election { previous: None, ..election("operator", &[]) }];
-        let mut times = Times::default();
-        times.lease_ms = 450.0;
-        let text = lines(&detector, Some(&times));
+        detector.times.get_or_insert_default().lease_ms = 450.0;
+        let text = lines(&detector);
         let lines: Vec<_> = text.lines().collect();
         assert!(
             lines[0].ends_with("\tlease_ms=450") && lines[1].ends_with("\tround_trip_ms=-"),
