@@ -213,6 +213,7 @@ fn bad_input_is_named_with_the_way_on() {
         ("--listen-client-http-urls http://localhost:2379", "another listener on that address"),
         ("--listen-client-http-urls https://localhost:1", "--listen-client-http-urls: "),
         ("--cors https://ui.example/page", "--cors: "),
+        ("--cors ui.example", "an origin has a scheme"),
         ("--auth-token oauth", "--auth-token: "),
         ("--config-file /dev/null/etcd.yaml", "cannot be read"),
     ] {

@@ -225,8 +225,5 @@ fn cors_origins(settings: &mut Settings, warnings: &mut Vec<String>) -> Option<V
         let wildcards = wildcards.join(", ");
         warnings.push(format!("cors admits no web page by {wildcards}; list the origins"));
     }
-    // etcd wants a scheme, but released versions took a host alone.
-    let with_scheme =
-        |origin: String| if origin.contains("://") { origin } else { format!("http://{origin}") };
-    (!origins.is_empty()).then(|| origins.into_iter().map(with_scheme).collect())
+    (!origins.is_empty()).then_some(origins)
 }

@@ -69,7 +69,6 @@ enum AccessArgument {
     /// Write and delete
     Write,
     /// Both
-    #[value(alias = "read-write")]
     Readwrite,
 }
 

@@ -133,7 +133,6 @@ fn lines(detector: &FailureDetector) -> String {
             format!("vote_ms={vote}"),
             format!("ready_ms={ready}"),
             election.why.clone(),
-            format!("phases_ms={}", phases(&election.phases).join("+")),
         ]);
     }
     text
@@ -417,7 +416,7 @@ mod tests {
             lines[2],
             "election\tterm=12345\tleader=node-2\tprevious=-\tat=2023-11-14 22:13:20\t\
              cause=operator\tsilence_ms=312\tpre_vote_ms=-\tvote_ms=6\tready_ms=-\t\
-             because of operator\tphases_ms=312+-+6+-"
+             because of operator"
         );
     }
 
