@@ -51,7 +51,7 @@ async fn open_all(config: &Config) -> Result<(), RunError> {
     let mut is_running =
         matches!(DataDirLock::take_existing(directory), Err(DataDirError::InUse { .. }));
     let disk = ReadOnlyDisk::start(existing, "check", Arc::new(|_bytes| {}))
-        .map_err(|source| RunError::Disk { folder: directory.display().to_string(), source })?;
+        .map_err(|source| RunError::Disk { directory: directory.display().to_string(), source })?;
     let disk: Arc<dyn Disk> = Arc::new(disk);
     // Where the node's directory is missing, the one above it has no files of a node either.
     let kind = match layout {

@@ -39,8 +39,10 @@ pub(crate) async fn reset_if_removed(
         return Ok(());
     }
     let aside = format!("{REMOVED_PREFIX}{}", directory.node_id);
-    set_aside(data_dir, &aside)
-        .map_err(|source| RunError::SetAside { folder: data_dir.display().to_string(), source })?;
+    set_aside(data_dir, &aside).map_err(|source| RunError::SetAside {
+        directory: data_dir.display().to_string(),
+        source,
+    })?;
     warn!(
         node = directory.node_id,
         directory = %data_dir.join(&aside).display(),

@@ -16,7 +16,7 @@ use crate::join::JoinError;
 pub enum RunError {
     /// The data directory cannot be locked or used.
     #[error("the data directory cannot be used")]
-    Folder(#[from] DataDirError),
+    DataDir(#[from] DataDirError),
     /// The data directory is etcd's, and is not converted.
     #[error(transparent)]
     EtcdData(#[from] mainstay_etcd_migration::data_dir::ConversionError),
@@ -24,22 +24,22 @@ pub enum RunError {
     #[error(transparent)]
     EtcdFence(#[from] mainstay_etcd_migration::data_dir::fence::FenceError),
     /// The disk thread could not be started.
-    #[error("the disk thread of {folder} could not be started")]
+    #[error("the disk thread of {directory} could not be started")]
     Disk {
         /// The data directory.
-        folder: String,
+        directory: String,
         /// The error of the OS.
         #[source]
         source: io::Error,
     },
     /// The files of a removed node could not be set aside.
     #[error(
-        "the cluster removed this node, and the files in {folder} could not be set aside; move them \
+        "the cluster removed this node, and the files in {directory} could not be set aside; move them \
          away, and start the node again"
     )]
     SetAside {
         /// The data directory.
-        folder: String,
+        directory: String,
         /// The error of the OS.
         #[source]
         source: io::Error,

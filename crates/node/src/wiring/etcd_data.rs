@@ -62,14 +62,14 @@ pub(crate) fn start_disks(
     config: &Config,
     node_dir: &Path,
 ) -> Result<[Arc<dyn Disk>; 2], RunError> {
-    let failed = |source| RunError::Disk { folder: node_dir.display().to_string(), source };
+    let failed = |source| RunError::Disk { directory: node_dir.display().to_string(), source };
     let restored = (config.repair == RepairMode::On).then_some(config.data_dir.as_path());
     let disks = RealDisk::start_pair(node_dir, restored, ["log-disk", "snapshot-disk"]);
     Ok(disks.map_err(failed)?.map(|disk| Arc::new(disk) as _))
 }
 
 fn start_disk(node_dir: &Path, thread: &'static str) -> Result<Arc<dyn Disk>, RunError> {
-    let failed = |source| RunError::Disk { folder: node_dir.display().to_string(), source };
+    let failed = |source| RunError::Disk { directory: node_dir.display().to_string(), source };
     Ok(Arc::new(RealDisk::start(node_dir, thread).map_err(failed)?))
 }
 

@@ -40,16 +40,16 @@ async fn a_data_directory_in_use_or_not_writable_is_named() {
         mainstay_node::run(config(options), std::future::pending())
     };
     let error = start(directory.path()).await.expect_err("is in use");
-    let RunError::Folder(cause) = &error else { panic!("{error}") };
+    let RunError::DataDir(cause) = &error else { panic!("{error}") };
     assert!(cause.to_string().contains("is in use by a running process"), "{cause}");
 
     let file = directory.path().join("a-file");
     std::fs::write(&file, "").expect("writes");
     let error = start(&file.join("data")).await.expect_err("cannot be created");
-    let RunError::Folder(cause) = &error else { panic!("{error}") };
+    let RunError::DataDir(cause) = &error else { panic!("{error}") };
     assert!(cause.to_string().contains("cannot be created or written"), "{cause}");
     let error = start(&file).await.expect_err("is a file");
-    let RunError::Folder(cause) = &error else { panic!("{error}") };
+    let RunError::DataDir(cause) = &error else { panic!("{error}") };
     assert!(cause.to_string().contains("is not a directory"), "{cause}");
 }
 

@@ -164,7 +164,7 @@ async fn the_directory_of_a_stopped_node_is_checked_to_the_last_frame() {
     client.put("after", "v").response().await.expect_status(200);
 
     let report = commands.run(&words).await.expect_exit(FAILED).json();
-    let [running] = of_check(&report, "folder")[..] else { panic!("{report}") };
+    let [running] = of_check(&report, "directory")[..] else { panic!("{report}") };
     assert!(running["found"].as_str().is_some_and(|found| found.contains("in use")), "{report}");
     assert!(running["remedy"].as_str().is_some_and(|remedy| remedy.contains("stop the node")));
 
@@ -172,7 +172,7 @@ async fn the_directory_of_a_stopped_node_is_checked_to_the_last_frame() {
     cluster[0].ended().await;
     let before = content(&directory);
     let report = commands.run(&words).await.expect_exit(DONE).json();
-    assert_status(&report, &["folder", "log", "snapshot", "store"], "ok");
+    assert_status(&report, &["directory", "log", "snapshot", "store"], "ok");
     let store = of_check(&report, "store")[0]["found"].as_str().expect("a sentence");
     assert!(store.starts_with("22 keys"), "twenty, one after, and the harness's own: {store}");
     assert_eq!(content(&directory), before, "nothing is changed");
@@ -184,7 +184,7 @@ async fn the_directory_of_a_stopped_node_is_checked_to_the_last_frame() {
         damaged[at] ^= 1;
         fs::write(&file, damaged).expect("is written");
         let report = commands.run(&words).await.expect_exit(FAILED).json();
-        let [found] = of_check(&report, "folder")[..] else { panic!("{report}") };
+        let [found] = of_check(&report, "directory")[..] else { panic!("{report}") };
         assert_eq!(found["status"], "fail");
         assert!(found["found"].as_str().is_some_and(|found| found.contains("damaged")), "{report}");
         fs::write(&file, sound).expect("is written");

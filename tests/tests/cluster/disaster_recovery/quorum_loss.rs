@@ -109,7 +109,7 @@ async fn a_lost_majority_comes_back_as_a_new_cluster() {
     assert_eq!(found["may_lose_writes"], true, "{found}");
     assert_eq!(found["new_cluster"], Value::Null, "{found}");
     let members = found["members"].as_array().into_iter().flatten();
-    let given = members.filter(|member| member["folder_given"] == true);
+    let given = members.filter(|member| member["directory_given"] == true);
     assert_eq!(given.count(), 1, "{found}");
 
     let done = commands.run(&["recover", "--data-dir", path(&survivor), "--yes"]).await;

@@ -16,7 +16,7 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
     let subject = data_dir.display().to_string();
     let node_dir = match find_node_dir(data_dir) {
         Ok(node_dir) => node_dir,
-        Err(error) => return vec![Finding::fail("folder", &subject, error.to_string(), "")],
+        Err(error) => return vec![Finding::fail("directory", &subject, error.to_string(), "")],
     };
     match OfflineCheck::of(&node_dir, &progress).await {
         Ok(examination) => findings(&subject, &examination),
@@ -28,7 +28,7 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
                  other members run; docs/runbook/damaged-data.md"
             };
             let found = crate::output::error_report::chain(&error.into());
-            vec![Finding::fail("folder", &subject, found, remedy)]
+            vec![Finding::fail("directory", &subject, found, remedy)]
         }
     }
 }
@@ -36,7 +36,7 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
 fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
     let OfflineCheck { directory, members, .. } = examination;
     let mut findings = vec![Finding::ok(
-        "folder",
+        "directory",
         subject,
         format!(
             "node {} ({}) of cluster {} in epoch {}, with {}",
@@ -49,7 +49,7 @@ fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
     )];
     if directory.removed {
         findings.push(Finding::warn(
-            "folder",
+            "directory",
             subject,
             "its node was removed from the cluster".to_owned(),
             "start it with an empty directory to join again as a new node",

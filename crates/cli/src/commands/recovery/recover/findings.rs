@@ -253,7 +253,7 @@ fn findings_json(findings: &RecoveryReport) -> Value {
             "voter": member.voter,
             "peer_address": member.record.peer_address,
             "client_urls": member.record.client_urls,
-            "folder_given": member.is_given,
+            "directory_given": member.is_given,
         })
     };
     let lost_keys: Vec<_> =
@@ -263,7 +263,7 @@ fn findings_json(findings: &RecoveryReport) -> Value {
         "cluster_id": findings.cluster_id.to_string(),
         "epoch": findings.epoch.to_string(),
         "best": best.path.display().to_string(),
-        "folders": findings.directories.iter().map(directory).collect::<Vec<_>>(),
+        "directories": findings.directories.iter().map(directory).collect::<Vec<_>>(),
         "members": findings.members.iter().map(member).collect::<Vec<_>>(),
         "may_lose_writes": !findings.is_quorum,
         "undecided_entries": findings.undecided.to_string(),
@@ -380,8 +380,8 @@ pub(super) mod tests {
     fn ids_in_json_are_strings() {
         let json = plan().json(None);
         assert_eq!(json["cluster_id"], "7");
-        assert_eq!(json["folders"][0]["last"]["index"], "812");
+        assert_eq!(json["directories"][0]["last"]["index"], "812");
         assert_eq!(json["new_cluster"], Value::Null);
-        assert_eq!(json["members"][2]["folder_given"], false);
+        assert_eq!(json["members"][2]["directory_given"], false);
     }
 }
