@@ -17,6 +17,7 @@ use crate::{Backup, CallError, Cluster, Failure, FailureDetector, NodeReport};
 
 /// The responses of all nodes.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct ClusterProbe {
     /// Each endpoint that was asked.
     pub probes: Vec<EndpointProbe>,
@@ -26,6 +27,7 @@ pub struct ClusterProbe {
 
 /// The response of one endpoint.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct EndpointProbe {
     /// The endpoint.
     pub endpoint: String,
@@ -35,6 +37,7 @@ pub struct EndpointProbe {
 
 /// The response of one node.
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct NodeObservation {
     /// The cluster as it sees it.
     pub cluster: Cluster,

@@ -19,6 +19,7 @@ impl<T> Response<T> {
 
 /// Which member responded, and in which state of the cluster. Numbers missing in the response are 0.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ResponseMetadata {
     /// The cluster.
     pub cluster_id: u64,

@@ -24,6 +24,7 @@ impl CallError {
 
 /// The operator's read-only setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
 pub struct ReadOnlyChange {
     /// Whether writes are refused.
     pub read_only: bool,

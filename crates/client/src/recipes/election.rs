@@ -40,6 +40,7 @@ pub struct Leadership {
 
 /// The elected program.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct ElectedLeader {
     /// The value that it published.
     pub value: Bytes,
