@@ -3,7 +3,7 @@
 #   scripts/bench.sh sites [--binary MAINSTAY] [--rounds N] [--base-port PORT]
 #
 # In each round one client writes numbered keys as fast as it can. The sites switch over and back;
-# then all processes in the primary's place are killed at once.
+# then all processes in the primary's place are killed at once. It needs jq.
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 
@@ -34,7 +34,7 @@ round() {
   "$mainstay" dev kill a --data-dir "$work/data" >/dev/null
   killed="$(now_ms)"
   sleep 2
-  predicted="$("$mainstay" dr status | sed -n 's/.* up to revision \([0-9]*\).*/\1/p')"
+  predicted="$("$mainstay" dr status --output json | jq -r '.sites[] | select(.role == "standby").revision')"
   wait_for first_write_after $((killed + 1000))
   echo $(($(first_write_after $((killed + 1000))) - killed)) >>"$work/rto"
   end_process "$writer"
@@ -42,7 +42,7 @@ round() {
   "$mainstay" get k --prefix --keys-only >"$work/keys"
   awk -v killed="$killed" 'NR == FNR { has[$1]; next } !($2 in has) { age = killed - $1; exit }
     END { print age + 0 }' "$work/keys" "$work/acks" >>"$work/rpo"
-  kept="$("$mainstay" dr history | sed -n 's/.* up to revision \([0-9]*\).*/\1/p')"
+  kept="$("$mainstay" dr history --output json | jq -r '.events[] | select(.event == "failover").revision')"
   [[ -n "$kept" && "$kept" == "$predicted" ]] || fail "dr status predicted revision $predicted, and $kept was kept"
   end_process "$dev"
   rm -r "$work/data" "$work/dev.log"

@@ -73,7 +73,8 @@ pub struct SiteHistoryEvent {
     /// The epoch after it.
     #[serde(with = "As::<Decimal>")]
     pub epoch: u64,
-    /// The last revision that both sites have.
+    /// The revision of the site at that time. For a failover, it is the last revision that was kept
+    /// from the old primary.
     #[serde(with = "As::<Decimal>")]
     pub revision: u64,
     /// The time from the last write that one site acknowledged until the other one could.

@@ -309,12 +309,16 @@ async fn the_second_site_of_dev_takes_over_by_itself() {
         .run(&["put", "a", "b", "--endpoints", &endpoints, "--timeout", "1m"])
         .await
         .expect_exit(0);
-    // Scripts read the last kept revision from these words.
-    until("the failover in the history", async || {
-        let history = commands.run(&["dr", "history", "--endpoints", &endpoints]).await.stdout;
-        history.contains("took over with all writes up to revision ").then_some(()).ok_or(history)
+    let failover = until("the failover in the history", async || {
+        let words = ["dr", "history", "--endpoints", &endpoints, "--output", "json"];
+        let printed = commands.run(&words).await.stdout;
+        let history: Value = serde_json::from_str(&printed).unwrap_or_default();
+        let mut events = history["events"].as_array().into_iter().flatten();
+        events.find(|event| event["event"] == "failover").cloned().ok_or(printed)
     })
     .await;
+    let [kept, detail] = ["revision", "detail"].map(|it| failover[it].as_str().expect("is text"));
+    assert!(detail.contains(&format!("all writes up to revision {kept}:")), "{failover}");
 }
 
 #[tokio::test]

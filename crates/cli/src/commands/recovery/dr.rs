@@ -304,7 +304,8 @@ fn history(sites: &[&SiteStatus], output: Output) -> anyhow::Result<Exit> {
     let head = ["TIME (UTC)", "SITE", "EVENT", "EPOCH", "RTO", "RPO", "DETAIL"];
     let mut table = Table::new(&head).with_whole_last_column();
     for (site, event) in events {
-        let beyond = if event.within_targets == Some(false) { "beyond the target: " } else { "" };
+        let missed =
+            if event.within_targets == Some(false) { "missed its RTO or RPO target: " } else { "" };
         table.row([
             show_time(event.time_ms),
             site,
@@ -312,7 +313,7 @@ fn history(sites: &[&SiteStatus], output: Output) -> anyhow::Result<Exit> {
             event.epoch.to_string(),
             duration(event.rto_ms),
             duration(event.rpo_ms),
-            format!("{beyond}{}", event.detail),
+            format!("{missed}{}", event.detail),
         ]);
     }
     line(table.show(output).trim_end())?;
