@@ -24,7 +24,7 @@ row() { # TITLE: measures 1,000 puts per second
 maintain() { # until the file $work/done exists
   until [[ -e "$work/done" ]]; do
     for n in 0 1 2; do
-      curl -s -o /dev/null -w '%{http_code}\n' -X POST "$(mainstay_url "$n" /v1/cluster/snapshot)" \
+      curl -s -o /dev/null -w '%{http_code}\n' -X POST "$(mainstay_url "$n" /v1/snapshot)" \
         >>"$work/snapshots" &
     done
     "$mainstay" compact "$(mainstay_revision)" >/dev/null

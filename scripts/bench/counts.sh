@@ -39,7 +39,7 @@ start_node() { # PROGRAM
   wait_for "$mainstay" health
   bench --preload --keys "$KEYS" --seconds 0 >/dev/null
   # A new cluster takes a snapshot, which is not to fall into the measurement.
-  curl -sf -o /dev/null -X POST "$(mainstay_url 0 /v1/cluster/snapshot)"
+  curl -sf -o /dev/null -X POST "$(mainstay_url 0 /v1/snapshot)"
 }
 
 record() { calculate "$2 / $(result operations)" 3 >>"$work/$1"; } # FILE TOTAL

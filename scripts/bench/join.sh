@@ -23,7 +23,7 @@ puts=(--mode put --clients 16 --rate "$rate" --keys 10000 --value-size 256)
 start_cluster
 keys=$((mebibytes * 1048576 / value_size))
 bench --mode put --preload --keys "$keys" --value-size "$value_size" --seconds 0 >/dev/null
-curl -s -X POST "$(mainstay_url "$(mainstay_leader)" /v1/cluster/snapshot)" >/dev/null
+curl -s -X POST "$(mainstay_url "$(mainstay_leader)" /v1/snapshot)" >/dev/null
 before="$(bench "${puts[@]}" --seconds 10 | field p99)"
 
 start_load "${puts[@]}" --seconds 40

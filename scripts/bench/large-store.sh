@@ -128,7 +128,7 @@ take_snapshots() { # on one node after the other, until the file $work/done exis
   local n=0
   while sleep "$(calculate "$seconds / 12" 2)" && [[ ! -e "$work/done" ]]; do
     curl -s -m 120 -o /dev/null -w '%{http_code}\n' -X POST \
-      "$(mainstay_url $((n++ % 3)) /v1/cluster/snapshot)" >>"$work/snapshots" || true
+      "$(mainstay_url $((n++ % 3)) /v1/snapshot)" >>"$work/snapshots" || true
   done
 }
 

@@ -62,7 +62,7 @@ echo "processor time of a change: $with_few us with 10 tenants, $with_all us wit
 end_process "${mainstay_pids[0]}" KILL
 start_ms
 echo "start from the log: $took_ms ms"
-curl --silent --fail --output /dev/null -X POST "$(mainstay_url 0 /v1/cluster/snapshot)"
+curl --silent --fail --output /dev/null -X POST "$(mainstay_url 0 /v1/snapshot)"
 end_process "${mainstay_pids[0]}" KILL
 start_ms
 echo "start from a snapshot: $took_ms ms, with $("$mainstay" user list | wc -l) users"

@@ -91,7 +91,7 @@ damage_files() { # HOW FUNCTION: damages each kind of file on a follower of its 
   local part node size step=1
   for part in log snapshot; do
     node=$((($(mainstay_leader) + step++) % 3))
-    [[ "$part" == log ]] || status_of "$node" /v1/cluster/snapshot -X POST -m 600 >/dev/null
+    [[ "$part" == log ]] || status_of "$node" /v1/snapshot -X POST -m 600 >/dev/null
     begin_round "$node"
     size="$(flip "$node" "$part")"
     "$2" "$node"

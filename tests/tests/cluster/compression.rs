@@ -65,7 +65,7 @@ async fn members_with_and_without_compression_have_the_same_store_in_different_f
     for client in [&compressing, &plain] {
         assert_values(client, KEYS, 0).await;
         wait_for_cold_values(client).await;
-        client.post("/v1/cluster/snapshot", &json!({})).response().await.expect_status(200);
+        client.post("/v1/snapshot", &json!({})).response().await.expect_status(200);
     }
     assert_eq!(hash_and_size(&compressing).await, hash_and_size(&plain).await);
 
@@ -84,7 +84,7 @@ async fn members_with_and_without_compression_have_the_same_store_in_different_f
     cluster.start_all();
     cluster.serves().await;
     for client in [&compressing, &plain] {
-        client.post("/v1/cluster/snapshot", &json!({})).response().await.expect_status(200);
+        client.post("/v1/snapshot", &json!({})).response().await.expect_status(200);
         assert_values(client, KEYS, 0).await;
     }
 }

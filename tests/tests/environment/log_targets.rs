@@ -26,7 +26,7 @@ async fn logs_and_writes(cluster: &Cluster) {
     let client = cluster[0].client();
     for number in 0..SNAPSHOTS {
         client.put("k", number.to_string()).response().await.expect_status(200);
-        client.request("POST", "/v1/cluster/snapshot").response().await.expect_status(200);
+        client.request("POST", "/v1/snapshot").response().await.expect_status(200);
     }
 }
 

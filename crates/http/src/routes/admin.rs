@@ -89,16 +89,16 @@ pub(super) fn routes() -> ApiRouter {
         .route("/v1/integrity", [integrity])
         .route("/v1/scrub", [scrub.honours(RetryAtNode)])
         .route("/v1/protection", protection)
-        .route("/v1/snapshot", snapshot_operations("saveSnapshot", "takeNodeSnapshot"))
+        .route("/v1/snapshot", snapshot_operations())
         .route("/reliability/circuit-breaker/{name}/reset", [reset.honours(RetryAtNode)])
 }
 
-/// Both `/v1/snapshot` and `/v1/cluster/snapshot` have these two, under ids of their own.
-fn snapshot_operations(save: &'static str, take: &'static str) -> [RouteOperation; 2] {
+fn snapshot_operations() -> [RouteOperation; 2] {
+    let take = post(cluster::take_snapshot, "takeNodeSnapshot", "Takes a snapshot of this node");
     [
-        get(snapshot_download::get, save, "Sends the whole state as one file")
+        get(snapshot_download::get, "saveSnapshot", "Sends the whole state as one file")
             .priority(Priority::Scan),
-        post(cluster::take_snapshot, take, "Takes a snapshot of this node").honours(RetryAtNode),
+        take.honours(RetryAtNode),
     ]
 }
 
@@ -132,7 +132,6 @@ fn cluster_routes() -> ApiRouter {
     let promote = post(members::promote, "promoteMember", "Makes a learner a voter");
     ApiRouter::default()
         .route("/settings", settings)
-        .route("/snapshot", snapshot_operations("saveClusterSnapshot", "takeSnapshot"))
         .route("/leader", leader)
         .route("/protection", protection)
         .route("/drills", [drills])

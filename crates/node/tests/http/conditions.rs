@@ -20,7 +20,7 @@ const IDENTITIES: [&[(&str, &str)]; 2] =
     [&[("Idempotency-Key", "k")], &[("Mainstay-Session", "1"), ("Mainstay-Session-Number", "1")]];
 
 /// Requests that succeed in this order, for each operation that recognises a repetition.
-const REPEATABLE: [(&str, &str, &str); 28] = [
+const REPEATABLE: [(&str, &str, &str); 27] = [
     ("import", "/v1/cluster/import", r#"{"begin":{"source":7}}"#),
     ("import", "/v1/cluster/import", r#"{"end":{"after_revision":1,"revision":1}}"#),
     ("acquireLock", "/v1/locks/q?ttl_ms=600000", ""),
@@ -33,7 +33,6 @@ const REPEATABLE: [(&str, &str, &str); 28] = [
     ("compact", "/v1/compact", r#"{"revision":2}"#),
     ("openSession", "/v1/sessions", ""),
     ("changeAuth", "/v1/auth", r#"{"add_user":{"name":"ann"}}"#),
-    ("takeSnapshot", "/v1/cluster/snapshot", ""),
     ("scrub", "/v1/scrub", ""),
     ("changeProtection", "/v1/protection", r#"{"settings":{"client_rate":1000}}"#),
     ("changeClusterProtection", "/v1/cluster/protection", r#"{"settings":{"client_rate":2000}}"#),

@@ -105,7 +105,6 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ),
     ("cancelJob", "/v1/jobs/1-1?", "", 404),
     ("takeNodeSnapshot", "/v1/snapshot?", "", 200),
-    ("takeSnapshot", "/v1/cluster/snapshot?", "", 200),
     ("transferLeadership", "/v1/cluster/leader?", r#"{"to":"n1"}"#, 200),
     ("transferLeadership", "/v1/cluster/leader?", "", 409),
     ("addMember", "/v1/cluster/members?", r#"{"peer_address":"127.0.0.1:1"}"#, 409),
@@ -159,7 +158,7 @@ fn every_operation_that_is_not_a_read_has_a_case() {
 fn a_dry_run_changes_nothing_and_predicts_the_response() {
     with_node(async |node| {
         // Otherwise the node takes the snapshot of the new format during a dry run.
-        assert_eq!(node.post("/v1/cluster/snapshot", "").await.status, 200);
+        assert_eq!(node.post("/v1/snapshot", "").await.status, 200);
         let all = Operation::all();
         for (id, target, body, status) in CASES {
             let method = &all.iter().find(|it| it.id == *id).expect("is an operation").method;

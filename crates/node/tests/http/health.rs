@@ -71,7 +71,7 @@ fn a_node_reports_its_cluster() {
 fn a_snapshot_is_taken_when_asked_for() {
     with_node(async |node| {
         node.put("/v1/kv/a", "1").await;
-        let taken = node.post("/v1/cluster/snapshot", "").await;
+        let taken = node.post("/v1/snapshot", "").await;
         assert_eq!(taken.status, 200, "{:?}", taken.body);
         let index: u64 = taken.json()["index"].as_str().expect("is text").parse().expect("number");
         assert!(index > 0);

@@ -160,7 +160,7 @@ async fn the_directory_of_a_stopped_node_is_checked_to_the_last_frame() {
     for number in 0..20 {
         client.put(&format!("k{number}"), "v").response().await.expect_status(200);
     }
-    client.request("POST", "/v1/cluster/snapshot").response().await.expect_status(200);
+    client.request("POST", "/v1/snapshot").response().await.expect_status(200);
     client.put("after", "v").response().await.expect_status(200);
 
     let report = commands.run(&words).await.expect_exit(FAILED).json();

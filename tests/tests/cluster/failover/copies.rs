@@ -108,7 +108,7 @@ async fn a_copy_of_a_running_node_in_any_order_of_files_starts_or_is_recovered()
         write_values(&client, step * KEYS_PER_STEP..(step + 1) * KEYS_PER_STEP).await;
         wait_for_cold_values(&client).await;
         if step % 2 == 0 {
-            client.post("/v1/cluster/snapshot", &json!({})).response().await.expect_status(200);
+            client.post("/v1/snapshot", &json!({})).response().await.expect_status(200);
         }
         steps.push(snapshot_volume(&cluster[0], &format!("step-{step}")));
     }
@@ -170,7 +170,7 @@ async fn a_directory_that_lacks_one_write_is_preferred_to_one_that_has_lost_its_
     for client in cluster.clients() {
         client.get(&key(KEYS - 1)).until_available().await.expect_status(200);
         wait_for_cold_values(&client).await;
-        client.post("/v1/cluster/snapshot", &json!({})).response().await.expect_status(200);
+        client.post("/v1/snapshot", &json!({})).response().await.expect_status(200);
     }
     cluster[1].kill().await;
     cluster[0].client().put("last", "write").until_available().await.expect_status(200);

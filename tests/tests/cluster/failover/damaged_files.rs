@@ -140,7 +140,7 @@ async fn write_keys(cluster: &Cluster, through: usize, case: Case) {
         client.get(&key(0)).response().await.expect_status(200);
         if case.0 == VALUE_FILES {
             wait_for_cold_values(client).await;
-            client.post("/v1/cluster/snapshot", &json!({})).response().await.expect_status(200);
+            client.post("/v1/snapshot", &json!({})).response().await.expect_status(200);
         }
     }
 }

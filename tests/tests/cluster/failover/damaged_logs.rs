@@ -29,7 +29,7 @@ async fn write_and_kill(cluster: &mut Cluster) -> Vec<u64> {
     for at in 0..cluster.len() {
         let client = cluster[at].client();
         client.wait_for_newest_format().await;
-        client.post("/v1/cluster/snapshot", &json!({})).until_available().await.expect_status(200);
+        client.post("/v1/snapshot", &json!({})).until_available().await.expect_status(200);
     }
     let mut revisions = Vec::new();
     for number in 0..4 {

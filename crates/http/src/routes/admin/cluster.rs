@@ -20,7 +20,7 @@ pub(super) async fn get(
     Ok(Json(cluster_status::of(state.observed_by(&authorized), &state.metrics.certificates())))
 }
 
-/// `POST /v1/cluster/snapshot`.
+/// `POST /v1/snapshot`.
 pub(super) async fn take_snapshot(
     State(state): State<SharedState>,
     Context(context): Context,
