@@ -3,6 +3,7 @@
 use axum::extract::FromRequestParts;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Uri, request::Parts};
+use mainstay_api::ErrorCode;
 use mainstay_service::{LockGuard, LockName};
 
 use crate::{
@@ -18,8 +19,8 @@ const IF_LOCK: HeaderName = HeaderName::from_static("mainstay-if-lock");
 /// How the paths of single locks begin.
 const PREFIX: &str = "/v1/locks/";
 
-/// Whether a request is for one lock, whose name may end with a slash. `/v1/locks/` is the list of
-/// locks, unless a parameter gives a name.
+/// Whether a request is for one lock, in which case a final slash must not be ignored.
+/// `/v1/locks/` is the list of locks, unless a parameter gives a name.
 pub(crate) fn is_for_one_lock(uri: &Uri) -> bool {
     let has_name = |query: &str| query.split('&').any(|part| part.starts_with("name_base64"));
     let in_path = uri.path().strip_prefix(PREFIX);
@@ -30,11 +31,27 @@ pub(crate) fn is_for_one_lock(uri: &Uri) -> bool {
 pub(crate) struct LockPath(String);
 
 impl LockPath {
-    /// The name, from the path or the parameter. Only a slash that is not encoded may be one that
-    /// the client expects to be ignored.
+    /// The name, from the path or the parameter.
     pub(crate) fn or(self, name_base64: Base64Bytes) -> Result<LockName, Problem> {
-        let name = name_base64.or_path("name", PREFIX, &self.0)?;
-        Ok(if self.0.ends_with('/') { LockName::with_optional_slash(name) } else { name.into() })
+        self.check_final_slash()?;
+        Ok(name_base64.or_path("name", PREFIX, &self.0)?.into())
+    }
+
+    /// Rejects a final slash that is not encoded. Clients and proxies add, drop and decode such a
+    /// slash, so two programs that mean the same lock could each get another one.
+    fn check_final_slash(&self) -> Result<(), Problem> {
+        let stem = self.0.trim_end_matches('/');
+        let slashes = "%2F".repeat(self.0.len() - stem.len());
+        if slashes.is_empty() {
+            return Ok(());
+        }
+        let without = if stem.is_empty() { "?name_base64=" } else { stem };
+        let detail = format!(
+            "the name of the lock ends with a slash that is not encoded, so nothing was done; \
+             write {PREFIX}{without} for the lock without the slash, or {PREFIX}{stem}{slashes} \
+             for the lock with it; if a proxy decodes the path, use the parameter name_base64"
+        );
+        Err(Problem::bad_request(ErrorCode::BadRequest, detail))
     }
 }
 

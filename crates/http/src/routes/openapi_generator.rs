@@ -106,7 +106,7 @@ impl DescribeInOpenApi for Resumption {
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "only its schema is used")]
 struct LockNamePath {
-    /// All bytes after /v1/locks/, percent-decoded, slashes included; empty with name_base64.
+    /// All bytes after /v1/locks/, percent-decoded; a final slash is %2F. Empty with name_base64.
     name: String,
 }
 

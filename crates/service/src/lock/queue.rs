@@ -93,14 +93,10 @@ impl Queue {
             self.plain.remove(&position);
             self.bytes -= ENTRY_BYTES + key.len();
         }
-        // A plain key is one without a lease. It never holds the lock, and blocks the keys behind
-        // it, but only if it begins with the lock's full name and a slash. For the lock `a/`, the
-        // plain key `a//x` blocks, while `a/x` is ordinary data and stays out of the queue.
-        let is_plain = lease == 0;
-        let is_unrelated = is_plain && !self.name.is_blocked_by(&key);
-        if kind == EventKind::Delete || is_unrelated {
+        if kind == EventKind::Delete {
             return old_token;
         }
+        let is_plain = lease == 0;
         let position = Position { token, key: key.clone() };
         if is_plain {
             self.plain.insert(position.clone());
@@ -207,11 +203,7 @@ mod tests {
 
     /// The queue `q` with these keys, whose tokens count from 1; `q/plain` has no lease.
     fn queue(keys: &[&'static str]) -> Queue {
-        queue_of(Bytes::from("q").into(), keys)
-    }
-
-    fn queue_of(name: LockName, keys: &[&'static str]) -> Queue {
-        let mut queue = Queue::empty(name);
+        let mut queue = Queue::empty(Bytes::from("q").into());
         for (key, token) in keys.iter().zip(1..) {
             queue.apply(EventKind::Put, &pair(key, token, u64::from(!key.ends_with("/plain"))));
         }
@@ -233,6 +225,7 @@ mod tests {
             (&["q/limit=3/a", "q/b", "q/limit=3/c"], &[1], false),
             (&["q/limit=2/a", "q/limit=3/b", "q/limit=3/c"], &[1, 2], false),
             (&["q/nested/limit=3/a", "q/limit=3/b"], &[1], false),
+            (&["q//limit=3/a", "q/limit=3/b"], &[1], false),
             (&["q/plain", "q/a"], &[], false),
             (&["q/a", "q/plain"], &[1], false),
         ] {
@@ -243,21 +236,6 @@ mod tests {
                 "{keys:?}"
             );
         }
-    }
-
-    #[test]
-    fn a_name_with_an_optional_slash_shares_the_queue_of_both_spellings() {
-        for (keys, holding) in [
-            (&["q/a", "q//b"][..], &[1][..]),
-            (&["q//a", "q/b"], &[1]),
-            (&["q/limit=2/a", "q//limit=2/b", "q//limit=2/c"], &[1, 2]),
-            (&["q/plain", "q//a"], &[2]),
-            (&["q//plain", "q//a"], &[]),
-        ] {
-            let queue = queue_of(LockName::with_optional_slash("q/".into()), keys);
-            assert_eq!(holders(&queue), holding, "{keys:?}");
-        }
-        assert_eq!(holders(&queue(&["q//limit=2/a", "q/limit=2/b", "q/limit=2/c"])), [1, 2]);
     }
 
     #[test]

@@ -45,7 +45,8 @@ async fn a_name_that_a_client_of_etcd_locks_is_the_same_lock_natively() {
         if !matches!(name, "" | "..") {
             targets.push(encoded(name) + "?");
         }
-        if !name.is_empty() && name.chars().all(|sign| sign == '/' || sign.is_ascii_lowercase()) {
+        let is_letter = |sign: char| sign.is_ascii_lowercase();
+        if name.ends_with(is_letter) && name.chars().all(|sign| sign == '/' || is_letter(sign)) {
             targets.push(format!("{name}?"));
         }
         for target in targets {
@@ -63,29 +64,42 @@ async fn a_name_that_a_client_of_etcd_locks_is_the_same_lock_natively() {
 }
 
 #[tokio::test]
-async fn a_final_slash_in_the_path_excludes_the_holders_of_both_spellings() {
+async fn a_final_slash_that_is_not_encoded_is_rejected_with_both_spellings() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();
-    let lease = client.grant_lease(600_000).await;
-    // This is the key that a node of release 0.1.2 writes for the path `jobs/`.
-    let token = super::text(&acquire(client, &format!("jobs?lease={lease}")).await, "token");
-    acquire(client, "jobs/?ttl_ms=600000").await.expect_problem(409, "held");
-    assert_eq!(state(client, "jobs/").await["holders"][0]["token"], token);
-    // With one token for both, the release of one name would end the other unnoticed.
-    acquire(client, &format!("jobs/?lease={lease}")).await.expect_problem(409, "held");
+    let token = super::text(&acquire(client, "jobs%2F?ttl_ms=600000").await, "token");
+    for (method, target, spellings) in [
+        ("PUT", "other/?ttl_ms=600000".to_owned(), ["other", "other%2F"]),
+        ("GET", "jobs/".to_owned(), ["jobs", "jobs%2F"]),
+        ("DELETE", format!("jobs/?token={token}"), ["jobs", "jobs%2F"]),
+        ("GET", "a/b//".to_owned(), ["a/b", "a/b%2F%2F"]),
+        ("GET", "/".to_owned(), ["?name_base64=", "%2F"]),
+    ] {
+        let response = client.request(method, &format!("/v1/locks/{target}")).response().await;
+        response.expect_problem(400, "bad_request");
+        let detail = response.json()["detail"].to_string();
+        for spelling in spellings {
+            assert!(detail.contains(&format!(" /v1/locks/{spelling} ")), "{detail}");
+        }
+    }
+    assert_eq!(state(client, "other").await["holders"], json!([]));
+    assert_eq!(state(client, "jobs%2F").await["holders"][0]["token"], token);
+}
 
-    // An encoded slash is a part of the name in every release.
-    let nested = super::text(&acquire(client, "jobs%2F?ttl_ms=600000").await, "token");
-    super::release(client, "jobs/", &token).await.expect_status(200);
-    acquire(client, "jobs/?ttl_ms=600000").await.expect_problem(409, "held");
-    super::release(client, "jobs/", &nested).await.expect_status(200);
-
-    let token = super::text(&acquire(client, "jobs/?ttl_ms=600000").await, "token");
-    for name in ["jobs", "jobs/"] {
-        acquire(client, &format!("{name}?ttl_ms=600000")).await.expect_problem(409, "held");
-        let guarded =
-            client.put("result", "1").header("Mainstay-If-Lock", &format!("{name}; token={token}"));
+/// A node of 0.1.4 writes the key of the lock `jobs%2F` for the path `jobs/`.
+#[tokio::test]
+async fn the_holder_of_a_name_with_a_final_slash_excludes_both_spellings_and_either_releases_it() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = cluster[0].client();
+    for released_as in ["jobs", "jobs%2F"] {
+        let token = super::text(&acquire(client, "jobs%2F?ttl_ms=600000").await, "token");
+        for name in ["jobs", "jobs%2F"] {
+            acquire(client, &format!("{name}?ttl_ms=600000")).await.expect_problem(409, "held");
+        }
+        let guard = format!("jobs/; token={token}");
+        let guarded = client.put("result", "1").header("Mainstay-If-Lock", &guard);
         guarded.response().await.expect_status(200);
+        super::release(client, released_as, &token).await.expect_status(200);
     }
 }
 
