@@ -33,6 +33,17 @@ fn row<'a>(text: &'a str, key: &str) -> Vec<&'a str> {
 }
 
 #[test]
+fn an_untestable_bound_and_a_contradictory_layout_exit_with_code_2() {
+    for (file, wanted) in [
+        ("expect.write_latency_with_faults = '1s'", "needs a fault"),
+        ("options.bootstrap = ['a=a:1']\ntopology.nodes = 3", "bootstrap lists 1"),
+    ] {
+        let (code, text) = run(file);
+        assert!(code == 2 && text.contains("my.toml, line 1") && text.contains(wanted), "{text}");
+    }
+}
+
+#[test]
 fn distance_is_no_fault_and_shows_in_the_latency() {
     let (code, text) = run("topology = { zones = { a = 1, b = 1, c = 1 }, round_trips = '60ms' }
         options = { profile = 'wan', log = 'debug' }

@@ -1,7 +1,6 @@
 //! The section `[expect]`: which bounds a scenario can test, and whether its runs have met them.
 
 use crate::{
-    error::LineError,
     measure::{Measure, Measurements},
     reader::{MS_MAX, Parsed, Table},
 };
@@ -25,8 +24,12 @@ impl Preconditions {
             Rto | Rpo if !self.has_automatic_failover => {
                 "a standby that takes over by itself; add failover = \"on\" to [options]"
             }
-            Rto | Rpo if !self.may_lose_the_primary => "a fault that can make the primary fail",
-            WriteLatencyWithFaults | ReadLatencyWithFaults if !self.has_faults => "a fault",
+            Rto | Rpo if !self.may_lose_the_primary => {
+                "a fault that can make the primary fail; add such a step, or remove the bound"
+            }
+            WriteLatencyWithFaults | ReadLatencyWithFaults if !self.has_faults => {
+                "a fault; add a step with one, or remove _with_faults from the key"
+            }
             WriteLatency | ReadLatency if !self.has_time_without_faults => {
                 "a time without faults; begin the first step later, or add _with_faults to the key"
             }
@@ -35,12 +38,8 @@ impl Preconditions {
     }
 }
 
-/// Reads the bounds, and adds a warning for each that no run can test. Every run fails such a bound.
-pub(crate) fn read(
-    file: &Table<'_>,
-    given: &Preconditions,
-    warnings: &mut Vec<LineError>,
-) -> Parsed<Measurements> {
+/// Reads the bounds, and rejects one that no run can test.
+pub(crate) fn read(file: &Table<'_>, given: &Preconditions) -> Parsed<Measurements> {
     let table = file.section("expect", &Measure::KEYS.map(|(key, _measure)| key))?;
     let mut bounds = Measurements::new();
     for (key, measure) in Measure::KEYS {
@@ -49,8 +48,9 @@ pub(crate) fn read(
             let other = if measure == Measure::Rto { "write_pause" } else { "lost_writes" };
             return Err(field.error(format!("{key} needs sites; did you mean {other:?}?")));
         }
-        let missing = given.missing_for(measure);
-        warnings.extend(missing.map(|missing| field.error(format!("{key} needs {missing}"))));
+        if let Some(missing) = given.missing_for(measure) {
+            return Err(field.error(format!("{key} needs {missing}")));
+        }
         let bound = if measure.is_count() {
             field.count(0..=u32::MAX)?.into()
         } else {

@@ -63,20 +63,18 @@ impl ScenarioFile {
         let mut file = Self::read_for_founders(&table, given).map_err(invalid(path))?;
         let config = file.options.resolve(file.topology.has_sites)?;
         file.check(&table, &config.preferred_zone).map_err(invalid(path))?;
-        file.warnings.extend(file.faults_without_effect());
         file.note_missed_steps();
-        let bounds = bounds::read(&table, &file.preconditions(), &mut file.warnings);
-        file.bounds = bounds.map_err(invalid(path))?;
+        file.bounds = bounds::read(&table, &file.preconditions()).map_err(invalid(path))?;
         Ok(file)
     }
 
-    /// Reads a file with as many nodes as the option `bootstrap` lists. If its topology or its steps
-    /// need another number, it gets that one, and a warning.
+    /// Reads a file with as many nodes as the option `bootstrap` lists. Fails if its topology or
+    /// its steps need another number.
     fn read_for_founders(table: &Table<'_>, given: Vec<GivenOption>) -> Parsed<Self> {
         let Some(founders) = options::founders(&given) else {
             return Self::read(table, given, None);
         };
-        let mut file = match Self::read(table, given.clone(), Some(founders)) {
+        let file = match Self::read(table, given.clone(), Some(founders)) {
             Ok(file)
                 if file.topology.nodes > 1 || file.topology.has_sites || !file.needs_peers() =>
             {
@@ -87,10 +85,12 @@ impl ScenarioFile {
         let nodes = file.topology.nodes;
         if nodes != founders {
             let source = table.get("config").or_else(|| table.get("options"));
-            file.warnings.push(LineError {
+            return Err(LineError {
                 line: source.map_or(1, Field::line),
                 cause: format!(
-                    "a cluster of this file has {nodes} nodes, but the option bootstrap lists {founders}"
+                    "a cluster of this file has {nodes} nodes, but the option bootstrap lists \
+                     {founders}; change the topology and the steps, or list {nodes} nodes in \
+                     bootstrap in [options]"
                 ),
             });
         }
@@ -150,13 +150,14 @@ impl ScenarioFile {
             || self.steps.iter().any(|step| step.on.contains(&Target::Follower))
     }
 
-    /// The warning for random faults that all need a second node, in a cluster of one.
+    /// The error for random faults that all need a second node, in a cluster of one.
     fn faults_without_effect(&self) -> Option<LineError> {
         let random = self.random.as_ref()?;
         let is_alone = self.topology.nodes == 1 && !self.topology.has_sites;
         (is_alone && random.kinds.iter().all(|kind| kind.is_between_nodes())).then(|| LineError {
             line: random.line,
-            cause: "none of these faults has an effect on a single node".to_owned(),
+            cause: "none of these faults has an effect on a single node; add nodes or other faults"
+                .to_owned(),
         })
     }
 
@@ -178,6 +179,7 @@ impl ScenarioFile {
             };
             return Err(LineError { line: source.map_or(1, Field::line), cause });
         }
+        self.faults_without_effect().map_or(Ok(()), Err)?;
         match self.faults().find(|(_line, fault)| *fault == Fault::StoreOutage) {
             Some((line, fault)) if !self.options.has_archive => Err(LineError {
                 line,

@@ -149,9 +149,8 @@ fn a_mistake_is_refused_with_its_line_its_cause_and_the_nearest_valid_word() {
     }
 }
 
-/// Release 0.1.2 runs such files, so every later one has to.
 #[test]
-fn a_doubtful_file_is_read_with_a_warning() {
+fn a_bound_that_no_run_can_test_and_a_contradictory_layout_are_rejected() {
     let step = |rest: &str| format!("[[step]]\nfault = 'kill'\n{rest}");
     for (text, wanted) in [
         (
@@ -181,8 +180,8 @@ fn a_doubtful_file_is_read_with_a_warning() {
             "has 3 nodes, but the option bootstrap lists 1",
         ),
     ] {
-        let remarks = parse(&text).expect(&text).remarks();
-        assert!(remarks[0].starts_with("warning: ") && remarks[0].contains(wanted), "{remarks:?}");
+        let error = with_causes(&parse(&text).expect_err(&text));
+        assert!(error.contains(wanted), "{text}\n{error}");
     }
 }
 
@@ -191,6 +190,8 @@ fn the_layout_names_the_nodes_and_has_as_many_as_the_options_list() {
     let layout = |text: &str| parse(text).expect("is valid").topology.layout();
     assert_eq!(layout(FULL), "5 nodes: n1, n2 in fra; n3, n4 in eu-west; n5 in lon");
     assert_eq!(layout("options.bootstrap = ['a=a:1', 'b=b:1']"), "2 nodes: n1, n2");
+    let agreeing = "options.bootstrap = ['a=a:1', 'b=b:1']\ntopology.nodes = 2";
+    assert_eq!(layout(agreeing), "2 nodes: n1, n2");
     let sites = "3 nodes: primary a1 in a; standby b1 in b; witness wc in c";
     assert_eq!(layout(&format!("{SITES}nodes = 1")), sites);
 }

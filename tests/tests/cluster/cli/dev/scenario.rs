@@ -120,6 +120,17 @@ async fn over_tls_only_answered_requests_count_and_failed_handshakes_do_not() {
 }
 
 #[tokio::test]
+async fn an_untestable_bound_and_a_contradictory_layout_exit_with_code_2() {
+    for (file, wanted) in [
+        ("expect.write_latency_with_faults = '1s'", "needs a fault"),
+        ("options.bootstrap = ['a=a:1']\ntopology.nodes = 3", "bootstrap lists 1"),
+    ] {
+        let played = play(file, &[]).await;
+        assert!(played.expect_exit(2).stderr.contains(wanted), "{}", played.stderr);
+    }
+}
+
+#[tokio::test]
 async fn a_fault_that_only_a_simulation_can_play_is_refused_by_its_name() {
     let played = play("[[step]]\nfault = 'power-loss'\non = 'all'", &[]).await;
     let wanted = "line 2: only `chaos run` can play power-loss";
