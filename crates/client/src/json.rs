@@ -2,10 +2,9 @@
 
 use mainstay_api::{Pair, TxnForm, TxnResult};
 use mainstay_kv::{command::Txn, outcome::TxnOutcome, query::KeyValue};
+use mainstay_world::decode_text;
 use serde::{Serialize, de::Error};
 use serde_json::value::Serializer;
-
-use crate::text_encoding::decode_text;
 
 const INFALLIBLE: &str = "the types of the API have string keys and cannot fail";
 

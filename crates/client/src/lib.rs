@@ -64,7 +64,6 @@ mod options;
 mod recipes;
 mod response;
 mod retry;
-mod text_encoding;
 mod transport;
 mod write_origin;
 
@@ -120,5 +119,4 @@ pub use recipes::{
     wait_queue::QueueError,
 };
 pub use response::{Response, ResponseMetadata, Staleness};
-pub use text_encoding::{TextDecodeError, decode_text};
 pub use write_origin::fresh_key;

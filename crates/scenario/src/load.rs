@@ -201,7 +201,7 @@ fn read_text(path: &Path) -> Result<String, ScenarioError> {
         if bytes.len() as u64 > FILE_BYTES_MAX {
             return Err(io::Error::other("it is larger than 1 MiB"));
         }
-        Ok(mainstay_client::decode_text(&bytes).map_err(io::Error::other)?.into_owned())
+        Ok(mainstay_world::decode_text(&bytes).map_err(io::Error::other)?.into_owned())
     };
     read().map_err(|source| ScenarioError::Unreadable { path: path.to_owned(), source })
 }

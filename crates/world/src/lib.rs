@@ -34,6 +34,7 @@ mod scope;
 mod secret_bytes;
 mod task;
 mod task_supervisor;
+mod text_encoding;
 mod url_secrets;
 
 use std::sync::Arc;
@@ -81,6 +82,7 @@ pub use task::supervision::{
 pub use task::when_woken::PollWhenWoken;
 pub use task::worker_thread::{WorkerThread, WorkerThreadBusy};
 pub use task_supervisor::{TaskFailure, TaskReport, TaskSupervisor};
+pub use text_encoding::{TextDecodeError, decode_text, decode_text_lossy};
 pub use url_secrets::without_url_secrets;
 
 /// All interfaces to the outside that a node needs.

@@ -5,7 +5,7 @@
 
 use std::{fs::File, io::Read as _};
 
-use mainstay_client::decode_text;
+use mainstay_world::decode_text;
 
 use super::{
     settings::{Setting, Settings},

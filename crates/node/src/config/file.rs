@@ -6,8 +6,8 @@
 use std::{any::TypeId, io, path::Path};
 
 use clap::{Arg, ArgAction};
-use mainstay_client::decode_text;
 use mainstay_service::Unit;
+use mainstay_world::decode_text;
 use toml::de::{DeTable, DeValue};
 
 use super::{

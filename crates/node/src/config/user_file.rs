@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use mainstay_client::{Credentials, decode_text};
+use mainstay_client::Credentials;
+use mainstay_world::{TextDecodeError, decode_text};
 
 /// Why the file with a user cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -10,7 +11,7 @@ pub(crate) enum UserFileError {
     #[error(transparent)]
     Read(#[from] std::io::Error),
     #[error(transparent)]
-    Text(#[from] mainstay_client::TextDecodeError),
+    Text(#[from] TextDecodeError),
     #[error("it is not one line NAME:PASSWORD")]
     Form,
 }
