@@ -8,6 +8,9 @@
 
 mod body_fields;
 
+use mainstay_world::decode_text;
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use http::{HeaderMap, Uri};
 use mainstay_api::ErrorCode;
@@ -42,6 +45,12 @@ pub(crate) fn take_from_body(
     headers: &HeaderMap,
     body: Bytes,
 ) -> Result<Bytes, Problem> {
+    let body = match decode_text(&body) {
+        Ok(Cow::Borrowed(text)) => body.slice_ref(text.as_bytes()),
+        Ok(Cow::Owned(text)) => text.into(),
+        // It is searched for guards all the same.
+        Err(_not_text) => body.clone(),
+    };
     let fields = BodyFields::of(&body);
     let mut switches: Vec<&BodyField> = Vec::new();
     for field in &fields.all {
@@ -167,6 +176,19 @@ mod tests {
             ("", "dry_run=0&force=1", "force=true&dry_run=false&"),
         ] {
             assert_eq!(sorted("removeMember", query, body).expect(body).0, wanted, "{body}");
+        }
+    }
+
+    #[test]
+    fn a_dry_run_in_utf_16_is_honoured_or_rejected_wherever_the_body_ends() {
+        for unit in [u16::to_le_bytes, u16::to_be_bytes] {
+            let text = "\u{feff}{\"dry_run\": true}\r\n";
+            let body: Vec<u8> = text.encode_utf16().flat_map(unit).collect();
+            assert_eq!(sorted("deleteKey", "", body.clone()).expect("is read").0, "dry_run=true&");
+            for len in 20..body.len() {
+                let read = sorted("deleteKey", "", body[..len].to_vec());
+                assert!(read.ok().is_none_or(|(query, _rest)| query == "dry_run=true&"), "{len}");
+            }
         }
     }
 

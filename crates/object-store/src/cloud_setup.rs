@@ -10,6 +10,7 @@ use std::{
     sync::Arc,
 };
 
+use mainstay_world::decode_text;
 use object_store::{ObjectStore, RetryConfig, list::PaginatedListStore};
 
 use crate::setup_error::SetupError;
@@ -81,7 +82,7 @@ pub(crate) fn check_url(name: &str, url: &str) -> Result<(), SetupError> {
 
 /// The text of a file with credentials or certificates.
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    File::open(path)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
-    Ok(text)
+    let mut bytes = Vec::new();
+    File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    Ok(decode_text(&bytes).map_err(io::Error::other)?.into_owned())
 }

@@ -98,7 +98,7 @@ impl CredentialProvider for CredentialsFile {
 fn profile(text: &str, wanted: &str) -> Profile {
     let mut values = Profile::new();
     let mut is_wanted = false;
-    for line in text.trim_start_matches('\u{feff}').lines().map(str::trim) {
+    for line in text.lines().map(str::trim) {
         if let Some(section) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             is_wanted = section.trim() == wanted;
         } else if is_wanted && let Some((name, value)) = line.split_once('=') {

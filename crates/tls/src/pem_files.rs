@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use mainstay_world::decode_text;
 use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
     sign::{CertifiedKey, SingleCertAndKey},
@@ -49,8 +50,10 @@ impl Files {
     pub(crate) fn read(&self) -> Result<PemContents, TlsError> {
         let read = |file: &Option<PathBuf>| {
             let content = file.as_ref().map(|file| {
-                std::fs::read(file)
-                    .map_err(|source| TlsError::Unreadable { file: file.clone(), source })
+                let bytes = std::fs::read(file)
+                    .map_err(|source| TlsError::Unreadable { file: file.clone(), source })?;
+                // A byte-order mark would hide the first section of PEM. DER is no text.
+                Ok(decode_text(&bytes).map(|text| text.as_bytes().to_vec()).unwrap_or(bytes))
             });
             content.transpose()
         };
@@ -193,4 +196,22 @@ fn all<T: PemObject>(
 
 fn is_encrypted(key: &[u8]) -> bool {
     key.windows(9).any(|word| word == b"ENCRYPTED")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_byte_order_mark_is_removed_from_pem_and_der_is_unchanged() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        let files = Files { revoked: Some(file.path().to_owned()), ..Files::default() };
+        for (saved, wanted) in [
+            (&b"\xef\xbb\xbf-----BEGIN"[..], &b"-----BEGIN"[..]),
+            (b"\x30\x82\x01\xff", b"\x30\x82\x01\xff"),
+        ] {
+            std::fs::write(file.path(), saved).expect("is written");
+            assert_eq!(files.read().expect("is read").revoked.as_deref(), Some(wanted));
+        }
+    }
 }

@@ -13,6 +13,7 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use mainstay_client::Credentials;
+use mainstay_world::decode_text;
 
 use crate::exit::UsageError;
 
@@ -50,10 +51,8 @@ impl UserArgument {
     /// looks the same; only `NAME:` sets an empty password.
     pub(crate) fn new_password(&self) -> anyhow::Result<String> {
         let password = self.password("New password of")?;
-        // Editors on Windows begin even an empty file with a byte-order mark.
-        let is_blank = password.trim_start_matches('\u{feff}').trim().is_empty();
         ensure!(
-            self.password.is_some() || !is_blank,
+            self.password.is_some() || !password.trim().is_empty(),
             UsageError(format!(
                 "the input has no password for {:?}, so nothing was changed; type one, or give it \
                  as a line of standard input",
@@ -78,8 +77,8 @@ fn ask(question: &str) -> anyhow::Result<String> {
     }
     let mut line = String::new();
     let mut input = io::stdin().lock().take(LINE_BYTES_MAX);
-    input.read_line(&mut line).context("read a password from standard input")?;
-    Ok(line.trim_end_matches(['\r', '\n']).to_owned())
+    input.read_line(&mut line).context("read a password in UTF-8 from standard input")?;
+    Ok(decode_text(line.as_bytes())?.trim_end_matches(['\r', '\n']).to_owned())
 }
 
 impl fmt::Debug for UserArgument {

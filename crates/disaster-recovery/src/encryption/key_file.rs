@@ -13,6 +13,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use mainstay_world::decode_text_lossy;
+
 use super::{CLEAR_ENTRY, EncryptionKeys, KeyParseError};
 use crate::offline::sync_parent;
 
@@ -92,7 +94,7 @@ impl KeyFile {
         match file.and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)) {
             Err(source) => Err(KeyFileError::Read { path, source }),
             Ok(len) if len as u64 > FILE_BYTES_MAX => Err(KeyFileError::TooLarge { path }),
-            Ok(_len) => match EncryptionKeys::parse(&String::from_utf8_lossy(&bytes)) {
+            Ok(_len) => match EncryptionKeys::parse(&decode_text_lossy(&bytes)) {
                 Ok(keys) => Ok(Self { path, keys }),
                 Err(source) => Err(KeyFileError::Content { path, source }),
             },
@@ -131,11 +133,18 @@ impl KeyFile {
     /// # Errors
     /// [`KeyFileError`]; the keys that the file had stay in it.
     pub fn add_key(path: &Path) -> Result<Self, KeyFileError> {
-        Self::read(path)?;
+        let entries = Self::read(path)?.keys.names().len();
         let append = || {
-            let line_end = if fs::read(path)?.ends_with(b"\n") { "" } else { "\n" };
+            let old = fs::read(path)?;
+            let line_end = if old.ends_with(b"\n") { "" } else { "\n" };
+            let line = format!("{line_end}{}", EncryptionKeys::generate_line());
+            // At the end of a file in UTF-16, the line would be garbage.
+            let new = EncryptionKeys::parse(&decode_text_lossy(&[&old, line.as_bytes()].concat()));
+            if !new.is_ok_and(|keys| keys.names().len() > entries) {
+                return Err(io::Error::other("it was not changed; save it as UTF-8 to add a key"));
+            }
             let mut file = OpenOptions::new().append(true).open(path)?;
-            file.write_all(format!("{line_end}{}", EncryptionKeys::generate_line()).as_bytes())?;
+            file.write_all(line.as_bytes())?;
             file.sync_all()
         };
         append().map_err(|source| KeyFileError::Write { path: path.to_path_buf(), source })?;
@@ -148,6 +157,23 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
+
+    #[test]
+    fn a_key_file_is_read_as_editors_save_it_and_no_key_is_added_to_utf_16() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("keys");
+        let keys = KeyFile::create(&path, false).unwrap().keys;
+        let text = fs::read_to_string(&path).unwrap();
+        let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+        let latin_comment = [b"# gr\xfcn\n", text.as_bytes()].concat();
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [marked.as_bytes(), &latin_comment, &utf16] {
+            fs::write(&path, bytes).unwrap();
+            assert_eq!(KeyFile::read(&path).unwrap().keys, keys);
+        }
+        assert!(matches!(KeyFile::add_key(&path), Err(KeyFileError::Write { .. })));
+        assert_eq!(fs::read(&path).unwrap(), utf16);
+    }
 
     #[test]
     fn a_key_file_is_private_is_never_replaced_and_keeps_its_keys() {

@@ -86,7 +86,7 @@ impl EncryptionKeys {
     /// [`KeyParseError`].
     pub fn parse(text: &str) -> Result<Self, KeyParseError> {
         let mut entries = Vec::new();
-        for (line, number) in text.trim_start_matches('\u{feff}').lines().zip(1..) {
+        for (line, number) in text.lines().zip(1..) {
             match line.split('#').next().unwrap_or_default().trim() {
                 "" => {}
                 CLEAR_ENTRY => entries.push(KeyFileEntry::Clear),
@@ -157,8 +157,7 @@ mod tests {
 
     #[test]
     fn the_first_entry_writes_and_comments_and_line_ends_do_not_matter() {
-        let keys =
-            EncryptionKeys::parse(&format!("\u{feff}# keys\r\n\r\n {KEY} # old\r\nclear")).unwrap();
+        let keys = EncryptionKeys::parse(&format!("# keys\r\n\r\n {KEY} # old\r\nclear")).unwrap();
         assert_eq!(keys.names(), ["def4f45b9cd456f8", "clear"]);
         assert!(keys.writing_key().is_some() && keys.accepts_clear());
         assert!(EncryptionKeys::parse(&format!("clear\n{KEY}")).unwrap().writing_key().is_none());

@@ -3,20 +3,21 @@
 use std::fmt::{self, Write};
 
 use mainstay_api::ErrorCode;
+use mainstay_world::{TextDecodeError, decode_text};
 use serde::de::DeserializeOwned;
 
 use crate::problem::Problem;
 
-/// The byte-order mark that some editors write at the start of a file.
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
-
 /// Parses the JSON of a request; an empty body is an empty object.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
-    let body = body.strip_prefix(BYTE_ORDER_MARK).unwrap_or(body);
-    let body = if body.is_empty() { b"{}" } else { body };
-    let parsed = serde_json::from_slice(body).map_err(|error| malformed::<T>(error, body))?;
+    let text = decode_text(body).map_err(|TextDecodeError { line, encoding }| {
+        let detail = format!("the JSON is wrong at line {line}: it is not {encoding}");
+        Problem::bad_request(ErrorCode::MalformedJson, detail)
+    })?;
+    let body = if text.is_empty() { "{}" } else { &text };
+    let parsed = serde_json::from_str(body).map_err(|error| malformed::<T>(error, body))?;
     // serde also accepts a list with the values of the fields, which is never intended.
-    if body.trim_ascii_start().starts_with(b"[") {
+    if body.trim_ascii_start().starts_with('[') {
         let detail = "the JSON is wrong at line 1, column 1: a list, expected an object";
         return Err(Problem::bad_request(ErrorCode::MalformedJson, detail));
     }
@@ -24,14 +25,14 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
 }
 
 /// The problem for an error in `body`, with its position and field.
-fn malformed<T: DeserializeOwned>(error: serde_json::Error, body: &[u8]) -> Problem {
+fn malformed<T: DeserializeOwned>(error: serde_json::Error, body: &str) -> Problem {
     // serde_json appends the position to its message; ours starts with it.
     let (line, column, text) = (error.line(), error.column(), ErrorExcerpt::of(error));
     let why =
         in_words(text.strip_suffix(&format!(" at line {line} column {column}")).unwrap_or(&text));
     let mut detail = format!("the JSON is wrong at line {line}, column {column}: {why}");
     // Tracking the field allocates, so only a body that is wrong pays for it.
-    let again = &mut serde_json::Deserializer::from_slice(body);
+    let again = &mut serde_json::Deserializer::from_str(body);
     if let Err(error) = serde_path_to_error::deserialize::<_, T>(again)
         && error.inner().is_data()
         && error.path().iter().len() > 0
@@ -113,9 +114,18 @@ mod tests {
         assert_eq!(wanted.revision, 7);
         let wanted: Wanted = parse(b"\xef\xbb\xbf{\"key\":\"Y\\r\\nQ\"}").expect("parses");
         assert_eq!(wanted.key, "a");
-        for nothing in [&b""[..], BYTE_ORDER_MARK] {
+        for nothing in [&b""[..], b"\xef\xbb\xbf"] {
             assert!(parse::<Wanted>(nothing).is_ok());
         }
+    }
+
+    #[test]
+    fn a_body_is_utf_8_or_utf_16_with_a_byte_order_mark() {
+        let units = "\u{feff}{\"revision\":7}\r\n".encode_utf16();
+        let body: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+        assert_eq!(parse::<Wanted>(&body).expect("parses").revision, 7);
+        let problem = parse::<Wanted>(b"{\n\"key\":\"\xfc\"}").expect_err("is Latin-1");
+        assert_eq!(problem.detail(), "the JSON is wrong at line 2: it is not UTF-8");
     }
 
     #[test]

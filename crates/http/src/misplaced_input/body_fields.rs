@@ -39,8 +39,7 @@ pub(super) struct BodyField {
 
 impl BodyFields {
     pub(super) fn of(body: &[u8]) -> Self {
-        let text = str::from_utf8(body).unwrap_or_default();
-        let text = text.trim_start_matches('\u{feff}').trim_ascii();
+        let text = str::from_utf8(body).unwrap_or_default().trim_ascii();
         // The offset in the body of a part of it.
         let span_of = |part: &str| {
             let start = part.as_ptr().addr() - body.as_ptr().addr();
@@ -107,7 +106,8 @@ fn form_fields(text: &str, span_of: impl Fn(&str) -> Range<usize>) -> Option<Vec
 
 /// The words at the start of `body`.
 fn words(body: &[u8]) -> Vec<BodyField> {
-    // Without its zero bytes, UTF-16 reads as ASCII.
+    // Zero bytes must not hide a guard, as they would in UTF-16 that has no byte-order mark or is
+    // cut off.
     let start = body.iter().copied().take(SMALL_BODY_BYTES_MAX).filter(|byte| *byte != 0);
     let start: Vec<u8> = start.collect();
     let words = start.split(|byte| !is_of_name(*byte)).filter(|word| !word.is_empty());

@@ -16,7 +16,7 @@ use http::{
     header::{AUTHORIZATION, CONTENT_TYPE},
 };
 use mainstay_tls::TlsError;
-use mainstay_world::{BoxFuture, with_causes};
+use mainstay_world::{BoxFuture, decode_text, with_causes};
 use reqwest::{Client, redirect::Policy};
 
 use super::HttpUrl;
@@ -74,10 +74,11 @@ impl Transport for ReqwestTransport {
 
 /// Reads the value of an `Authorization` header. Its `Debug` output does not show it.
 pub(crate) fn read_authorization(path: &Path) -> io::Result<HeaderValue> {
-    let mut text = Vec::new();
-    File::open(path)?.take(AUTHORIZATION_BYTES_MAX as u64 + 1).read_to_end(&mut text)?;
-    let value = HeaderValue::from_bytes(text.trim_ascii()).ok();
-    let value = value.filter(|value| !value.is_empty() && text.len() <= AUTHORIZATION_BYTES_MAX);
+    let mut bytes = Vec::new();
+    File::open(path)?.take(AUTHORIZATION_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    let text = decode_text(&bytes).map_err(io::Error::other)?;
+    let value = HeaderValue::from_bytes(text.trim_ascii().as_bytes()).ok();
+    let value = value.filter(|value| !value.is_empty() && bytes.len() <= AUTHORIZATION_BYTES_MAX);
     let why = "it must contain one line of at most 16 KiB, such as Bearer TOKEN";
     let mut value = value.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))?;
     value.set_sensitive(true);
@@ -97,6 +98,7 @@ mod tests {
         };
         let value = read("Bearer hunter2\r\n").expect("is one line");
         assert_eq!(value, "Bearer hunter2");
+        assert_eq!(read("\u{feff}Bearer hunter2").expect("has a byte-order mark"), value);
         assert!(!format!("{value:?}").contains("hunter2"));
         for text in ["", "\n", "Bearer hunter2\nCookie: 1", &"hunter2".repeat(3_000)] {
             assert!(!read(text).expect_err("is refused").to_string().contains("hunter2"));

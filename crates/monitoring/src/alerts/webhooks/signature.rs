@@ -6,6 +6,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use hmac::{Hmac, Mac as _};
 use http::{HeaderMap, HeaderValue};
 use mainstay_api::decode_base64;
+use mainstay_world::decode_text;
 use sha2::Sha256;
 
 /// The length of a secret in bytes.
@@ -23,8 +24,9 @@ impl SigningKey {
     pub(crate) fn read(path: &Path) -> io::Result<Self> {
         let mut text = Vec::new();
         File::open(path)?.take(SECRET_FILE_BYTES_MAX).read_to_end(&mut text)?;
+        let text = decode_text(&text).map_err(io::Error::other)?;
         let why = "it must contain 24 to 64 bytes in base64, as from openssl rand -base64 32";
-        Self::parse(&text).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
+        Self::parse(text.as_bytes()).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, why))
     }
 
     fn parse(text: &[u8]) -> Option<Self> {

@@ -170,6 +170,8 @@ async fn empty_input_sets_no_password() {
     }
     assert_eq!(exit_with("two words\r\n", "add bob").await, 0);
     log_in(client, "bob", "two words").await;
+    assert_eq!(exit_with("\u{feff}marked\r\n", "passwd bob").await, 0);
+    log_in(client, "bob", "marked").await;
 }
 
 mod long_run {
