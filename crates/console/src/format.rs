@@ -1,10 +1,8 @@
 //! Numbers, times and bytes as text for people.
 
-use std::{
-    fmt::Write as _,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::fmt::Write as _;
 
+use chrono::{DateTime, SecondsFormat};
 pub(super) use mainstay_client::diagnosis::text::{age, duration, seconds};
 
 /// The time since `at_ms`, in whole seconds at least.
@@ -16,8 +14,8 @@ pub(super) fn since(now_ms: u64, at_ms: u64) -> String {
 pub(super) fn rfc3339(at_ms: u64) -> String {
     // The format ends with the year 9999; a later time means a wrong clock.
     const LAST_MS: u64 = 253_402_300_799_000;
-    let time = UNIX_EPOCH + Duration::from_millis(at_ms.min(LAST_MS));
-    humantime::format_rfc3339_seconds(time).to_string()
+    let time = DateTime::from_timestamp_millis(at_ms.min(LAST_MS).cast_signed());
+    time.unwrap_or_default().to_rfc3339_opts(SecondsFormat::Secs, true)
 }
 
 /// A size in binary units.

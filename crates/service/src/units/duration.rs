@@ -2,39 +2,44 @@
 
 use std::time::Duration;
 
+use fundu::{CustomDurationParser, CustomTimeUnit, TimeUnit};
+
 /// The longest duration: its milliseconds fit into 64 bits, and it can be added to the present.
 const DURATION_MAX: Duration = Duration::from_millis(u64::MAX);
 
+/// Go's units, days, weeks, and their names. Months and years have no fixed length, and `M` would
+/// be mistaken for a minute.
+const UNITS: [(TimeUnit, &[&str]); 8] = [
+    (TimeUnit::NanoSecond, &["ns", "nsec"]),
+    (TimeUnit::MicroSecond, &["us", "\u{b5}s", "\u{3bc}s", "usec"]),
+    (TimeUnit::MilliSecond, &["ms", "msec", "millis"]),
+    (TimeUnit::Second, &["s", "sec", "secs", "second", "seconds"]),
+    (TimeUnit::Minute, &["m", "min", "mins", "minute", "minutes"]),
+    (TimeUnit::Hour, &["h", "hr", "hrs", "hour", "hours"]),
+    (TimeUnit::Day, &["d", "day", "days"]),
+    (TimeUnit::Week, &["w", "wk", "wks", "week", "weeks"]),
+];
+
 /// Parses a sum of numbers with units, such as `500ms`, `1h30m`, `1.5h` or `2 days`. `None` for
 /// other text, and for a duration that is too long.
-///
-/// The units are humantime's, except `M`: it means a month, and would be mistaken for a minute.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    // Go, and so etcd, also accepts a plus sign and the Greek mu in place of the micro sign.
-    let text = text.trim().replace('\u{3bc}', "\u{b5}");
-    let text = text.strip_prefix('+').unwrap_or(&text);
-    let is_one_term =
-        |byte: &u8, next: &u8| !byte.is_ascii_alphabetic() || next.is_ascii_alphabetic();
-    // humantime gets one term at a time, because its own sum panics near the largest duration.
-    let terms =
-        text.as_bytes().chunk_by(is_one_term).map(|term| parse_term(str::from_utf8(term).ok()?));
-    terms.reduce(|sum, term| sum?.checked_add(term?))?.filter(|sum| *sum <= DURATION_MAX)
+    let text = text.trim();
+    let parser = CustomDurationParser::builder()
+        .time_units(&UNITS.map(|(unit, names)| CustomTimeUnit::with_default(unit, names)))
+        .parse_multiple(None)
+        .allow_time_unit_delimiter()
+        .disable_exponent()
+        .disable_infinity()
+        .build();
+    let duration = Duration::try_from(parser.parse(text).ok()?).ok()?;
+    (duration <= DURATION_MAX && has_a_unit_for_each_number(text)).then_some(duration)
 }
 
-/// Parses one number with its unit.
-fn parse_term(term: &str) -> Option<Duration> {
-    let (number, unit) = term.split_at(term.find(char::is_alphabetic)?);
-    let number = number.trim();
-    if unit == "M" || !number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
-        return None;
-    }
-    if !number.contains('.') {
-        return humantime::parse_duration(term).ok();
-    }
-    // humantime refuses some of Go's fractions: `.5h`, `1.h` and `0.001h`.
-    let unit = humantime::parse_duration(&format!("1{unit}")).ok()?;
-    Duration::try_from_secs_f64(number.parse::<f64>().ok()? * unit.as_secs_f64()).ok()
+/// The parser takes a number without a unit for seconds, which is not what `1h30` or `1 500ms` mean.
+fn has_a_unit_for_each_number(text: &str) -> bool {
+    let is_one_number = |part: &str| part.is_empty() || part.trim().parse::<f64>().is_ok();
+    text.ends_with(char::is_alphabetic) && text.split(char::is_alphabetic).all(is_one_number)
 }
 
 #[cfg(test)]
@@ -44,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_spellings_of_go_and_of_humantime_are_accepted() {
+    fn the_spellings_of_go_and_the_names_of_units_are_accepted() {
         for text in [
             "1h30m",
             "1.5h",
@@ -56,6 +61,7 @@ mod tests {
             "5399s1000000\u{b5}s",
             "5399s1000000\u{3bc}s",
             " 1 hour 30 min ",
+            "0.0625 days",
         ] {
             assert_eq!(parse_duration(text), Some(Duration::from_secs(5_400)), "{text}");
         }
@@ -70,6 +76,12 @@ mod tests {
             ".h",
             "-1s",
             "1M",
+            "1month",
+            "1y",
+            "1,000ms",
+            "1h-30m",
+            "1h m",
+            "inf",
             "1 30s",
             "1h30",
             "1.2.3h",
@@ -81,6 +93,14 @@ mod tests {
         ] {
             assert_eq!(parse_duration(text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn huge_text_is_read_or_rejected_without_a_panic() {
+        assert_eq!(parse_duration(&format!("{}w", "9".repeat(100_000))), None);
+        assert_eq!(parse_duration(&"18446744073709551615w".repeat(1_000)), None);
+        let one = format!("{0}1.{0}s", "0".repeat(100_000));
+        assert_eq!(parse_duration(&one), Some(Duration::from_secs(1)));
     }
 
     proptest! {

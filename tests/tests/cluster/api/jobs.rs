@@ -59,8 +59,8 @@ async fn archive_and_compact(cluster: &Cluster) -> String {
     let client = cluster[0].client();
     let base = ask(client, "POST", "/v1/backup/base", &Value::Null).await;
     ask(client, "POST", "/v1/compact", &json!({"revision": base["revision"]})).await;
-    let time = std::time::Duration::from_millis(base["time_ms"].as_u64().expect("a number"));
-    humantime::format_rfc3339_millis(std::time::UNIX_EPOCH + time).to_string()
+    let time = chrono::DateTime::from_timestamp_millis(base["time_ms"].as_i64().expect("a number"));
+    time.expect("a time").to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
 }
 
 fn damage_a_file_below(directory: &Path) {
