@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use bytesize::ByteSize;
 use mainstay_world::whole_ms;
 
 /// The unit of a signed amount.
@@ -30,7 +31,8 @@ impl Unit {
                 whole_ms(time).checked_add(u64::from(time.subsec_nanos() % 1_000_000 > 0))?
             }
             Self::Thousandths => parse_tenths(text.strip_suffix('%')?)?,
-            Self::Bytes => text.strip_suffix('B')?.trim().parse().ok()?,
+            Self::Bytes if text.ends_with('B') => text.parse::<ByteSize>().ok()?.as_u64(),
+            Self::Bytes => return None,
             Self::KilobitsPerSecond => {
                 let text = text.strip_suffix("bit/s")?;
                 if let Some(kilobits) = text.strip_suffix('k') {
@@ -121,6 +123,7 @@ mod tests {
             (Unit::KilobitsPerSecond, "2MB/s", None),
             (Unit::KilobitsPerSecond, "2.45Mbit/s", None),
             (Unit::Bytes, "1400B", Some(1_400)),
+            (Unit::Bytes, "4KiB", Some(4_096)),
             (Unit::Bytes, "1400", None),
         ] {
             assert_eq!(unit.parse(text), amount, "{text}");

@@ -56,8 +56,8 @@ impl Unit {
 }
 
 fn size(text: &str) -> Option<u64> {
-    // bytesize saturates at the largest size, and takes no plus sign before a unit.
-    let size = text.strip_prefix('+').unwrap_or(text).parse::<ByteSize>().ok()?;
+    // bytesize saturates at the largest size.
+    let size = text.parse::<ByteSize>().ok()?;
     Some(size.as_u64()).filter(|bytes| *bytes < u64::MAX)
 }
 
@@ -95,7 +95,10 @@ mod tests {
     #[test]
     fn another_kind_of_unit_a_remainder_and_an_overflow_are_refused() {
         for (unit, texts) in [
-            (Bytes, &["", "GiB", "-1", "-1G", "1.5", "1,5G", "10s", "1e3", "99999999999GiB"][..]),
+            (
+                Bytes,
+                &["", "GiB", "-1", "-1G", "+1G", "1.5", "1,5G", "10s", "1e3", "99999999999GiB"][..],
+            ),
             (Milliseconds, &["", "-1", "1.5", "500us", "1M", "1GiB", "1h30", "18446744073709552s"]),
             (Days, &["12h", "1.5", "1.5d", "1month"]),
         ] {

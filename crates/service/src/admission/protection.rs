@@ -377,9 +377,9 @@ pub(crate) mod tests {
             (unit, factor) in prop::sample::select(&[
                 ("", 1_u64), ("MiB", 1 << 20), ("GiB", 1 << 30), ("Gi", 1 << 30), ("MB", 1_000_000),
             ][..]),
-            (sign, blank) in ("\\+?", " ?"),
+            blank in " ?",
         ) {
-            let value = format!("{sign}{number}{blank}{unit}");
+            let value = format!("{number}{blank}{unit}");
             let parsed = SettingText { key: "memory_bytes", value: &value }.bytes().ok().flatten();
             let wanted = number.checked_mul(factor).filter(|bytes| *bytes >= MEMORY_BYTES_MIN);
             prop_assert_eq!(parsed, wanted);

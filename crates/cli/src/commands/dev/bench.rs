@@ -106,7 +106,7 @@ pub(crate) struct BenchArguments {
 }
 
 fn parse_value_size(text: &str) -> Result<usize, &'static str> {
-    let size = text.trim().trim_start_matches('+').parse::<ByteSize>().ok();
+    let size = text.trim().parse::<ByteSize>().ok();
     let bytes = size.and_then(|size| usize::try_from(size.as_u64()).ok());
     bytes
         .filter(|bytes| *bytes <= VALUE_BYTES_MAX)
