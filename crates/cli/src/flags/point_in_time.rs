@@ -5,9 +5,11 @@
 //! text is refused with both interpretations, because the mistake that is to be undone may lie
 //! between them.
 
-use chrono::{
-    DateTime, Days, FixedOffset, Local, MappedLocalTime, NaiveDate, NaiveDateTime, NaiveTime,
-    SecondsFormat, TimeZone as _, Utc,
+use jiff::{
+    Timestamp,
+    civil::DateTime,
+    fmt::temporal::Pieces,
+    tz::{AmbiguousOffset, Offset, TimeZone},
 };
 
 /// A clock of another machine may be ahead by this much.
@@ -18,28 +20,24 @@ const FORMS: &str = "write 2026-12-19T17:30:00Z, the same without the Z for the 
 
 /// Parses a point in time; returns milliseconds since 1970.
 pub(crate) fn parse_point_in_time(text: &str) -> Result<u64, String> {
-    let local =
-        |time: NaiveDateTime| Local.from_local_datetime(&time).map(|time| time.fixed_offset());
-    parse(text, Utc::now().timestamp_millis(), local)
+    // A machine that has no zone, such as a minimal container, runs in UTC.
+    let is_named = std::env::var_os("TZ").is_some();
+    let zone = TimeZone::try_system().ok().or((!is_named).then_some(TimeZone::UTC));
+    parse(text, Timestamp::now(), zone.as_ref())
 }
 
-/// The same at the time `now_ms`, for a machine whose zone is `local`.
-fn parse(
-    text: &str,
-    now_ms: i64,
-    local: impl Fn(NaiveDateTime) -> MappedLocalTime<DateTime<FixedOffset>>,
-) -> Result<u64, String> {
+/// The same at the time `now`, for a machine whose zone is `local`; `None` if that is unknown.
+fn parse(text: &str, now: Timestamp, local: Option<&TimeZone>) -> Result<u64, String> {
+    let now_ms = now.as_millisecond();
     let text = text.trim();
     let unknown = || format!("'{text}' is not a point in time; {FORMS}");
     let time_ms = match text.strip_suffix("ago") {
         Some(span) => now_ms.checked_sub(span_ms(span).ok_or_else(unknown)?).ok_or_else(unknown)?,
-        None => instant(text, local)?.ok_or_else(unknown)?.timestamp_millis(),
+        None => instant(text, local)?.ok_or_else(unknown)?.as_millisecond(),
     };
     if time_ms > now_ms.saturating_add(AHEAD_MS) {
-        let now = DateTime::from_timestamp_millis(now_ms).unwrap_or_default();
         return Err(format!(
-            "'{text}' has not come yet: it is {} now; check the clock of this machine, too",
-            now.to_rfc3339_opts(SecondsFormat::Secs, true)
+            "'{text}' has not come yet: it is {now:.0} now; check the clock of this machine, too"
         ));
     }
     u64::try_from(time_ms).map_err(|_before_1970| unknown())
@@ -52,63 +50,44 @@ fn span_ms(text: &str) -> Option<i64> {
 }
 
 /// Parses a date with a time; `None` if it is something else.
-fn instant(
-    text: &str,
-    local: impl Fn(NaiveDateTime) -> MappedLocalTime<DateTime<FixedOffset>>,
-) -> Result<Option<DateTime<FixedOffset>>, String> {
-    let (date, rest) = match text.find(['T', 't', ' ']) {
-        Some(at) => (&text[..at], text[at + 1..].trim()),
-        None => (text, ""),
-    };
-    let Ok(date) = NaiveDate::parse_from_str(date, "%Y-%m-%d") else { return Ok(None) };
-    if rest.is_empty() {
-        let next = date.checked_add_days(Days::new(1)).unwrap_or(date);
+fn instant(text: &str, local: Option<&TimeZone>) -> Result<Option<Timestamp>, String> {
+    let pieces = Pieces::parse(text).ok().filter(|it| it.time_zone_annotation().is_none());
+    let Some(pieces) = pieces else { return Ok(None) };
+    let date = pieces.date();
+    let Some(time) = pieces.time() else {
+        let next = date.tomorrow().unwrap_or(date);
         return Err(format!(
             "'{text}' can be the beginning or the end of that day: write {date}T00:00:00 or \
              {next}T00:00:00"
         ));
-    }
-    let Some((time, offset)) = split_zone(rest) else { return Ok(None) };
-    let time = ["%H:%M:%S%.f", "%H:%M"]
-        .into_iter()
-        .find_map(|form| NaiveTime::parse_from_str(time.trim_end(), form).ok());
-    let Some(time) = time else { return Ok(None) };
-    let time = date.and_time(time);
-    let found = match offset {
-        Some(offset) => offset.from_local_datetime(&time),
-        None => local(time),
     };
-    let shown = |time: DateTime<FixedOffset>| time.to_rfc3339_opts(SecondsFormat::AutoSi, true);
-    match found {
-        MappedLocalTime::Single(time) => Ok(Some(time)),
-        MappedLocalTime::Ambiguous(first, second) => Err(format!(
-            "'{text}' came twice, because clocks were turned back: write {} or {}",
-            shown(first),
-            shown(second)
-        )),
-        MappedLocalTime::None => Err(format!(
-            "'{text}' never came, because clocks were turned forward: give the time with its zone, \
-             such as {time}Z"
-        )),
+    // ISO 8601 reads `17-15` as 17:00 in the zone -15:00.
+    if !text.contains(':') {
+        return Ok(None);
     }
+    let time = date.to_datetime(time);
+    let offset = pieces.to_numeric_offset().map_or_else(|| local_offset(text, time, local), Ok)?;
+    Ok(offset.to_timestamp(time).ok())
 }
 
-/// Splits the zone off a time; `None` if the zone is malformed.
-fn split_zone(text: &str) -> Option<(&str, Option<FixedOffset>)> {
-    let utc = FixedOffset::east_opt(0)?;
-    for name in ["Z", "z", "UTC"] {
-        if let Some(time) = text.strip_suffix(name) {
-            return Some((time, Some(utc)));
+/// The offset that the zone `local` had at `time`, which was written as `text`.
+fn local_offset(text: &str, time: DateTime, local: Option<&TimeZone>) -> Result<Offset, String> {
+    let advice = format!("give the time with its zone, such as {time}Z");
+    let local = local.ok_or_else(|| {
+        format!("'{text}' has no zone, and this machine does not know the one in TZ: {advice}")
+    })?;
+    let shown = |offset| Pieces::from(time).with_offset::<Offset>(offset);
+    match local.to_ambiguous_timestamp(time).offset() {
+        AmbiguousOffset::Unambiguous { offset } => Ok(offset),
+        AmbiguousOffset::Fold { before, after } => Err(format!(
+            "'{text}' came twice, because clocks were turned back: write {} or {}",
+            shown(before),
+            shown(after)
+        )),
+        AmbiguousOffset::Gap { .. } => {
+            Err(format!("'{text}' never came, because clocks were turned forward: {advice}"))
         }
     }
-    let Some(at) = text.find(['+', '-']) else { return Some((text, None)) };
-    let (time, zone) = text.split_at(at);
-    let digits: String = zone[1..].chars().filter(|character| *character != ':').collect();
-    let is_sound = digits.len() == 4 && digits.bytes().all(|byte| byte.is_ascii_digit());
-    let (hours, minutes) = if is_sound { digits.split_at(2) } else { return None };
-    let seconds = (hours.parse::<i32>().ok()? * 60 + minutes.parse::<i32>().ok()?) * 60;
-    let offset = if zone.starts_with('-') { -seconds } else { seconds };
-    Some((time, Some(FixedOffset::east_opt(offset)?)))
 }
 
 #[cfg(test)]
@@ -118,25 +97,21 @@ mod tests {
     /// 2026-12-19T17:30:00Z
     const NOW_MS: i64 = 1_797_701_400_000;
 
-    /// Central Europe at the end of summer time: 02:00 to 03:00 comes twice on that day, and never
-    /// on the day in March when it begins.
-    fn zone(time: NaiveDateTime) -> MappedLocalTime<DateTime<FixedOffset>> {
-        let at = |hours: i32| {
-            let offset = FixedOffset::east_opt(hours * 3_600).expect("a zone");
-            offset.from_local_datetime(&time).single().expect("one time")
-        };
-        let is_within = |day: &str| time.to_string().starts_with(&format!("{day} 02:"));
-        if is_within("2026-10-25") {
-            MappedLocalTime::Ambiguous(at(2), at(1))
-        } else if is_within("2026-03-29") {
-            MappedLocalTime::None
-        } else {
-            MappedLocalTime::Single(at(1))
-        }
+    fn now() -> Timestamp {
+        Timestamp::from_millisecond(NOW_MS).expect("a time")
     }
 
+    /// Reads a time in Central Europe, where 02:00 to 03:00 comes twice at the end of summer time,
+    /// and never on the day in March when it begins.
     fn read(text: &str) -> Result<u64, String> {
-        parse(text, NOW_MS, zone)
+        parse(text, now(), Some(&TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").expect("a zone")))
+    }
+
+    #[test]
+    fn in_an_unknown_zone_only_a_time_with_its_zone_is_read() {
+        let error = parse("2026-12-19 17:30", now(), None).expect_err("has no zone");
+        assert!(error.contains("TZ") && error.contains("2026-12-19T17:30:00Z"), "{error}");
+        assert_eq!(parse("2026-12-19T17:30Z", now(), None), Ok(NOW_MS.unsigned_abs()));
     }
 
     #[test]
@@ -144,7 +119,7 @@ mod tests {
         let now = NOW_MS.unsigned_abs();
         for (text, ago_ms) in [
             ("2026-12-19T17:30:00Z", 0),
-            ("2026-12-19 17:30:00.000 UTC", 0),
+            ("2026-12-19T18:30+01:00", 0),
             ("2026-12-19t18:30:00+01:00", 0),
             ("2026-12-19T12:00:00-0530", 0),
             ("2026-12-19T18:30:00", 0),
@@ -194,6 +169,9 @@ mod tests {
             "1960-01-01T00:00:00Z",
             "99999999999999999999d ago",
             "2026-12-19Tü",
+            "2026-12-18 17-15",
+            "2026-12-18 17:30 EST",
+            "2026-12-18T17:30[Asia/Tokyo]",
         ] {
             let refusal = read(text).expect_err(text);
             assert!(refusal.contains("10m ago"), "{text}: {refusal}");

@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use chrono::DateTime;
+use jiff::Timestamp;
 
 /// The encoding for printed keys and values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -156,8 +156,8 @@ pub(crate) fn show_ms(ms: u64) -> String {
 
 /// Formats a time in milliseconds since 1970 as `2026-11-21 12:03:44`, in UTC.
 pub(crate) fn show_time(ms: u64) -> String {
-    let time = i64::try_from(ms).ok().and_then(DateTime::from_timestamp_millis);
-    time.map_or_else(|| format!("{ms} ms"), |time| time.format("%Y-%m-%d %H:%M:%S").to_string())
+    let time = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    time.map_or_else(|| format!("{ms} ms"), |time| time.strftime("%Y-%m-%d %H:%M:%S").to_string())
 }
 
 /// A number with words whose plural is not formed with an `s`.

@@ -12,8 +12,8 @@ mod report;
 use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
-use chrono::DateTime;
 use clap::Args;
+use jiff::Timestamp;
 use mainstay_client::{
     CallError, Client, ErrorCode, JobState, KeyRestoreRequest, KeyRestoreResult, KeyValue,
     PageRequest, RangeQuery, TxnRequest,
@@ -172,8 +172,8 @@ async fn at_node(
     request.revision = shown.map(|shown| shown.revision).or(arguments.revision);
     request.compared_revision = shown.map(|shown| shown.compared_revision);
     let time = arguments.time.filter(|_time| request.revision.is_none());
-    let time = time.and_then(|wall_ms| DateTime::from_timestamp_millis(wall_ms.cast_signed()));
-    request.time = time.map(|time| time.to_rfc3339());
+    let time = time.and_then(|wall_ms| Timestamp::from_millisecond(wall_ms.cast_signed()).ok());
+    request.time = time.map(|time| time.to_string());
     let started = client.start_key_restore(&request, shown.is_none()).await?.value;
     let job = node_job::follow(client, started).await?;
     let result = job.restore.clone().filter(|_result| job.state == JobState::Succeeded);
