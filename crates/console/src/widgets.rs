@@ -93,10 +93,10 @@ pub(super) fn or_dash(value: Option<impl Render>) -> Markup {
     html! { @if let Some(value) = value { (value) } @else { span.quiet { "–" } } }
 }
 
-/// A point in time, in UTC like the logs.
+/// A point in time, in the form that the logs have and `--time` reads.
 pub(super) fn time(at_ms: u64) -> Markup {
     let exact = rfc3339(at_ms);
-    html! { time datetime=(exact) { (exact.replace('T', " ").replace('Z', " UTC")) } }
+    html! { time datetime=(exact) { (exact) } }
 }
 
 /// Bytes as the value of a query parameter; `None` if they are too long for a link.

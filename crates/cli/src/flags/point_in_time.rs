@@ -92,7 +92,10 @@ fn local_offset(text: &str, time: DateTime, local: Option<&TimeZone>) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use proptest::{prelude::*, test_runner::RngSeed};
+
     use super::*;
+    use crate::output::format::{show_time, show_write_time};
 
     /// 2026-12-19T17:30:00Z
     const NOW_MS: i64 = 1_797_701_400_000;
@@ -175,6 +178,23 @@ mod tests {
         ] {
             let refusal = read(text).expect_err(text);
             assert!(refusal.contains("10m ago"), "{text}: {refusal}");
+        }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..Default::default() })]
+
+        #[test]
+        fn a_printed_time_is_read_back_in_a_zone_other_than_utc(ms in 0..NOW_MS.unsigned_abs()) {
+            prop_assert_eq!(read(&show_write_time(ms)), Ok(ms));
+            prop_assert_eq!(read(&show_time(ms)), Ok(ms - ms % 1_000));
+        }
+
+        #[test]
+        fn no_text_panics_or_gives_a_future_time(
+            text in "[-+]?[0-9]{4,6}-[01][0-9]-[0-3][0-9][T ][0-9:.]{0,14}(Z|[-+][0-9:]{0,6})?|\\PC{0,30}",
+        ) {
+            prop_assert!(read(&text).unwrap_or(0) <= (NOW_MS + AHEAD_MS).unsigned_abs());
         }
     }
 }

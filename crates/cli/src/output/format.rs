@@ -154,10 +154,20 @@ pub(crate) fn show_ms(ms: u64) -> String {
     }
 }
 
-/// Formats a time in milliseconds since 1970 as `2026-11-21 12:03:44`, in UTC.
+/// Formats a time in milliseconds since 1970 as `2026-11-21T12:03:44Z`.
 pub(crate) fn show_time(ms: u64) -> String {
+    rfc3339(ms, 0)
+}
+
+/// Formats the time of a write as `2026-11-21T12:03:44.250Z`. Without its milliseconds, the time
+/// would name a point before that write when it is given to `--time`.
+pub(crate) fn show_write_time(ms: u64) -> String {
+    rfc3339(ms, 3)
+}
+
+fn rfc3339(ms: u64, decimals: usize) -> String {
     let time = i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    time.map_or_else(|| format!("{ms} ms"), |time| time.strftime("%Y-%m-%d %H:%M:%S").to_string())
+    time.map_or_else(|| format!("{ms} ms"), |time| format!("{time:.decimals$}"))
 }
 
 /// A number with words whose plural is not formed with an `s`.
@@ -258,13 +268,13 @@ mod tests {
     #[test]
     fn times_are_shown_as_dates() {
         for (seconds, shown) in [
-            (0, "1970-01-01 00:00:00"),
-            (951_782_399, "2000-02-28 23:59:59"),
-            (951_782_400, "2000-02-29 00:00:00"),
-            (951_868_800, "2000-03-01 00:00:00"),
-            (1_700_000_000, "2023-11-14 22:13:20"),
-            (4_107_542_400, "2100-03-01 00:00:00"),
-            (1_798_761_599, "2026-12-31 23:59:59"),
+            (0, "1970-01-01T00:00:00Z"),
+            (951_782_399, "2000-02-28T23:59:59Z"),
+            (951_782_400, "2000-02-29T00:00:00Z"),
+            (951_868_800, "2000-03-01T00:00:00Z"),
+            (1_700_000_000, "2023-11-14T22:13:20Z"),
+            (4_107_542_400, "2100-03-01T00:00:00Z"),
+            (1_798_761_599, "2026-12-31T23:59:59Z"),
         ] {
             assert_eq!(show_time(seconds * 1_000 + 999), shown);
         }

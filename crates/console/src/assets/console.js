@@ -52,7 +52,7 @@ function showConnection() {
   connection.replaceChildren();
   if (!since) return;
   const others = [...main.querySelectorAll("a[data-console]")].map((link) => link.cloneNode(true));
-  connection.append(`This node has not answered since ${since} UTC, and the page is as old.`);
+  connection.append(`This node has not answered since ${since}, and the page is as old.`);
   if (others.length) connection.append(" Try another node:", ...others);
 }
 
@@ -63,7 +63,7 @@ async function poll(url, timeout, use) {
       await use(await fetch(url, options));
       lost.delete(url);
     } catch {
-      if (!lost.has(url)) lost.set(url, new Date().toISOString().slice(11, 19));
+      if (!lost.has(url)) lost.set(url, `${new Date().toISOString().slice(0, 19)}Z`);
     }
     showConnection();
   }

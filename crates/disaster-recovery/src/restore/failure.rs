@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use chrono::DateTime;
+use chrono::{DateTime, SecondsFormat};
 use mainstay_kv::{EnvelopeError, RestoreError};
 use mainstay_replica::versions::UnsupportedFormat;
 use mainstay_storage::LogPosition;
@@ -228,13 +228,13 @@ impl fmt::Display for NearestRestorePoints {
     }
 }
 
-/// A time in milliseconds since 1970, as `2026-12-19 17:03:11.250 UTC`.
+/// A time in milliseconds since 1970, as `2026-12-19T17:03:11.250Z`.
 #[must_use]
 pub(crate) fn time_text(wall_ms: u64) -> String {
     let time = i64::try_from(wall_ms).ok().and_then(DateTime::from_timestamp_millis);
     time.map_or_else(
         || format!("{wall_ms} ms after 1970"),
-        |time| time.format("%Y-%m-%d %H:%M:%S%.3f UTC").to_string(),
+        |time| time.to_rfc3339_opts(SecondsFormat::Millis, true),
     )
 }
 
@@ -261,7 +261,7 @@ mod tests {
         assert_eq!(
             failure.to_string(),
             "segment 7 of the archive is missing; the nearest points that can be restored are \
-             revision 5 of 2025-12-19 17:03:11.250 UTC and revision 9 of 2025-12-19 17:03:21.000 UTC"
+             revision 5 of 2025-12-19T17:03:11.250Z and revision 9 of 2025-12-19T17:03:21.000Z"
         );
     }
 }

@@ -59,6 +59,35 @@ async fn record(cluster: &Cluster) -> Vec<RecordedState> {
 
 #[tokio::test]
 #[ignore = "second tier"]
+async fn a_printed_time_restores_its_own_revision_in_any_time_zone() {
+    let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;
+    let archive = cluster.directory().join("archive");
+    cluster.start_all();
+    cluster.serves().await;
+    wait_until_archived(&cluster).await;
+    let client = cluster[0].client();
+    let revision = client.put("a", "1").response().await.expect_status(200).revision().to_string();
+    client.request("POST", "/v1/backup/base").response().await.expect_status(200);
+    client.put("a", "2").response().await.expect_status(200);
+    wait_until_archived(&cluster).await;
+
+    let commands = CommandLine::new("env");
+    for zone in ["TZ=CET-1", "TZ=EST5"] {
+        let run = async |words: &[&str]| {
+            commands.run(&[&[zone, PROGRAM], words, &["--from", text(&archive)]].concat()).await
+        };
+        let list = run(&["backup", "list"]).await;
+        let mut bases = list.expect_exit(0).stdout.lines().map(|line| line.split('\t'));
+        let time =
+            bases.find_map(|mut base| base.next().filter(|it| *it == revision).and(base.next()));
+        let time = time.expect(&list.stdout);
+        let plan = run(&["restore", "--time", time, "--dry-run", "-o", "json"]).await;
+        assert_eq!(plan.expect_exit(0).json()["revision"], revision, "{zone} {time}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
 async fn twenty_points_of_an_archive_respond_byte_for_byte_as_the_cluster_did() {
     let commands = CommandLine::new(PROGRAM);
     let mut cluster = archived(1, |directory| text(&directory.join("archive")).to_owned()).await;

@@ -21,7 +21,7 @@ Times are in ms. SILENCE, PRE-VOTE, VOTE and READY are the phases of an election
 ";
 
 const ELECTION_COLUMNS: [&str; 9] =
-    ["TERM", "LEADER", "BEFORE", "UTC", "WHY", "SILENCE", "PRE-VOTE", "VOTE", "READY"];
+    ["TERM", "LEADER", "BEFORE", "TIME", "WHY", "SILENCE", "PRE-VOTE", "VOTE", "READY"];
 
 /// The number of columns before the phases.
 const BRIEF_COLUMNS: usize = 5;
@@ -223,8 +223,7 @@ fn elections_table(elections: &[Election], columns: usize) -> String {
                 election.term.to_string(),
                 name(election.leader_name.as_deref(), election.leader),
                 previous(election),
-                // The year is omitted to keep the line short; the elections shown are recent.
-                show_time(election.at_ms).chars().skip("2026-".len()).collect(),
+                show_time(election.at_ms),
                 reason(election),
                 silence,
                 pre_vote,
@@ -378,7 +377,8 @@ mod tests {
             + &elections_table(&detector.elections, ELECTION_COLUMNS.len());
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
         assert!(!text.contains('…'), "{text}");
-        for part in ["node-3", "suspect", "287.2", "silence: phi 8.2 > 8", "11-14 22:13:20", "312"]
+        for part in
+            ["node-3", "suspect", "287.2", "silence: phi 8.2 > 8", "2023-11-14T22:13:20Z", "312"]
         {
             assert!(text.contains(part), "{part} is missing in\n{text}");
         }
@@ -414,7 +414,7 @@ mod tests {
         assert!(lines[1].starts_with("peer\t(13)\tsuspect\tphi=-\tsuspect=12\t"), "{text}");
         assert_eq!(
             lines[2],
-            "election\tterm=12345\tleader=node-2\tprevious=-\tat=2023-11-14 22:13:20\t\
+            "election\tterm=12345\tleader=node-2\tprevious=-\tat=2023-11-14T22:13:20Z\t\
              cause=operator\tsilence_ms=312\tpre_vote_ms=-\tvote_ms=6\tready_ms=-\t\
              because of operator"
         );

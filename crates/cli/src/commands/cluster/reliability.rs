@@ -93,7 +93,7 @@ fn or_dash(text: Option<String>) -> String {
 }
 
 fn uptime(reports: &[&Reliability]) -> Table {
-    let mut table = Table::new(&["NODE", "UPTIME 1H", "24H", "30D", "LAST FAILED CHECK (UTC)"]);
+    let mut table = Table::new(&["NODE", "UPTIME 1H", "24H", "30D", "LAST FAILED CHECK"]);
     for Reliability { node, monitor, .. } in reports {
         let over = |window| {
             let uptime = monitor.uptime.iter().find(|uptime| uptime.window == window);
@@ -176,8 +176,7 @@ fn breakers<'a>(all: impl Iterator<Item = (&'a String, &'a CircuitBreaker)>) -> 
 }
 
 fn alerts(reports: &[&Reliability]) -> Table {
-    let mut table =
-        Table::new(&["NODE", "ALERT", "SINCE (UTC)", "SUMMARY"]).with_whole_last_column();
+    let mut table = Table::new(&["NODE", "ALERT", "SINCE", "SUMMARY"]).with_whole_last_column();
     for Reliability { node, alerts, .. } in reports {
         for alert in alerts {
             let since = show_time(alert.since_ms);

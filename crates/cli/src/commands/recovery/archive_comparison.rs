@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::{
     commands::recovery::original_node::OriginalNode,
-    output::format::{legible_line, show_time},
+    output::format::{legible_line, show_write_time},
 };
 
 /// What is known of the archive.
@@ -91,9 +91,9 @@ impl ArchiveComparison {
         let mut lines = match (self.newer_than(state), findings.own, &findings.unreadable) {
             (Some(end), _, _) => vec![
                 format!(
-                    "The archive has more: it goes on to revision {}, written {} UTC.",
+                    "The archive has more: it goes on to revision {}, written {}.",
                     end.revision,
-                    show_time(end.wall_ms)
+                    show_write_time(end.wall_ms)
                 ),
                 "To keep those writes, restore the cluster from the archive instead:".to_owned(),
                 restore_command(options, end),
@@ -128,9 +128,9 @@ impl ArchiveComparison {
         let others = count(findings.others.len(), "other cluster");
         vec![
             format!(
-                "The archive also has {others}. Cluster {} was written to later, at {} UTC.",
+                "The archive also has {others}. Cluster {} was written to later, at {}.",
                 end.first_chain,
-                show_time(end.wall_ms)
+                show_write_time(end.wall_ms)
             ),
             "If it was recovered or restored from this one, it has later writes. To use it instead:".to_owned(),
             restore_command(options, end),

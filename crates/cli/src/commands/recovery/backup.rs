@@ -28,7 +28,7 @@ use crate::{
     output::{
         Output,
         error_report::note,
-        format::{count_irregular, show_ms, show_time},
+        format::{count_irregular, show_ms, show_time, show_write_time},
         stdio::{line, show_json},
         table::Table,
     },
@@ -230,7 +230,7 @@ fn status_text(backup: &Backup, output: Output) -> String {
 
 fn point(point: &BackupPoint) -> String {
     let revision = point.revision.map_or("-".to_owned(), |revision| revision.to_string());
-    format!("revision {revision} of {} UTC", show_time(point.time_ms))
+    format!("revision {revision} of {}", show_write_time(point.time_ms))
 }
 
 async fn verify(access: ArchiveAccess, client: &Client, output: Output) -> anyhow::Result<Exit> {
@@ -274,7 +274,7 @@ fn drills_table(drills: &[Drill], output: Output) -> String {
         return "this node has done no drill yet; another node may have, or start one with --start"
             .to_owned();
     }
-    let mut table = Table::new(&["BEGAN (UTC)", "POINT", "REVISION", "TOOK", "LOST", "RESULT"])
+    let mut table = Table::new(&["BEGAN", "POINT", "REVISION", "TOOK", "LOST", "RESULT"])
         .with_whole_last_column();
     for drill in drills {
         table.row([
@@ -309,7 +309,7 @@ mod tests {
         };
         let bad = Drill { error: Some("the archive is away".to_owned()), ..good.clone() };
         let table = drills_table(&[bad, good], Output::Table);
-        for wanted in ["2026-12-19 17:30:00", "812", "4200ms", "900ms", "3 hashes", "is away"] {
+        for wanted in ["2026-12-19T17:30:00Z", "812", "4200ms", "900ms", "3 hashes", "is away"] {
             assert!(table.contains(wanted), "{wanted} is missing in\n{table}");
         }
         assert!(drills_table(&[], Output::Table).contains("no drill yet"));

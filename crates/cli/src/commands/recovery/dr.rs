@@ -301,7 +301,7 @@ fn history(sites: &[&SiteStatus], output: Output) -> anyhow::Result<Exit> {
         note("nothing has happened yet");
         return Ok(Exit::Done);
     }
-    let head = ["TIME (UTC)", "SITE", "EVENT", "EPOCH", "RTO", "RPO", "DETAIL"];
+    let head = ["TIME", "SITE", "EVENT", "EPOCH", "RTO", "RPO", "DETAIL"];
     let mut table = Table::new(&head).with_whole_last_column();
     for (site, event) in events {
         let missed =

@@ -33,7 +33,7 @@ use crate::{
     flags::point_in_time::parse_point_in_time,
     output::{
         Output, error_report,
-        format::show_time,
+        format::show_write_time,
         stdio::{line, show_json},
     },
 };
@@ -221,7 +221,7 @@ async fn name_all_clusters(wanted: &WantedState) -> Option<String> {
     // No cluster has the id 0, so all of them count as others.
     let ends = ArchiveFindings::at_url(&wanted.from, 0, &wanted.keys).await.ok()?.others;
     let clusters = ends.iter().map(|end| {
-        format!("\n  --cluster {}, last written {} UTC", end.first_chain, show_time(end.wall_ms))
+        format!("\n  --cluster {}, last written {}", end.first_chain, show_write_time(end.wall_ms))
     });
     let text = "note: the archive has several clusters, and another one may have this point:";
     (ends.len() > 1).then(|| text.to_owned() + &clusters.collect::<String>())

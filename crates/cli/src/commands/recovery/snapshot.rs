@@ -26,7 +26,7 @@ use crate::{
     exit::{CommandRefused, Exit, UsageError},
     output::{
         Output,
-        format::show_time,
+        format::show_write_time,
         stdio::{line, show_json},
         table::Table,
     },
@@ -210,7 +210,7 @@ fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<
         ("sequence", position.sequence.to_string()),
         ("state_hash", format!("{:032x}", position.hash)),
     ];
-    let written = show_time(position.wall_ms);
+    let written = show_write_time(position.wall_ms);
     match output {
         Output::Simple => {
             let rows = rows.iter().map(|(name, value)| format!("{name}\t{value}\n"));
@@ -218,8 +218,7 @@ fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<
             line(&format!("{rows}last_write\t{written}\nkey_id\t{key_id}"))
         }
         Output::Table => {
-            let mut table =
-                Table::new(&["REVISION", "SEQUENCE", "LAST WRITE (UTC)", "BYTES", "KEY"]);
+            let mut table = Table::new(&["REVISION", "SEQUENCE", "LAST WRITE", "BYTES", "KEY"]);
             table.row([
                 position.revision.to_string(),
                 position.sequence.to_string(),

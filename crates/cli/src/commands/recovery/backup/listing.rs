@@ -12,7 +12,7 @@ use crate::{
     output::{
         Output,
         error_report::note,
-        format::{legible_line, show_time},
+        format::{legible_line, show_write_time},
         stdio::BufferedStdout,
         table::Table,
     },
@@ -28,12 +28,12 @@ pub(super) async fn bases(
         ArchiveAccess::Direct(contents) => contents.bases().await?,
         ArchiveAccess::Node => client.bases().await?.value,
     };
-    let mut table = Table::new(&["REVISION", "LAST WRITE (UTC)", "BYTES", "STATE HASH", "CHAIN"]);
+    let mut table = Table::new(&["REVISION", "LAST WRITE", "BYTES", "STATE HASH", "CHAIN"]);
     let mut screen = BufferedStdout::new();
     for base in list.bases {
         let row = [
             base.revision.to_string(),
-            show_time(base.last_write_ms),
+            show_write_time(base.last_write_ms),
             base.bytes.to_string(),
             base.state_hash.clone(),
             base.chain.clone(),

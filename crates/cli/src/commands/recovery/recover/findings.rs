@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::{
     commands::recovery::archive_comparison::{ArchiveComparison, ChosenState},
     output::{
-        format::{count_irregular, show_time},
+        format::{count_irregular, show_write_time},
         table::Table,
     },
 };
@@ -140,8 +140,8 @@ fn losses(findings: &RecoveryReport) -> String {
     }
     if findings.wall_ms > 0 {
         let age_ms = mainstay_world::wall_clock_ms().saturating_sub(findings.wall_ms);
-        let (time, age) = (show_time(findings.wall_ms), duration(age_ms));
-        say(format!("The last surviving write was made at {time} UTC, {age} ago."));
+        let (time, age) = (show_write_time(findings.wall_ms), duration(age_ms));
+        say(format!("The last surviving write was made at {time}, {age} ago."));
     }
     if best.torn {
         say(format!(
@@ -365,7 +365,7 @@ pub(super) mod tests {
     #[test]
     fn the_last_surviving_write_has_a_time_that_can_be_compared_with_logs() {
         let text = losses(&RecoveryReport { wall_ms: 1_797_701_400_000, ..findings() });
-        assert!(text.contains("was made at 2026-12-19 17:30:00 UTC"), "{text}");
+        assert!(text.contains("was made at 2026-12-19T17:30:00.000Z"), "{text}");
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::{
         archive_comparison::{ArchiveComparison, ChosenState},
         recover,
     },
-    output::format::{count_irregular, legible_line, show_time},
+    output::format::{count_irregular, legible_line, show_write_time},
 };
 
 /// The information on which the user decides.
@@ -82,9 +82,9 @@ fn source(restored: &RestoreSummary) -> String {
             ));
             if newest_revision > restored.revision {
                 say(format!(
-                    "  the archive goes on to revision {newest_revision} of {} UTC; later writes \
+                    "  the archive goes on to revision {newest_revision} of {}; later writes \
                      are left out",
-                    show_time(newest_wall_ms)
+                    show_write_time(newest_wall_ms)
                 ));
             }
         }
@@ -154,7 +154,7 @@ fn point(restored: &RestoreSummary) -> String {
     let RestoreSummary { revision, sequence, wall_ms, .. } = restored;
     let written = match wall_ms {
         0 => String::new(),
-        wall_ms => format!(", last written {}.{:03} UTC", show_time(*wall_ms), wall_ms % 1_000),
+        wall_ms => format!(", last written {}", show_write_time(*wall_ms)),
     };
     format!("revision {revision}, sequence {sequence}{written}")
 }
@@ -232,7 +232,7 @@ mod tests {
         let text = text(&summary(), Some("/new"));
         for wanted in [
             "cluster 7 in epoch 1",
-            "revision 812, sequence 901, last written 2026-12-19 17:30:00.250 UTC",
+            "revision 812, sequence 901, last written 2026-12-19T17:30:00.250Z",
             "1 key and 0 leases",
             "the archive goes on to revision 900",
             "2 users, with the passwords, roles and tokens of that point",

@@ -11,7 +11,7 @@ use mainstay_client::{Backup, CallError, Client, PageRequest};
 use mainstay_disaster_recovery::RestoreSummary;
 use mainstay_world::{Instant, sleep};
 
-use crate::{exit::CommandRefused, output::format::show_time};
+use crate::{exit::CommandRefused, output::format::show_write_time};
 
 /// How long the archive gets to catch up: several of its default intervals.
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -60,11 +60,11 @@ pub(super) async fn check(
         }
     }
     Err(CommandRefused(format!(
-        "the state at that time is not known yet: the archive ends with revision {} of {} UTC, and \
+        "the state at that time is not known yet: the archive ends with revision {} of {}, and \
          the cluster is at revision {revision}; nothing was changed. Repeat the command when \
          `mainstay backup status` shows a later point, or choose the point with --revision",
         restored.revision,
-        show_time(restored.wall_ms),
+        show_write_time(restored.wall_ms),
     ))
     .into())
 }
