@@ -2,6 +2,9 @@
 //! round large ones, and bytes as base64.
 //!
 //! A field of a plain type names its encoding: `#[serde(with = "As::<Option<Decimal>>")]`.
+//!
+//! A point in time is small enough to be a JSON number. Those that stored drills and nodes of 0.1.4
+//! have as strings are read with [`Decimal`], which takes both.
 
 pub(crate) mod lenient_base64;
 
@@ -285,6 +288,15 @@ mod tests {
             serde_json::from_str(r#"{"id":7,"leader":8,"keys":["QUJD\nREVG\r\nRw==\n"]}"#)
                 .expect("reads");
         assert_eq!(fields, Fields { id: 7, leader: Some(8), keys: vec!["ABCDEFG".into()] });
+    }
+
+    #[test]
+    fn a_point_in_time_is_written_as_a_number_and_read_from_a_stored_string() {
+        let drill = crate::Drill { started_ms: 1_799_155_801_513, ..crate::Drill::default() };
+        let mut document = serde_json::to_value(&drill).expect("writes");
+        assert_eq!(document["started_ms"], 1_799_155_801_513_u64);
+        document["started_ms"] = "1799155801513".into();
+        assert_eq!(serde_json::from_value::<crate::Drill>(document).expect("reads"), drill);
     }
 
     #[test]

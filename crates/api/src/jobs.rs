@@ -28,10 +28,10 @@ pub struct Job {
     /// The user that started it; empty without authentication.
     pub user: String,
     /// When it began, in milliseconds since 1970.
-    #[serde(with = "As::<Decimal>")]
+    #[serde(deserialize_with = "As::<Decimal>::deserialize")]
     pub started_ms: u64,
     /// When it ended; `None` while it is running.
-    #[serde(with = "As::<Option<Decimal>>")]
+    #[serde(deserialize_with = "As::<Option<Decimal>>::deserialize")]
     pub ended_ms: Option<u64>,
     /// What it is doing; `None` after its end.
     pub progress: Option<JobProgress>,

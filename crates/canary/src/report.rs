@@ -149,7 +149,7 @@ impl RoundReport {
         });
         json!({
             "round": self.number.to_string(),
-            "at_ms": self.at_ms.to_string(),
+            "at_ms": self.at_ms,
             "result": self.result().as_str(),
             "reason": self.reason,
             "nodes": nodes.collect::<Value>(),

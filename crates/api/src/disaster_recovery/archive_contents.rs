@@ -24,7 +24,7 @@ pub struct ListedBase {
     #[serde(with = "As::<Decimal>")]
     pub revision: u64,
     /// The time of its last write, in milliseconds since 1970.
-    #[serde(with = "As::<Decimal>")]
+    #[serde(deserialize_with = "As::<Decimal>::deserialize")]
     pub last_write_ms: u64,
     /// Its size.
     #[serde(with = "As::<Decimal>")]

@@ -18,7 +18,7 @@ pub struct Drills {
 #[serde(default)]
 pub struct Drill {
     /// When it began, in milliseconds since 1970.
-    #[serde(with = "As::<Decimal>")]
+    #[serde(deserialize_with = "As::<Decimal>::deserialize")]
     pub started_ms: u64,
     /// `newest` or `random`: which point was restored.
     pub point: String,

@@ -66,7 +66,7 @@ pub struct OtherSite {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SiteHistoryEvent {
     /// When, in milliseconds since 1970.
-    #[serde(with = "As::<Decimal>")]
+    #[serde(deserialize_with = "As::<Decimal>::deserialize")]
     pub time_ms: u64,
     /// What, such as `failover`, `switchover` or `deposed`.
     pub event: String,

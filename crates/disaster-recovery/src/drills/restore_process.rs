@@ -100,7 +100,9 @@ fn completed(drill: Drill, document: &Value, written: (u64, u64)) -> Result<Dril
     if let Some(why) = document["unreadable"].as_str() {
         return Err(DrillFailure::Unreadable { why: why.to_owned() });
     }
-    let (revision, wall_ms) = (number("/newest/revision")?, number("/newest/wall_ms")?);
+    let revision = number("/newest/revision")?;
+    let wall_ms = document["newest"]["wall_ms"].as_u64();
+    let wall_ms = wall_ms.ok_or(DrillFailure::NoNumber("/newest/wall_ms"))?;
     // The revision is 0 if the archive does not know it.
     let is_behind = if revision == 0 { wall_ms < written.1 } else { revision < written.0 };
     Ok(Drill {
@@ -131,7 +133,7 @@ mod tests {
     fn writes_that_are_not_archived_yet_count_as_lost() {
         let now_ms = wall_clock_ms();
         let document = |revision: &str, age_ms: u64| {
-            let wall_ms = (now_ms - age_ms).to_string();
+            let wall_ms = now_ms - age_ms;
             let newest = json!({ "revision": revision, "wall_ms": wall_ms });
             json!({ "revision": "7", "hashes_compared": "3", "newest": newest })
         };
@@ -148,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_report_that_does_not_show_the_newest_point_fails_the_drill() {
-        let newest = json!({ "revision": "7", "wall_ms": "1" });
+        let newest = json!({ "revision": "7", "wall_ms": 1 });
         for document in [
             json!({ "revision": "7", "hashes_compared": "3" }),
             json!({ "revision": "7", "hashes_compared": "3", "newest": newest, "unreadable": "x" }),

@@ -229,8 +229,7 @@ fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<
             line(table.render().trim_end())
         }
         Output::Json => {
-            let mut document =
-                json!({ "last_write_ms": position.wall_ms.to_string(), "key_id": key_id });
+            let mut document = json!({ "last_write_ms": position.wall_ms, "key_id": key_id });
             for (name, value) in rows {
                 document[name] = value.into();
             }

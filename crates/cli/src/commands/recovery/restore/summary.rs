@@ -163,7 +163,7 @@ fn source_json(restored: &RestoreSummary) -> Value {
     let newest = match restored.kind {
         RestoreSourceKind::Archive { newest_revision, newest_wall_ms, .. } => json!({
             "revision": newest_revision.to_string(),
-            "wall_ms": newest_wall_ms.to_string(),
+            "wall_ms": newest_wall_ms,
         }),
         RestoreSourceKind::File(_) => Value::Null,
     };
@@ -177,7 +177,7 @@ fn source_json(restored: &RestoreSummary) -> Value {
         "epoch": restored.epoch.to_string(),
         "revision": restored.revision.to_string(),
         "sequence": restored.sequence.to_string(),
-        "wall_ms": restored.wall_ms.to_string(),
+        "wall_ms": restored.wall_ms,
         "keys": restored.keys.to_string(),
         "leases": restored.leases.to_string(),
         "users": restored.users.to_string(),
