@@ -4,7 +4,7 @@
 //! - Any other parameter in a body is rejected, unless the query says the same.
 //! - A field of the JSON body in the query is rejected with its correct spelling.
 //!
-//! Anything else in a body that the route does not read is ignored, as in earlier releases.
+//! Anything else in a body that the route does not read is ignored.
 
 mod body_fields;
 

@@ -23,7 +23,7 @@ pub(crate) struct SiteRecord {
 }
 
 /// An object whose name says that all members of a standby can follow a format that is not in force
-/// yet. Earlier releases ignore it.
+/// yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FormatRecord {
     pub(crate) home: u64,

@@ -452,7 +452,7 @@ impl LeaseRenewalLoop {
                 .cluster()
                 .voter_options()
                 .most_common(|voter| &voter.pair.failover),
-            // Unlike early releases, this one obeys a pause of automatic failover.
+            // `dr pause` requires this, because a stored report may be from a release without pauses.
             can_pause: true,
             ..self.sites.basic_report(view)
         };

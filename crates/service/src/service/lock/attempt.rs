@@ -39,9 +39,8 @@ impl Attempt {
 
     /// The idempotency key (`Origin`) for the write that grants the lease of this lock attempt.
     ///
-    /// The first attempt uses the key that the `client` sent. Nodes of older versions do the same,
-    /// so a retry finds its lease at any node. A later attempt needs a new lease, so it derives a
-    /// new key from the attempt's number.
+    /// The first attempt uses the key that the `client` sent. A later attempt needs a new lease, so
+    /// it derives a new key from the attempt's number.
     pub(super) fn lease_origin(&self, client: &Origin) -> Origin {
         match self.number {
             0 => client.clone(),
