@@ -52,7 +52,6 @@ start_ms() { # from the start of the process to its first write
 machine
 changed_role="$(permission tenant-1)"
 start_ms
-sleep 3 # until the newest format is in force
 add_tenants 1 10
 with_few="$(cpu_us_of_a_change)"
 add_tenants 11 "$users"

@@ -123,8 +123,8 @@ impl Client {
         Request(request.timeout(WAIT_TIMEOUT))
     }
 
-    /// Waits until the newest format is in force at the node. A new cluster raises its format soon
-    /// after it begins to serve, which changes the settings, the log and the rules.
+    /// Waits until the newest format is in force at the node. In a new cluster, that shows that
+    /// the node has applied the first entry, which has the settings.
     ///
     /// # Panics
     /// If it does not come into force.

@@ -9,7 +9,7 @@ use std::{error::Error, hint::black_box, path::Path, sync::Arc, time::Duration};
 use bytes::Bytes;
 use mainstay_consensus::{ArchiveFloor, BootstrapMode, LocalNode, Options};
 use mainstay_kv::{
-    AUTH_FORMAT, AuthCommand, KeyRange, Settings,
+    AuthCommand, KeyRange, Settings,
     auth::{KeyAccess, Permission, Secret},
 };
 use mainstay_peer::message::BootstrapPeer;
@@ -137,11 +137,11 @@ async fn open(directory: &Path) -> Outcome<Service> {
     };
     let LocalNode { log, replica, cluster } =
         LocalNode::start(options, world.clone(), listener).await?;
-    let has_users = async {
-        while replica.read(|store| store.sequence() == 0 || store.settings().format < AUTH_FORMAT) {
+    let has_settings = async {
+        while replica.read(|store| store.sequence() == 0) {
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(TIMEOUT, has_users).await?;
+    timeout(TIMEOUT, has_settings).await?;
     Ok(Service::start(log, replica, cluster, &world, InFlightLimits::default()))
 }

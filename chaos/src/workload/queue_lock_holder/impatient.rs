@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use http::Method;
 use mainstay_client::{ErrorCode, PageRequest, lock_key};
-use mainstay_kv::{KeyValue, LOCK_RETRY_FORMAT};
+use mainstay_kv::KeyValue;
 use mainstay_world::{self as world, Net};
 
 use super::{
@@ -135,9 +135,6 @@ impl<'a> ImpatientClient<'a> {
 
     /// Asks once, and may hang up.
     async fn without_key(&mut self) -> Option<()> {
-        // An older format has no means against a node that dies while a client waits there.
-        let settings = self.call(NativeRequest::new(Method::GET, "cluster/settings")).await?;
-        settings.number("format").filter(|format| *format >= LOCK_RETRY_FORMAT)?;
         let request = self.request(&format!("ttl_ms={UNKEYED_TTL_MS}"));
         let (channel, sent_us) = (self.channel(), now_us());
         match world::timeout(self.up_to_ms(4_000), request.send(channel.clone())).await {

@@ -155,8 +155,8 @@ impl Node {
             }
         })
         .await;
-        // A new cluster raises its format soon after it is ready. That changes the settings, the log
-        // and the rules, and must not fall between two requests of a test.
+        // The first entry of a new cluster sets its format and its settings, and must not fall
+        // between two requests of a test.
         node.until("the newest format is in force", async |node| {
             let formats = node.get("/v1/node").await.json()["formats"].take();
             formats["in_force"] == formats["newest"]

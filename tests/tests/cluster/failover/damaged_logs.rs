@@ -25,10 +25,8 @@ fn place_of(cluster: &Cluster, at: usize, text: &str) -> Option<(PathBuf, usize)
 /// Writes four values that no snapshot covers, each in a batch of its own on every node, and kills
 /// all nodes. Returns the revisions.
 async fn write_and_kill(cluster: &mut Cluster) -> Vec<u64> {
-    // A new cluster raises its format in steps, and each step makes a snapshot due.
     for at in 0..cluster.len() {
         let client = cluster[at].client();
-        client.wait_for_newest_format().await;
         client.post("/v1/snapshot", &json!({})).until_available().await.expect_status(200);
     }
     let mut revisions = Vec::new();
