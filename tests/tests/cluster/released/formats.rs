@@ -5,7 +5,7 @@ use mainstay_tests::{
 };
 use serde_json::json;
 
-use super::{all_keys, unpack};
+use super::{all_keys, format_at, unpack};
 use crate::PROGRAM;
 
 /// An example of format 3: two sites of one node after a failover from a1 to b1, and their archive.
@@ -70,6 +70,45 @@ async fn the_stored_example_of_format_3_opens_with_its_users_sites_and_archive()
 
 #[tokio::test]
 #[ignore = "second tier"]
+async fn a_standby_keeps_format_3_until_it_takes_over_and_the_old_primary_then_follows_it() {
+    let _place = cluster_permit().await;
+    let commands = CommandLine::new(PROGRAM);
+    unpack(FORMAT_3, commands.directory());
+    let path = |name: &str| commands.directory().join(name).display().to_string();
+    let start = |name: &str| {
+        let [address, peer] = [free_port(), free_port()].map(|port| format!("127.0.0.1:{port}"));
+        let (data_dir, archive) = (path(name), path("archive"));
+        let own = ["serve", "--name", name, "--data-dir", &data_dir, "--archive", &archive];
+        let words = [&own[..], &["--client-addr", &address, "--peer-addr", &peer]].concat();
+        (commands.start(&words), Client::new(&format!("http://{address}")))
+    };
+    let shows = async |client: &Client, path: &str, words: &str| {
+        until(words, async || {
+            let response = client.request("GET", path).send().await;
+            let text = response.map_err(|error| error.to_string())?.text();
+            if text.contains(words) { Ok(()) } else { Err(text) }
+        })
+        .await;
+    };
+
+    let (_process, standby) = start("a1");
+    shows(&standby, "/v1/kv/colour?consistency=stale", "red").await;
+    shows(&standby, "/health/ready", "ok").await;
+    assert_eq!(format_at(&standby).await, "3");
+    commands
+        .run(&["--endpoints", standby.url(), "dr", "failover", "--force", "--yes"])
+        .await
+        .expect_exit(0);
+    standby.put("colour", "green").until_available().await.expect_status(200);
+    assert_eq!(format_at(&standby).await, "7");
+
+    let (_process, former_primary) = start("b1");
+    shows(&former_primary, "/v1/kv/colour?consistency=stale", "green").await;
+    commands.run(&["backup", "verify", "--from", &path("archive")]).await.expect_exit(0);
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
 async fn the_stored_example_of_format_4_opens_with_the_history_that_it_followed() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     unpack(FORMAT_4, cluster.directory());
@@ -126,6 +165,7 @@ async fn the_stored_example_of_format_6_opens_as_the_primary_that_has_taken_a_sw
         (found == ["primary", "5", "switchover_abandoned"]).then_some(()).ok_or(site.to_string())
     })
     .await;
+    cluster[0].client().wait_for_newest_format().await;
 }
 
 #[tokio::test]
@@ -196,6 +236,7 @@ async fn the_stored_example_of_format_5_opens_with_the_rules_of_its_pair() {
     .await;
     let status = client.request("GET", "/v1/cluster").response().await.json();
     assert_eq!(status["settings"]["txn_operations_max"], "77");
+    client.wait_for_newest_format().await;
     client.put("mine", "v").response().await.expect_problem(503, "read_only");
 }
 
