@@ -24,7 +24,10 @@ use tokio::sync::Mutex;
 
 use crate::{
     PROGRAM,
-    cluster::cold_values::{small_cache, wait_for_cold_values},
+    cluster::{
+        cli::refused_starts::{assert_refused, content, serve},
+        cold_values::{small_cache, wait_for_cold_values},
+    },
 };
 
 /// The data of the released commits.
@@ -254,6 +257,19 @@ async fn old_data_with_a_missing_member_gets_format_7_and_serves_everything() {
     cluster[2].wait_until_started().await;
     assert_answers(cluster[2].client(), &stored["answers"], &stored["facts"]).await;
     cluster[2].client().put("late", "new").until_available().await.expect_status(200);
+}
+
+#[tokio::test]
+async fn old_data_that_cannot_be_opened_is_left_unchanged() {
+    for release in [OF_79D0E00, OF_A247EC8, OF_D9F407BE] {
+        let commands = CommandLine::new(PROGRAM);
+        unpack(release, commands.directory());
+        let data_dir = commands.directory().join("n1");
+        let before = content(&data_dir);
+        let refused = serve(&commands, "another", &data_dir, &[]).await;
+        assert_refused(&refused, 1, &["belongs to node n1"]);
+        assert!(content(&data_dir) == before, "the refused start has changed the directory");
+    }
 }
 
 /// A node without a quorum and without the options can have the rules only from its snapshot.

@@ -135,7 +135,7 @@ impl HistoryDatabase {
 }
 
 /// sled's threads still change the files of a closed database, and hold its lock until they end.
-fn wait_until_unlocked(path: &Path) -> io::Result<()> {
+pub(super) fn wait_until_unlocked(path: &Path) -> io::Result<()> {
     let file = match File::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         file => file?,

@@ -20,7 +20,7 @@ use tracing::warn;
 use super::{
     database::{
         HistoryDatabase, LOADED_MAX, NewestStoredRecords, RecordsByKind, UnwrittenRecords,
-        is_damage, sync,
+        is_damage, sync, wait_until_unlocked,
     },
     records_file,
 };
@@ -59,7 +59,8 @@ pub(super) struct HistoryDirectory {
 }
 
 impl HistoryDirectory {
-    /// Reads the current database, and after its records those of earlier releases.
+    /// Reads the current database, and after its records those of earlier releases. It changes no
+    /// file unless one is damaged, because the start of the node may still be refused.
     pub(super) fn load(path: PathBuf) -> io::Result<(Self, RecordsByKind)> {
         let names = names(&path)?;
         let generations = names.iter().filter_map(|name| name.strip_prefix(GENERATION));
@@ -74,21 +75,22 @@ impl HistoryDirectory {
             imported: Vec::new(),
         };
         let mut kinds = RecordsByKind::new();
+        let current = directory.path_of(directory.generation);
         if directory.can_reopen {
-            let current = directory.path_of(directory.generation);
-            remove(&directory.path_of(directory.generation + 1))?;
             match read(&current, SEGMENT_BYTES, &mut kinds) {
-                Ok(database) => directory.database = database,
                 Err(error) if is_damage(&error) => {
                     directory.can_reopen = false;
+                    // An unfinished replacement would otherwise become the lowest generation.
+                    remove(&directory.path_of(directory.generation + 1))?;
                     fs::rename(&current, directory.room_for_damaged(&error)?)?;
                 }
-                Err(error) => return Err(error),
+                outcome => outcome?,
             }
         } else {
             // With its first database sled allocates 20 MiB of zeroed counters that it never uses.
-            // They take no memory only while the allocator has fresh pages, so it is created now.
-            let _repeated_by_the_first_write = directory.replace(Vec::new());
+            // They take no memory only while the allocator has fresh pages, so an empty one is
+            // opened now.
+            let _only_saves_memory = read_copy(&current, SEGMENT_BYTES, &mut kinds);
         }
         directory.import(&names, &mut kinds)?;
         Ok((directory, kinds))
@@ -100,7 +102,6 @@ impl HistoryDirectory {
         if names.contains("db") {
             let mut earlier = RecordsByKind::new();
             match read(&self.path, FIRST_RELEASE_SEGMENT_BYTES, &mut earlier) {
-                Ok(database) => database.into_iter().for_each(HistoryDatabase::close),
                 Err(error) if is_damage(&error) => {
                     let aside = self.room_for_damaged(&error)?;
                     create_private(&aside)?;
@@ -108,7 +109,7 @@ impl HistoryDirectory {
                         fs::rename(self.path.join(&name), aside.join(name))?;
                     }
                 }
-                Err(error) => return Err(error),
+                outcome => outcome?,
             }
             for (kind, records) in earlier {
                 let records = records.iter().map(|record| record.bytes.clone()).collect();
@@ -233,32 +234,34 @@ impl HistoryDirectory {
     }
 }
 
-/// Reads the database at `path` into `kinds`. sled writes when it opens a database, so on a full
-/// disk a temporary copy is read, and no open database is returned.
-fn read(
-    path: &Path,
-    segment_bytes: usize,
-    kinds: &mut RecordsByKind,
-) -> io::Result<Option<HistoryDatabase>> {
-    match HistoryDatabase::open(path, segment_bytes, kinds) {
-        // A copy of files that are changing would look damaged.
-        Err(error) if error.kind() == ErrorKind::WouldBlock => Err(error),
+/// Reads the database at `path` into `kinds`. sled writes when it opens a database, so the original
+/// is opened only if there is no room for a temporary copy.
+fn read(path: &Path, segment_bytes: usize, kinds: &mut RecordsByKind) -> io::Result<()> {
+    // A copy of files that are changing would look damaged.
+    wait_until_unlocked(&path.join("db"))?;
+    match read_copy(path, segment_bytes, kinds) {
         Err(error) if !is_damage(&error) => {
-            let parent = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir())?;
-            let copy = parent.path().join("history");
-            create_private(&copy)?;
-            create_private(&copy.join("blobs"))?;
-            let blobs = names(&path.join("blobs"))?.into_iter().map(|it| format!("blobs/{it}"));
-            let files = sled_files(path)?.into_iter().filter(|name| name != "blobs");
-            for name in files.chain(blobs) {
-                fs::copy(path.join(&name), copy.join(&name))?;
-            }
             kinds.clear();
-            HistoryDatabase::open(&copy, segment_bytes, kinds)?.close();
-            Ok(None)
+            HistoryDatabase::open(path, segment_bytes, kinds).map(HistoryDatabase::close)
         }
-        opened => opened.map(Some),
+        outcome => outcome,
     }
+}
+
+/// Reads a temporary copy of the database at `path`, which counts as empty if it does not exist.
+fn read_copy(path: &Path, segment_bytes: usize, kinds: &mut RecordsByKind) -> io::Result<()> {
+    let parent = tempfile::tempdir_in("/dev/shm").or_else(|_none| tempfile::tempdir())?;
+    let copy = parent.path().join("history");
+    create_private(&copy)?;
+    create_private(&copy.join("blobs"))?;
+    let blobs = names(&path.join("blobs"))?.into_iter().map(|it| format!("blobs/{it}"));
+    let files = sled_files(path)?.into_iter().filter(|name| name != "blobs");
+    for name in files.chain(blobs) {
+        fs::copy(path.join(&name), copy.join(&name))?;
+    }
+    HistoryDatabase::open(&copy, segment_bytes, kinds)?.close();
+    // The copy can be deleted whole only after sled's threads have ended.
+    wait_until_unlocked(&copy.join("db"))
 }
 
 /// Appends the records after the last one that `kept` has: an interrupted import stored the others.

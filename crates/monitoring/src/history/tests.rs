@@ -153,7 +153,7 @@ async fn a_start_that_fails_leaves_the_files_of_an_earlier_release() {
     let history = SledHistory::open(path.path()).await;
     history.append_deferred(KIND, record(3, 4), KEEP);
     history.close().await;
-    assert_eq!(names(path.path()), ["elections.records", "sled-1"]);
+    assert_eq!(names(path.path()), ["elections.records"]);
 }
 
 #[tokio::test]
@@ -243,7 +243,9 @@ fn an_unfinished_replacement_or_snapshot_is_ignored() {
     write_first_release(&path.path().join("sled-2"), 0..2);
     fs::write(path.path().join("sled-1/snap.FF.generating"), "").expect("is written");
     assert_eq!(Opened::at(path.path()).numbers(), [0, 1, 2, 3, 4]);
-    assert_eq!(names(path.path()), ["sled-1"]);
+    Opened::at(path.path()).store(5..6, 4);
+    assert_eq!(names(path.path()), ["sled-2"]);
+    assert_eq!(Opened::at(path.path()).numbers(), [0, 1, 2, 3, 4, 5]);
 }
 
 #[test]

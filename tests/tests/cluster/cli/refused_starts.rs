@@ -31,7 +31,7 @@ pub(crate) fn assert_refused(finished: &CommandOutput, exit: i32, words: &[&str]
 }
 
 /// Runs `serve` for node `name` on free ports.
-async fn serve(
+pub(crate) async fn serve(
     commands: &CommandLine,
     name: &str,
     data_dir: &Path,
@@ -54,9 +54,7 @@ pub(crate) fn content(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).expect("the directory is there") {
             let path = entry.expect("it can be listed").path();
-            // The history is not part of the replicated state, and may be opened before the start
-            // is refused.
-            if path.is_dir() && path.file_name().is_some_and(|name| name != "history") {
+            if path.is_dir() {
                 directories.push(path);
             } else if path.is_file() {
                 let bytes = fs::read(&path).expect("it can be read");
