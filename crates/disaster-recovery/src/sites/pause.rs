@@ -60,11 +60,6 @@ impl Sites {
                 if duration.is_some() && is_failing_over {
                     return Err(Obstacle::Busy.into());
                 }
-                if duration.is_some() && state.standby.is_some_and(|standby| !standby.can_pause) {
-                    return Err(refused(
-                        "the standby runs a release that knows no pause; upgrade it, or set the rule failover to observe",
-                    ));
-                }
                 let outcome_unknown =
                     |error| RoleChangeError::Unfinished(format!("{error}; see mainstay dr status"));
                 let is_done = dry_run

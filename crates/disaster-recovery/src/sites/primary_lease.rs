@@ -452,7 +452,7 @@ impl LeaseRenewalLoop {
                 .cluster()
                 .voter_options()
                 .most_common(|voter| &voter.pair.failover),
-            // `dr pause` requires this, because a stored report may be from a release without pauses.
+            // A node of 0.1.4 refuses `dr pause` without this.
             can_pause: true,
             ..self.sites.basic_report(view)
         };
