@@ -110,7 +110,7 @@ async fn older_log(node: &Node) -> Files {
     read_files(&node.plan.data_dir, "log-")
 }
 
-/// A cluster that compresses values, and the log of each node before the writes.
+/// A cluster that compresses values and has snapshots, and the log of each node before the writes.
 async fn new_cluster(nodes: usize, case: Case) -> (Cluster, Vec<Files>) {
     println!("{case:?}");
     let mut cluster = Cluster::planned(PROGRAM, nodes).await;
@@ -119,7 +119,9 @@ async fn new_cluster(nodes: usize, case: Case) -> (Cluster, Vec<Files>) {
     cluster.serves().await;
     let mut logs = Vec::new();
     for at in 0..nodes {
-        cluster[at].client().wait_for_newest_format().await;
+        let client = cluster[at].client();
+        client.wait_for_newest_format().await;
+        client.post("/v1/snapshot", &json!({})).until_available().await.expect_status(200);
         logs.push(older_log(&cluster[at]).await);
     }
     (cluster, logs)

@@ -3,7 +3,6 @@
 use std::{fs, path::PathBuf};
 
 use mainstay_tests::{Cluster, until};
-use serde_json::json;
 
 use crate::PROGRAM;
 
@@ -25,10 +24,6 @@ fn place_of(cluster: &Cluster, at: usize, text: &str) -> Option<(PathBuf, usize)
 /// Writes four values that no snapshot covers, each in a batch of its own on every node, and kills
 /// all nodes. Returns the revisions.
 async fn write_and_kill(cluster: &mut Cluster) -> Vec<u64> {
-    for at in 0..cluster.len() {
-        let client = cluster[at].client();
-        client.post("/v1/snapshot", &json!({})).until_available().await.expect_status(200);
-    }
     let mut revisions = Vec::new();
     for number in 0..4 {
         let put = cluster[0].client().put(&format!("key{number}"), value(number));
