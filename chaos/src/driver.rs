@@ -265,6 +265,19 @@ impl ScenarioDriver {
         self.control.send(op)
     }
 
+    /// Has every node take a snapshot, which the little log of most scenarios does not make due.
+    ///
+    /// # Errors
+    /// [`WaitTimeout`] if a node has none in time.
+    pub fn take_snapshots(&mut self) -> Result<(), WaitTimeout> {
+        for node in self.nodes() {
+            self.send(AdminOp::TakeSnapshot { node });
+        }
+        self.wait("snapshot on all nodes", WAIT_MS_MAX, |driver| {
+            driver.nodes().all(|node| driver.state(node).is_some_and(|it| it.snapshot.is_some()))
+        })
+    }
+
     /// Waits for the outcome of a request to the operator.
     ///
     /// # Errors

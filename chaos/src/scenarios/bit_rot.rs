@@ -17,6 +17,7 @@ pub(super) const SCENARIO: Scenario = Scenario {
 
 fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     driver.begin()?;
+    driver.take_snapshots()?;
     driver.run_ms(2_000);
     let node = driver.random_node();
     for prefix in ["log-", "log-", "vote-", "snapshot-"] {

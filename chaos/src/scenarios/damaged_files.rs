@@ -7,7 +7,10 @@
 use mainstay_scenario::Fault;
 use mainstay_world::Rng;
 
-use super::{Scenario, default_workload, frequent_snapshots, three_nodes};
+use super::{
+    Scenario, damaged_start::sometimes_take_snapshots, default_workload, frequent_snapshots,
+    three_nodes,
+};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
@@ -118,6 +121,7 @@ struct Holders {
 /// Stops a follower, and lets the other two nodes acknowledge writes.
 fn leave_one_behind(driver: &mut ScenarioDriver) -> Result<Holders, WaitTimeout> {
     driver.begin()?;
+    sometimes_take_snapshots(driver)?;
     let ms = driver.rng().between(2_000..=4_000);
     driver.run_ms(ms);
     let leader = driver.wait_for_leader()?;
@@ -166,6 +170,7 @@ fn holder(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
 
 fn sole_member(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let node = driver.begin()?;
+    sometimes_take_snapshots(driver)?;
     driver.run_ms(2_500);
     let older = driver.snapshot_disk(node);
     driver.wait_for_writes(20)?;

@@ -73,6 +73,7 @@ fn busy(_rng: &mut Rng) -> Workload {
 
 fn damaged_logs(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let leader = driver.begin()?;
+    sometimes_take_snapshots(driver)?;
     run_up_to(driver, 1_200);
     // The logs get several terms, tails that are not committed, or different lengths.
     let cut_off = if driver.rng().percent(50) { leader } else { driver.other_node(leader) };
@@ -255,18 +256,20 @@ fn no_copy(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     Ok(())
 }
 
-/// Waits until all logs have an entry, and a frame after it, that is later than the snapshot which
-/// follows the creation of a cluster.
+/// Waits until all logs have an entry, and a frame after it, that is later than any snapshot.
 fn entry_behind_the_snapshots(driver: &mut ScenarioDriver) -> Result<(u64, u64), WaitTimeout> {
     driver.begin()?;
-    driver.wait("snapshot on all nodes", WAIT_MS, |driver| {
-        driver.nodes().all(|node| driver.state(node).is_some_and(|it| it.snapshot.is_some()))
-    })?;
+    sometimes_take_snapshots(driver)?;
     driver.wait_for_writes(10)?;
     let leader = driver.wait_for_leader()?;
     let entry = driver.state(leader).map(|state| (state.committed.unwrap_or(0), state.term));
     driver.wait_for_writes(10)?;
     Ok(entry.unwrap_or_default())
+}
+
+/// A small cluster has snapshots only if somebody has asked for them, so the seed decides.
+pub(super) fn sometimes_take_snapshots(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+    if driver.rng().percent(70) { driver.take_snapshots() } else { Ok(()) }
 }
 
 fn frames_with(driver: &ScenarioDriver, entry: (u64, u64)) -> Vec<Frame> {

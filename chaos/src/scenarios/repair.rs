@@ -90,8 +90,7 @@ fn begin(driver: &mut ScenarioDriver) -> Result<u32, WaitTimeout> {
 
 fn files(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     begin(driver)?;
-    // The first snapshots come by now. Their purge would remove the damage before it is found.
-    driver.run_ms(1_500);
+    driver.take_snapshots()?;
     let (leadership, node) = (driver.leadership()?, driver.random_node());
     for (done, prefix) in (1..).zip(["log-", "snapshot-", "vote-", "folder"]) {
         let is_large = done <= 2;

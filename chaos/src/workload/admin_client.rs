@@ -9,7 +9,10 @@ use std::{
     time::Duration,
 };
 
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{
+    Method,
+    header::{AUTHORIZATION, CONTENT_TYPE},
+};
 use mainstay_client::{CallError, Client, MemberChange, NewMember, TookEffect};
 use mainstay_world::{Net, timeout};
 use parking_lot::Mutex;
@@ -47,6 +50,11 @@ pub enum AdminOp {
     Compact {
         /// The node that receives the request.
         through: u32,
+    },
+    /// Makes a node take a snapshot.
+    TakeSnapshot {
+        /// That node.
+        node: u32,
     },
     /// Switches the cluster to read-only, or back.
     SetReadOnly {
@@ -135,6 +143,8 @@ pub enum AdminOutcome {
     Transferred(Option<u32>),
     /// The revisions below this one are compacted.
     Compacted(u64),
+    /// The snapshot was taken.
+    SnapshotTaken,
     /// The setting was changed.
     Configured,
     /// The keys were written.
@@ -229,6 +239,7 @@ impl AdminClient {
             match op {
                 AdminOp::Transfer { through, to } => self.transfer(through, to).await,
                 AdminOp::Compact { through } => self.compact(through).await,
+                AdminOp::TakeSnapshot { node } => Ok(self.take_snapshot(node).await),
                 AdminOp::SetReadOnly { through, read_only } => {
                     Ok(self.configure(through, json!({ "read_only": read_only })).await)
                 }
@@ -294,18 +305,34 @@ impl AdminClient {
 
     /// Sends a change of settings once. The Rust client has no call for most of them.
     async fn configure(&self, through: u32, change: serde_json::Value) -> AdminOutcome {
-        let mut request =
-            http::Request::put(format!("{}/v1/cluster/settings", client_url(through)))
-                .header(CONTENT_TYPE, "application/json");
+        let is_done = self.succeeds(through, Method::PUT, "/v1/cluster/settings", &change).await;
+        if is_done { AdminOutcome::Configured } else { AdminOutcome::Unknown }
+    }
+
+    async fn take_snapshot(&self, node: u32) -> AdminOutcome {
+        let is_done = self.succeeds(node, Method::POST, "/v1/snapshot", &json!({})).await;
+        if is_done { AdminOutcome::SnapshotTaken } else { AdminOutcome::Unknown }
+    }
+
+    /// Sends a request for which the Rust client has no method; returns whether it has succeeded.
+    async fn succeeds(
+        &self,
+        through: u32,
+        method: Method,
+        path: &str,
+        body: &serde_json::Value,
+    ) -> bool {
+        let mut request = http::Request::builder()
+            .method(method)
+            .uri(format!("{}{path}", client_url(through)))
+            .header(CONTENT_TYPE, "application/json");
         if let Some(credentials) = self.of(through).credentials() {
             request = request.header(AUTHORIZATION, credentials.header());
         }
-        let request = request.body(Body::new(change.to_string())).expect("the request is valid");
+        let request = request.body(Body::new(body.to_string())).expect("the request is valid");
         let response = Channel::new(Arc::clone(&self.net), through).send(request);
-        match timeout(self.record.timeout(ATTEMPT_TIMEOUT), Box::pin(response)).await {
-            Ok(Ok(response)) if response.status().is_success() => AdminOutcome::Configured,
-            _ => AdminOutcome::Unknown,
-        }
+        let response = timeout(self.record.timeout(ATTEMPT_TIMEOUT), Box::pin(response)).await;
+        matches!(response, Ok(Ok(response)) if response.status().is_success())
     }
 
     fn of(&self, node: u32) -> &Client {
