@@ -41,7 +41,7 @@ use_todays_binaries() { # some tests expect the two in one directory
 }
 
 follow_the_upgrade_steps() {
-    replace /v1/cluster/snapshot /v1/snapshot tests/src tests/tests/cluster
+    : # No break affects these tests. A step looks like this: replace OLD NEW docs tests/tests
 }
 
 # The tests that take commands, configurations or programs from the manual.
@@ -66,7 +66,8 @@ compile_rust_examples() {
     cp -r crates/client/examples "$today/Cargo.lock" "$package"
     find crates/client/tests -name guide.rs -exec cp {} "$package/tests" \;
     {
-        printf '[workspace]\n[package]\nname = "examples"\nedition = "2024"\n[dependencies]\n'
+        printf '[workspace]\n[package]\nname = "examples"\nedition = "2024"\n'
+        printf '[lints.rust]\ndead_code = "allow"\n[dependencies]\n'
         printf 'tokio = { version = "1", features = ["macros", "rt-multi-thread", "time"] }\n'
         for crate in client tls world; do
             printf 'mainstay-%s = { path = "%s" }\n' "$crate" "$today/crates/$crate"
