@@ -14,6 +14,7 @@ mod etcd_conversion;
 mod etcd_machine;
 mod etcd_swap;
 mod failover;
+mod fake_server;
 mod http_receiver;
 mod manual;
 mod membership;

@@ -1,6 +1,7 @@
 //! Tests in which nodes join, leave and replace each other.
 
 pub(crate) mod add_and_remove;
+pub(crate) mod concurrent_change;
 pub(crate) mod identical_options;
 pub(crate) mod installers;
 pub(crate) mod interrupted_change;

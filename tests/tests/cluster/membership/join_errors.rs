@@ -4,13 +4,15 @@
 use std::path::Path;
 
 use mainstay_tests::{Cluster, CommandLine, CommandOutput, Process, free_port, until};
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{TcpListener, TcpStream},
-    task::JoinHandle,
-};
+use tokio::{io::AsyncWriteExt as _, net::TcpListener};
 
-use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
+use crate::{
+    PROGRAM,
+    cluster::{
+        cli::refused_starts::assert_refused,
+        fake_server::{FakeServer, http, request},
+    },
+};
 
 /// The exit codes of the command line.
 const FAILED: i32 = 1;
@@ -60,46 +62,6 @@ async fn is_retried(commands: &CommandLine, url: &str, obstacle: &str) {
 /// The log lines in which the node reports that it could not join yet.
 fn notices(text: &str) -> Vec<&str> {
     text.lines().filter(|line| line.contains("could not join yet")).collect()
-}
-
-/// A server that accepts connections and responds to each request with the result of `response`.
-struct FakeServer {
-    url: String,
-    serving: JoinHandle<()>,
-}
-
-impl FakeServer {
-    async fn responding_with(response: impl Fn(&str) -> Vec<u8> + Send + 'static) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("the system has a port");
-        let url = format!("http://{}", listener.local_addr().expect("it is bound"));
-        let serving = tokio::spawn(async move {
-            while let Ok((mut stream, _from)) = listener.accept().await {
-                let request = request(&mut stream).await;
-                // The client may have closed the connection.
-                let _printed = stream.write_all(&response(&request)).await;
-            }
-        });
-        Self { url, serving }
-    }
-}
-
-impl Drop for FakeServer {
-    fn drop(&mut self) {
-        self.serving.abort();
-    }
-}
-
-/// The beginning of a request, as received by the first read.
-async fn request(stream: &mut TcpStream) -> String {
-    let mut bytes = vec![0; 4096];
-    let read = stream.read(&mut bytes).await.unwrap_or(0);
-    String::from_utf8_lossy(&bytes[..read]).into_owned()
-}
-
-fn http(status: &str, body: &str) -> Vec<u8> {
-    let len = body.len();
-    format!("HTTP/1.1 {status}\r\ncontent-length: {len}\r\nconnection: close\r\n\r\n{body}")
-        .into_bytes()
 }
 
 #[tokio::test]

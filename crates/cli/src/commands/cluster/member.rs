@@ -1,17 +1,23 @@
 //! `mainstay member`: lists and changes the members of the cluster.
 
-use std::{fmt::Write as _, io::Write as _};
+use std::{fmt::Write as _, io::Write as _, time::Duration};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use mainstay_client::{
-    Client, Cluster, Endpoint, Member, MemberChange, MemberChangeKind, NewMember, TookEffect,
+    CallError, Client, Cluster, Endpoint, ErrorCode, Member, MemberChange, MemberChangeKind,
+    NewMember, TookEffect,
 };
+use mainstay_world::{Instant, sleep};
 
 use crate::{
     exit::{Exit, MemberChangeOutcomeUnknown},
     output::{Output, format::legible_line, stdio, stdio::BufferedStdout, table::Table},
 };
+
+/// How long a change waits for another one to finish, and the pause between its attempts.
+const BUSY_WAIT_MAX: Duration = Duration::from_secs(3);
+const BUSY_PAUSE: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Args)]
 #[command(
@@ -93,11 +99,13 @@ pub(crate) async fn run(
     let changed = match &arguments.command {
         MemberCommand::Add { peer_address, dry_run } => {
             let member = NewMember { peer_address: peer_address.clone(), id: None };
-            client.add_member(&member, *dry_run).await
+            after_other_changes(|| client.add_member(&member, *dry_run)).await
         }
-        MemberCommand::Promote { member, dry_run } => client.promote_member(member, *dry_run).await,
+        MemberCommand::Promote { member, dry_run } => {
+            after_other_changes(|| client.promote_member(member, *dry_run)).await
+        }
         MemberCommand::Remove { member, force, dry_run } => {
-            client.remove_member(member, *force, *dry_run).await
+            after_other_changes(|| client.remove_member(member, *force, *dry_run)).await
         }
         MemberCommand::List => return list(client, output).await,
     };
@@ -110,6 +118,23 @@ pub(crate) async fn run(
     };
     stdio::show(output, &change, || sentence(&change), || table(&change))?;
     Ok(Exit::Done)
+}
+
+/// Repeats a change while it is refused because another one is in progress. The cluster makes
+/// changes of its own, and shows their result a moment before they are complete.
+async fn after_other_changes<T, F>(change: impl Fn() -> F) -> Result<T, CallError>
+where
+    F: Future<Output = Result<T, CallError>>,
+{
+    let give_up = Instant::now() + BUSY_WAIT_MAX;
+    loop {
+        match change().await {
+            Err(error) if error.has_code(ErrorCode::Busy) && Instant::now() < give_up => {
+                sleep(BUSY_PAUSE).await;
+            }
+            result => return result,
+        }
+    }
 }
 
 async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
