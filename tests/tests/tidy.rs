@@ -32,7 +32,7 @@ const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("roles", &["kv"]),
     ("diagnosis", &["api"]),
     ("storage", &["codec", "world"]),
-    ("peer", &["codec", "world", "kv", "storage", "replica", "leadership", "resilience"]),
+    ("peer", &["codec", "world", "kv", "storage", "replica", "leadership", "resilience", "tls"]),
     ("repair", &["codec", "world", "kv", "storage", "replica", "peer", "consensus"]),
     ("replica", &["codec", "world", "kv", "storage"]),
     (

@@ -61,7 +61,7 @@ pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
 pub use network::fuzzing;
 pub use node::{
     LocalNode,
-    claim::ClaimError,
+    claim::{ClaimError, Entitlement},
     cluster::{
         Cluster, StatusChanges,
         reports::{IntegrityStatus, LinkProblems, Placement},

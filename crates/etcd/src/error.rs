@@ -189,7 +189,7 @@ pub(crate) fn from_denied(denied: &Denied) -> Status {
         Denied::NotPermitted { .. } => permission_denied(),
         Denied::Outdated => old_auth_revision(),
         Denied::TooManyFailures { .. } | Denied::Busy => too_many_requests(),
-        Denied::CutOff => unhealthy(),
+        Denied::CutOff | Denied::UsersUnknown => unhealthy(),
     }
 }
 

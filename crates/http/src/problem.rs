@@ -324,6 +324,7 @@ impl From<Denied> for Problem {
             Denied::TooManyFailures { retry_after } => Self::overloaded(detail, retry_after),
             Denied::Busy => Self::overloaded(detail, Duration::from_millis(500)),
             Denied::Outdated => Self::unavailable(ErrorCode::PermissionsChanged, detail),
+            Denied::UsersUnknown => Self::unavailable(ErrorCode::NotReady, detail),
             Denied::CutOff => Self::unavailable(ErrorCode::CutOff, detail),
         }
     }

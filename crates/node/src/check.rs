@@ -1,17 +1,20 @@
 //! Finds what would stop a node at its start, without starting it.
 //!
-//! It opens what `lifecycle` opens, with the same functions, and changes no file. It does not read
-//! the log or ask other nodes.
+//! It opens what `lifecycle` opens, with the same functions, and changes no file. It also reads the
+//! archive, and in a bucket creates and deletes one object. It does not read the log or ask other nodes.
 
-use std::{io, path::Path, sync::Arc};
+use std::{error::Error, io, path::Path, sync::Arc};
 
 use mainstay_consensus::{BootstrapMode, StartError};
+use mainstay_disaster_recovery::{Archive, EncryptedStore, TimeLines};
 use mainstay_etcd_migration::data_dir::{ConversionError, DataDirKind, inspect, layout::Layout};
 use mainstay_monitoring::Reliability;
+use mainstay_object_store::Location;
 use mainstay_storage::NodeRecord;
+use mainstay_tls::{Certificates, TlsError, is_trusted_as_client};
 use mainstay_world::{
     Buggify, DataDirError, DataDirLock, Disk, MemoryHistory, Net, ReadOnlyDisk, RealNet, Scope,
-    World,
+    World, with_causes,
 };
 use rustix::fs::{Access, access};
 
@@ -74,6 +77,7 @@ async fn open_all(config: &Config) -> Result<(), RunError> {
 
     let net: Arc<dyn Net> = Arc::new(RealNet);
     let tls = NodeTls::open(config, &net)?;
+    check_peer_certificate(config)?;
     let mut world = World {
         log_disk: Arc::clone(&disk),
         snapshot_disk: disk,
@@ -84,6 +88,7 @@ async fn open_all(config: &Config) -> Result<(), RunError> {
     };
     Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;
     sites::witness_user(config)?;
+    check_archive(config, &world).await?;
     if config.birth.join_url().is_some() {
         join_user(config.join_user_file.as_deref())?;
     }
@@ -94,9 +99,55 @@ async fn open_all(config: &Config) -> Result<(), RunError> {
     Ok(())
 }
 
+/// Peers usually trust the same authorities, so they would refuse a certificate that this node refuses.
+fn check_peer_certificate(config: &Config) -> Result<(), TlsError> {
+    let security = &config.security;
+    let checked = security.peer.as_ref().filter(|peer| peer.certificates != Certificates::NotAsked);
+    match checked.map(|peer| security.files_to_dial_peers(peer)) {
+        Some(files) if !is_trusted_as_client(&files) => Err(TlsError::Unusable {
+            file: files.certificate.unwrap_or_default(),
+            why: "peers would refuse it: no authority in peer_trusted_ca_file has issued it for \
+                  clients and servers, or it has expired or was revoked"
+                .to_owned(),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Checks that this user can read the archive with the node's keys, and write to it.
+async fn check_archive(config: &Config, world: &World) -> Result<(), RunError> {
+    let (Some(options), Some(store)) = (&config.archive, &world.archive) else { return Ok(()) };
+    let failed = |error: &dyn Error| RunError::ArchiveCheck {
+        location: store.location().to_owned(),
+        why: with_causes(error),
+    };
+    let store = EncryptedStore::around(Arc::clone(store), options.keys());
+    let archive = Archive::new(store, 0).without_retries();
+    // A test object would create the directory, which would then belong to whoever runs the check.
+    if let Ok(Location::Directory(path)) = Location::parse(&options.url) {
+        let existing = nearest_existing(&path);
+        let access = access(existing, Access::READ_OK | Access::WRITE_OK | Access::EXEC_OK);
+        access.map_err(|errno| {
+            let why = format!(
+                "this user cannot write to {}: {}",
+                existing.display(),
+                io::Error::from(errno)
+            );
+            failed(&io::Error::other(why))
+        })?;
+    } else {
+        archive.check_create_only().await.map_err(|error| failed(&error))?;
+    }
+    TimeLines::read(&archive).await.map(drop).map_err(|error| failed(&error))
+}
+
+fn nearest_existing(directory: &Path) -> &Path {
+    directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."))
+}
+
 /// `directory`, or the nearest one above it that exists; an error if this user cannot write there.
 fn nearest_writable(directory: &Path) -> Result<&Path, DataDirError> {
-    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
+    let existing = nearest_existing(directory);
     if !existing.is_dir() {
         return Err(DataDirError::NotADirectory { path: existing.to_owned() });
     }

@@ -61,6 +61,7 @@ pub use error::ConfigError;
 pub use listen::{ListenConfig, ListenOptions, ListenUrl};
 pub use options::Options;
 pub use reliability::ReliabilityOptions;
+pub(crate) use security::SitesUser;
 pub use security::{Security, SecurityOptions, TlsOptions};
 pub use sites::SitesConfig;
 pub use sources::OptionFlags;
@@ -316,8 +317,20 @@ impl Config {
             name,
         };
         config.listen.check(&config)?;
+        config.check_joining()?;
         config.warnings.extend(config.security.unlisted_host(&config.advertise_client_urls));
         Ok(config)
+    }
+
+    /// A node that joins by its certificate finds the peer ports of the members in `bootstrap`.
+    fn check_joining(&self) -> Result<(), ConfigError> {
+        let lacks_peers =
+            matches!(self.birth, BootstrapMode::Join(_)) && self.join_user_file.is_none();
+        if self.security.joins_by_peer_cert() && lacks_peers {
+            let why = "the node asks the peers that bootstrap lists, so set that option, too";
+            return Err(ConfigError::Unusable { option: "join_by_peer_cert", why });
+        }
+        Ok(())
     }
 
     /// The initial replicated settings of a cluster that this node creates.

@@ -29,6 +29,7 @@ mod config;
 mod default_quota;
 mod enforced_settings;
 mod etcd_readiness;
+mod first_users;
 mod join;
 mod lifecycle;
 mod listeners;

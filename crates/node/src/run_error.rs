@@ -47,6 +47,14 @@ pub enum RunError {
     /// The object store of the archive cannot be opened.
     #[error("the archive cannot be used")]
     Archive(#[from] mainstay_object_store::OpenError),
+    /// The archive failed a check. A node would start, and could not archive.
+    #[error("the archive at {location} cannot be used: {why}")]
+    ArchiveCheck {
+        /// Where it is.
+        location: String,
+        /// What has failed.
+        why: String,
+    },
     /// An address is in use.
     #[error(
         "{address} is in use by another process; stop that process, or choose another {option}"

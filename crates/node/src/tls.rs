@@ -8,11 +8,12 @@ use std::sync::Arc;
 use mainstay_api::CertificateReport;
 use mainstay_tls::{
     Acceptor, Certificate, Dialling, Files, PeerNet, Protocol, ServerOptions, TlsError, TlsNet,
+    common_authority,
 };
 use mainstay_world::{Net, World, whole_ms, with_causes};
 use tracing::warn;
 
-use crate::config::Config;
+use crate::config::{Config, Security};
 
 /// The response to plain HTTP where TLS is required. The connection ends after it.
 const TLS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
@@ -52,6 +53,7 @@ impl NodeTls {
             }
             peer_net => peer_net?,
         };
+        check_own_authority(security)?;
         let secures_probes = config.listen.metrics.iter().any(|url| url.serves_tls);
         let of_probes = security.client.clone().filter(|_options| secures_probes);
         Ok(Self {
@@ -98,6 +100,24 @@ impl NodeTls {
             .map(report)
             .collect()
     }
+}
+
+/// With `join_by_peer_cert`, an application's certificate must not be that of a peer.
+fn check_own_authority(security: &Security) -> Result<(), TlsError> {
+    if let (Some(client), Some(peer)) = (&security.client, &security.peer)
+        && security.joins_by_peer_cert()
+        && let Some(authority) = common_authority(&client.files, &peer.files)?
+    {
+        let why = format!(
+            "it has the authority {authority}, which also signs for clients, so any client could join; \
+             give the peers an authority of their own, or remove the option join_by_peer_cert"
+        );
+        return Err(TlsError::Unusable {
+            file: peer.files.authorities.clone().unwrap_or_default(),
+            why,
+        });
+    }
+    Ok(())
 }
 
 impl Config {

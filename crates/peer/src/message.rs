@@ -149,6 +149,9 @@ pub enum PeerRequest {
     HeartbeatWithLinks(HeartbeatRequest, FaultReport, LinkReport),
     /// Asks a node of another cluster whether that cluster takes writes. Since protocol 8.
     Standing,
+    /// A node without a cluster asks to be added under the name in its peer certificate. `directory` is
+    /// the random id of its data directory. Since protocol 8.
+    Join { peer_address: String, directory: u64, name: String },
 }
 
 /// What the leader is told about a batch of forwarded proposals.

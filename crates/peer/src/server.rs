@@ -9,6 +9,7 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Buf;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use mainstay_tls::certified_client;
 use mainstay_world::{self as world, BoxFuture, Listener, Stream, with_causes};
 use tokio::sync::Semaphore;
 use tracing::{debug, warn};
@@ -41,15 +42,24 @@ const IDLE_DEADLINE: Duration = Duration::from_secs(300);
 /// The pause after an error in accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
+/// What a connection has proved about the node at its other end.
+#[derive(Debug, Clone)]
+pub struct Caller {
+    /// Its id; `None` for a node without a cluster, which cannot prove one.
+    pub member: Option<u64>,
+    /// The name in its certificate, if the listener lets nodes join under that name.
+    pub certified_name: Option<Arc<str>>,
+}
+
 /// The node behind a peer port: one that runs, or one that repairs its files before it starts.
 pub trait PeerHandler: Send + Sync + 'static {
     /// How the node introduces itself.
     fn local_identity(&self) -> Arc<LocalIdentity>;
 
-    /// Responds to a call of `peer`, which is `None` for a node without a cluster.
+    /// Responds to a call.
     fn respond(
         self: &Arc<Self>,
-        peer: Option<u64>,
+        caller: Caller,
         request: PeerRequest,
     ) -> impl Future<Output = PeerResponse> + Send;
 
@@ -120,6 +130,7 @@ impl<H: PeerHandler> PeerServer<H> {
     }
 
     async fn serve(&self, stream: Stream, from: SocketAddr) -> Result<(), HandshakeError> {
+        let certified = certified_client(&stream);
         let (mut reader, mut writer) = split(stream);
         let greeted = world::timeout(RESPONSE_MAX, self.greet(&mut reader, &mut writer, from));
         let timed_out = |_elapsed| FrameError::Connection(io::ErrorKind::TimedOut.into());
@@ -143,7 +154,8 @@ impl<H: PeerHandler> PeerServer<H> {
         let mut calls = FuturesUnordered::new();
         let served = match caller.kind {
             ConnectionKind::Control | ConnectionKind::Forward => {
-                self.serve_calls(&caller, (reader, writer), &mut calls).await
+                let name = certified.and_then(|certified| certified.name().cloned());
+                self.serve_calls(&caller, name, (reader, writer), &mut calls).await
             }
             ConnectionKind::Log | ConnectionKind::Snapshot | ConnectionKind::SnapshotFetch => {
                 self.handler.serve_stream(&caller, (reader, writer)).await
@@ -209,11 +221,13 @@ impl<H: PeerHandler> PeerServer<H> {
     async fn serve_calls<'a>(
         &'a self,
         theirs: &Hello,
+        certified_name: Option<Arc<str>>,
         (mut reader, mut writer): Connection,
         calls: &mut FuturesUnordered<RunningCall<'a>>,
     ) -> Result<(), FrameError> {
         // A node without a cluster cannot prove anything, and may only ask to found or join one.
-        let peer = (theirs.cluster_id != 0).then_some(theirs.node_id);
+        let member = (theirs.cluster_id != 0).then_some(theirs.node_id);
+        let caller = Caller { member, certified_name };
         // A call is over when its response is written.
         let mut unwritten = Vec::new();
         loop {
@@ -239,9 +253,9 @@ impl<H: PeerHandler> PeerServer<H> {
                         continue;
                     };
                     let (number, call) = take_call(frame)?;
-                    let in_flight = self.in_flight.enter();
+                    let (in_flight, caller) = (self.in_flight.enter(), caller.clone());
                     calls.push(Box::pin(async move {
-                        (number, self.handler.respond(peer, call).await, in_flight)
+                        (number, self.handler.respond(caller, call).await, in_flight)
                     }));
                 }
                 flushed = flush, if has_unwritten => {

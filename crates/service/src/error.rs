@@ -138,6 +138,11 @@ pub enum Denied {
          node"
     )]
     CutOff,
+    /// This node requires users, and has none yet: its cluster is new, or it is still joining.
+    #[error(
+        "this node does not have the cluster's users yet; nothing was done: retry, or ask another node"
+    )]
+    UsersUnknown,
 }
 
 impl ServiceError {

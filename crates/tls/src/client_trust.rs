@@ -2,7 +2,10 @@
 
 use rustls::{pki_types::UnixTime, server::danger::ClientCertVerifier as _};
 
-use crate::{pem_files::Files, server_options::AllowedNames, verification::CertificateVerifier};
+use crate::{
+    certificate::Certificate, error::TlsError, pem_files::Files, server_options::AllowedNames,
+    verification::CertificateVerifier,
+};
 
 /// Whether a server with the authorities and revocation lists of `files` accepts their certificate
 /// from a client; `false` if a file cannot be used.
@@ -18,4 +21,19 @@ pub fn is_trusted_as_client(files: &Files) -> bool {
         verifier.verify_client_cert(own, intermediates, UnixTime::now()).ok()
     };
     verified().is_some()
+}
+
+/// The subject of an authority that both `one` and `other` trust, if there is one.
+///
+/// # Errors
+/// [`TlsError`] names the file that cannot be used.
+pub fn common_authority(one: &Files, other: &Files) -> Result<Option<String>, TlsError> {
+    let subjects = |files: &Files| {
+        let all = files.authorities(&files.read()?)?;
+        Ok::<Vec<_>, TlsError>(
+            all.iter().filter_map(|der| Some(Certificate::read(der)?.subject)).collect(),
+        )
+    };
+    let others = subjects(other)?;
+    Ok(subjects(one)?.iter().find(|subject| others.contains(subject)).map(ToString::to_string))
 }

@@ -35,7 +35,7 @@ mod verification;
 pub use acceptor::Acceptor;
 pub use acceptor::stream::{CertifiedClient, certified_client};
 pub use certificate::Certificate;
-pub use client_trust::is_trusted_as_client;
+pub use client_trust::{common_authority, is_trusted_as_client};
 pub use connector::{Protocol, TlsNet};
 pub use error::TlsError;
 pub use peer_net::{Dialling, PeerNet};

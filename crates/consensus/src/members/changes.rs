@@ -225,6 +225,9 @@ impl MembershipChanger {
             MemberOperation::Claim { peer_address, directory } => {
                 ChangeRequest::Claim(self.identify_claimant(peer_address, *directory).await?)
             }
+            MemberOperation::Join { peer_address, directory, name } => {
+                ChangeRequest::Add(self.identify_certified(peer_address, *directory, name).await?)
+            }
             MemberOperation::SetPeerUrls { id, peer_address, peer_urls } => {
                 let peer_address = peer_address.clone();
                 ChangeRequest::SetPeerUrls { id: *id, peer_address, peer_urls: peer_urls.clone() }
@@ -315,6 +318,27 @@ impl MembershipChanger {
             membership.records().map(|(_id, record)| record.clone()).collect();
         planted!(self.node().buggify, ClaimTwice, planted_bugs::forget_claims(records.iter_mut()));
         claimable(records.iter(), |id| membership.is_voter(id), address, directory_id).map(drop)
+    }
+
+    /// Identifies a node whose peer certificate has `name`. It must go by that name, and must not give
+    /// the id of a member with another one, whose record it would then replace.
+    async fn identify_certified(
+        &self,
+        address: &str,
+        directory_id: u64,
+        name: &str,
+    ) -> Result<JoiningNode, MembershipError> {
+        let node = self.identify(address, Some(directory_id)).await?;
+        let membership = self.node().membership();
+        for record in [&node.record].into_iter().chain(membership.record(directory_id)) {
+            if record.name != name {
+                return Err(MembershipError::NameTaken {
+                    name: record.name.clone(),
+                    id: directory_id,
+                });
+            }
+        }
+        Ok(node)
     }
 
     /// The identity of the node at `address`, which must have the id `wanted` if that is given.

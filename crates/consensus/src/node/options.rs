@@ -148,7 +148,7 @@ pub enum BootstrapMode {
     /// directory is new while they are in a cluster, or that is no founder, joins through the URLs.
     BootstrapOrJoin(Vec<BootstrapPeer>, String),
     /// Take the member id that is reserved for this node in the cluster with these peer addresses.
-    /// The caller calls [`LocalNode::claim_reservation`](crate::LocalNode::claim_reservation).
+    /// The caller calls [`LocalNode::claim`](crate::LocalNode::claim).
     Claim(Vec<String>),
     /// Continue with the cluster in the data directory.
     Resume,

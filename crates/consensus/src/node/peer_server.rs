@@ -9,9 +9,10 @@ use mainstay_peer::{
     handshake::{ConnectionKind, HandshakeRefusal, Hello, LocalIdentity},
     link::PeerLinks,
     message::{
-        APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, PROGRESS, PeerRequest, PeerResponse,
+        APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, MemberOperation, PROGRESS, PeerRequest,
+        PeerResponse,
     },
-    server::{PeerHandler, PeerServer, next_arrival},
+    server::{Caller, PeerHandler, PeerServer, next_arrival},
     snapshot_stream::{self, SnapshotBegin, SnapshotReply},
 };
 use mainstay_world::{CrashPoint, Listener, with_causes};
@@ -44,10 +45,10 @@ impl PeerHandler for NodeState {
 
     fn respond(
         self: &Arc<Self>,
-        peer: Option<u64>,
+        caller: Caller,
         request: PeerRequest,
     ) -> impl Future<Output = PeerResponse> + Send {
-        handle(self, peer, request)
+        handle(self, caller, request)
     }
 
     /// Serves a connection that carries a stream of appends or one snapshot, rather than calls.
@@ -92,10 +93,9 @@ impl PeerHandler for NodeState {
     }
 }
 
-/// Responds to one call from the node `peer`, which is `None` if the caller is in no cluster yet.
-/// Calls that create or join a cluster are served here. All others are passed to the running Raft
+/// Responds to one call. Calls that create or join a cluster are served here. All others are passed to the running Raft
 /// node, unless the state of this node or of the caller rules them out.
-async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> PeerResponse {
+async fn handle(core: &Arc<NodeState>, caller: Caller, call: PeerRequest) -> PeerResponse {
     if core.is_storage_failed() {
         return PeerResponse::Refused("this node's storage failed".to_owned());
     }
@@ -108,7 +108,14 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
         // A new node asks for the member id that is reserved for its address. `directory` is the
         // random id of its data directory.
         PeerRequest::Claim { peer_address, directory } => {
-            return claim::serve(core, peer_address, directory).await;
+            return claim::serve(core, MemberOperation::Claim { peer_address, directory }).await;
+        }
+        PeerRequest::Join { peer_address, directory, name } => {
+            if let Err(why) = claim::check_certified(core, &caller, &name) {
+                return PeerResponse::Refused(why);
+            }
+            return claim::serve(core, MemberOperation::Join { peer_address, directory, name })
+                .await;
         }
         // A leader pings a node before it transfers leadership to it. A node that is stopping or
         // damaged rejects the ping, so that it is not chosen.
@@ -138,7 +145,7 @@ async fn handle(core: &Arc<NodeState>, peer: Option<u64>, call: PeerRequest) -> 
     let Some(running) = core.running() else {
         return PeerResponse::Refused("this node is not in a cluster yet".to_owned());
     };
-    let Some(peer) = peer else {
+    let Some(peer) = caller.member else {
         return PeerResponse::Refused("the calling node is in no cluster".to_owned());
     };
     if core.store.is_removed(peer) {

@@ -66,6 +66,24 @@ pub enum ConfigError {
         /// The reason.
         why: String,
     },
+    /// A variable that would be ignored, although it is evidently meant for the node.
+    #[error("the environment variable {variable} {why}")]
+    Variable {
+        /// The variable.
+        variable: String,
+        /// What is wrong with it and what to do, as a predicate.
+        why: String,
+    },
+    /// A file that an option names.
+    #[error("{} (option {option}) cannot be used: {why}", path.display())]
+    File {
+        /// The option's name.
+        option: &'static str,
+        /// The file.
+        path: PathBuf,
+        /// The reason, which does not repeat the file's content.
+        why: String,
+    },
     /// The URL of the archive. It is not repeated, because it may contain credentials.
     #[error("the option archive cannot be used")]
     Archive(#[source] LocationError),

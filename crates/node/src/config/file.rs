@@ -3,7 +3,11 @@
 //! It is read from the parser's tree, so that every error names the line: `serde` loses the position
 //! of a key in a flattened struct.
 
-use std::{any::TypeId, io, path::Path};
+use std::{
+    any::TypeId,
+    io::{self, Read as _},
+    path::Path,
+};
 
 use clap::{Arg, ArgAction};
 use mainstay_service::Unit;
@@ -81,6 +85,19 @@ impl TomlValueType {
     }
 }
 
+/// The largest file of options, or of a user.
+const FILE_BYTES_MAX: u64 = 1024 * 1024;
+
+/// Reads a small text file.
+pub(super) fn read_text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(io::Error::other("it has more than 1 MiB, so it is probably another file"));
+    }
+    Ok(String::from(decode_text(&bytes).map_err(io::Error::other)?))
+}
+
 impl Options {
     /// Reads the configuration file at `path`.
     ///
@@ -89,9 +106,7 @@ impl Options {
     /// wrong type, or an unknown choice.
     pub fn from_file(path: &Path) -> Result<Self, ConfigError> {
         let unreadable = |source| ConfigError::Unreadable { path: path.to_path_buf(), source };
-        let bytes = std::fs::read(path).map_err(unreadable)?;
-        let text = decode_text(&bytes).map_err(|error| unreadable(io::Error::other(error)))?;
-        Self::from_toml(&text, path)
+        Self::from_toml(&read_text(path).map_err(unreadable)?, path)
     }
 
     /// Parses the text of a configuration file. `path` is used in error messages.

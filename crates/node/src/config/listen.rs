@@ -10,7 +10,7 @@ use mainstay_tls::Mode;
 pub use self::url::ListenUrl;
 use super::{
     CLIENT_ADDR_DEFAULT, Config, ConfigError, Options, PEER_ADDR_DEFAULT, TlsMode, TlsOptions,
-    addresses::host_and_port, option_group::option_group,
+    addresses::host_and_port, option_group::option_group, security::demands_certificates,
 };
 
 /// The most URLs in one option.
@@ -192,6 +192,25 @@ impl ListenConfig {
 }
 
 impl Config {
+    /// Refuses a listener that would serve other machines without the client certificate that the options
+    /// demand. etcd allows that, so this check is not for its flags.
+    ///
+    /// # Errors
+    /// [`ConfigError::Invalid`] names the URL.
+    pub fn check_certificates_are_demanded(&self) -> Result<(), ConfigError> {
+        let is_open = |url: &&ListenUrl| {
+            url.serves_plain_text && url.unix_path().is_none() && !url.is_loopback()
+        };
+        let open = self.listen.client.iter().chain(&self.listen.client_http).find(is_open);
+        match open.filter(|_url| self.security.client.as_ref().is_some_and(demands_certificates)) {
+            Some(url) => Err(url.refusal(
+                "other machines could use it without the client certificate that trusted_ca_file \
+                 demands; write https://, or set tls_mode to allow",
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// The sockets for clients: at least one with gRPC, then those without.
     pub(crate) fn client_sockets(&self) -> Vec<ListenUrl> {
         let has_tls = self.security.client.is_some();

@@ -6,6 +6,7 @@ mod tls_policy;
 
 use std::path::PathBuf;
 
+use mainstay_kv::auth::{ROOT, Secret};
 use mainstay_tls::{AllowedNames, Certificates, Files, Mode, ServerOptions, TlsPolicy};
 
 use self::auth_token::AuthToken;
@@ -13,7 +14,7 @@ pub(super) use self::options::PeerTlsFlags;
 pub use self::options::{SecurityOptions, TlsOptions};
 use super::{
     CertAuth, ConfigError, MetricsAccess, TlsMode, addresses::host_and_port, choices::normalize,
-    validation::check_path,
+    user_file::read_name_and_password, validation::check_path,
 };
 
 /// The validated options for TLS and browsers.
@@ -34,6 +35,10 @@ pub struct Security {
     /// Whether the console carries out administrative commands.
     pub(crate) console_administers: bool,
     pub(crate) auth_token: AuthToken,
+    /// See [`SecurityOptions::require_users`].
+    pub(crate) requires_users: bool,
+    /// The user in [`SecurityOptions::sites_user_file`].
+    pub(crate) sites_user: Option<SitesUser>,
     /// How clients are served; `None` for plain text.
     pub client: Option<ServerOptions>,
     /// How peers are served; `None` for plain text.
@@ -89,9 +94,25 @@ impl Security {
         let (common_names, hosts) =
             (options.peer_cert_allowed_cn, options.peer_cert_allowed_hostname);
         restrict(of_dialled_peers.as_mut(), common_names, hosts)?;
-        let peer = served.and(of_dialled_peers.clone());
+        // The peer port learns the name in a certificate only if that lets the node join.
+        let reports_name = options.join_by_peer_cert.unwrap_or_default();
+        let peer =
+            served.and(of_dialled_peers.clone()).map(|peer| ServerOptions { reports_name, ..peer });
+        if reports_name && !peer.as_ref().is_some_and(demands_certificates) {
+            let why = "peers must have TLS and present a certificate; set peer_cert_file, \
+                       peer_key_file and peer_trusted_ca_file, and leave their mode at require";
+            return Err(ConfigError::Unusable { option: "join_by_peer_cert", why });
+        }
         let reports_name = options.client_cert_login.unwrap_or(true);
         let client = server(options.client, &CLIENT, &tls_policy)?;
+        let requires_users = options.require_users.unwrap_or_default();
+        let asks = |client: &ServerOptions| client.certificates != Certificates::NotAsked;
+        if requires_users && !(reports_name && client.as_ref().is_some_and(asks)) {
+            let why = "root could not log in by certificate; set cert_file, key_file and \
+                       trusted_ca_file, and do not turn off client_cert_auth or client_cert_login";
+            return Err(ConfigError::Unusable { option: "require_users", why });
+        }
+        let sites_user = sites_user(options.sites_user_file, requires_users)?;
         let cors_origins = options.cors_origins.unwrap_or_default();
         let host_whitelist = options.host_whitelist.unwrap_or_default();
         let mut allowed_hosts = options.allowed_hosts.unwrap_or_default();
@@ -112,6 +133,8 @@ impl Security {
             is_member_list_public,
             console_administers,
             auth_token: AuthToken::resolve(&options.auth_token.unwrap_or_default())?,
+            requires_users,
+            sites_user,
             client: client.map(|client| ServerOptions { reports_name, ..client }),
             peer,
             of_dialled_peers,
@@ -119,6 +142,11 @@ impl Security {
             peer_client: peer_client(options.peer_client_cert_file, options.peer_client_key_file)?,
             tls_policy,
         })
+    }
+
+    /// See [`SecurityOptions::join_by_peer_cert`].
+    pub(crate) fn joins_by_peer_cert(&self) -> bool {
+        self.peer.as_ref().is_some_and(|peer| peer.reports_name)
     }
 
     /// The files of `peer`, with the certificate for dialling.
@@ -175,6 +203,37 @@ impl Security {
             _ => "http",
         }
     }
+}
+
+pub(super) fn demands_certificates(listener: &ServerOptions) -> bool {
+    listener.mode == Mode::Require && listener.certificates == Certificates::Required
+}
+
+/// The user with which the sites log in to a witness.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct SitesUser {
+    pub(crate) name: String,
+    pub(crate) password: Secret,
+}
+
+fn sites_user(
+    file: Option<PathBuf>,
+    requires_users: bool,
+) -> Result<Option<SitesUser>, ConfigError> {
+    const OPTION: &str = "sites_user_file";
+    let Some(path) = file else { return Ok(None) };
+    if !requires_users {
+        return Err(ConfigError::Unusable { option: OPTION, why: "it needs require_users" });
+    }
+    let (name, password) = read_name_and_password(&path).map_err(|why| ConfigError::File {
+        option: OPTION,
+        path,
+        why: why.to_string(),
+    })?;
+    if name == ROOT {
+        return Err(ConfigError::Unusable { option: OPTION, why: "its user must not be root" });
+    }
+    Ok(Some(SitesUser { name, password: Secret::new(password.into()) }))
 }
 
 /// The host and port of one of `cors_origins`.
@@ -354,6 +413,23 @@ mod tests {
             (with(&[("peer_client_cert_file", "d")]), "peer_client_key_file"),
         ] {
             assert!(refused.expect_err(option).contains(option));
+        }
+    }
+
+    #[test]
+    fn options_that_rely_on_certificates_are_refused_without_them() {
+        let client = [("cert_file", "a"), ("key_file", "b"), ("trusted_ca_file", "c")];
+        let (users, join) = (("require_users", "true"), ("join_by_peer_cert", "true"));
+        assert!(resolved(&[&client[..], &PEER_TLS, &[users, join]].concat()).is_ok());
+        for (base, more, option) in [
+            (&client[..2], &[users][..], "require_users"),
+            (&client, &[users, ("client_cert_login", "false")], "require_users"),
+            (&client, &[("sites_user_file", "f")], "needs require_users"),
+            (&client, &[join], "join_by_peer_cert"),
+            (&PEER_TLS, &[join, ("peer_tls_mode", "allow")], "join_by_peer_cert"),
+            (&PEER_TLS, &[join, ("peer_client_cert_auth", "optional")], "join_by_peer_cert"),
+        ] {
+            assert!(resolved(&[base, more].concat()).expect_err(option).contains(option));
         }
     }
 

@@ -3,31 +3,35 @@
 use std::path::Path;
 
 use mainstay_client::Credentials;
-use mainstay_world::{TextDecodeError, decode_text};
+
+use super::file::read_text;
 
 /// Why the file with a user cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum UserFileError {
     #[error(transparent)]
     Read(#[from] std::io::Error),
-    #[error(transparent)]
-    Text(#[from] TextDecodeError),
     #[error("it is not one line NAME:PASSWORD")]
     Form,
 }
 
 /// Reads the file. The error does not contain the password.
 pub(crate) fn read_user(path: &Path) -> Result<Credentials, UserFileError> {
-    let bytes = std::fs::read(path)?;
-    let text = decode_text(&bytes)?;
+    let (name, password) = read_name_and_password(path)?;
+    Ok(Credentials::new(&name, &password))
+}
+
+pub(super) fn read_name_and_password(path: &Path) -> Result<(String, String), UserFileError> {
+    let text = read_text(path)?;
     let (name, password) = parse(&text).ok_or(UserFileError::Form)?;
-    Ok(Credentials::new(name, password))
+    Ok((name.to_owned(), password.to_owned()))
 }
 
 /// Blank lines, and blanks around the line, are not part of name and password.
 fn parse(text: &str) -> Option<(&str, &str)> {
     let line = text.trim();
-    if line.contains(['\n', '\r']) { None } else { line.split_once(':') }
+    let (name, password) = line.split_once(':').filter(|_parts| !line.contains(['\n', '\r']))?;
+    (!name.is_empty() && !password.is_empty()).then_some((name, password))
 }
 
 #[cfg(test)]
@@ -37,8 +41,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_without_a_colon_or_with_two_users_is_refused() {
-        for text in ["", "root", "root:a\nann:b"] {
+    fn a_file_without_a_name_or_password_or_with_two_users_is_refused() {
+        for text in ["", "root", "root:", ":a", "root:a\nann:b"] {
             assert_eq!(parse(text), None, "{text:?}");
         }
     }

@@ -39,7 +39,7 @@ impl JoinAttemptError {
             // The cluster's own advice is meant for clients.
             Failure::Refused(problem) if problem.code() == ErrorCode::NoUser => Self::Refused(
                 "this cluster needs a user; set join_user_file to a file with NAME:PASSWORD of one \
-                 who has the role root"
+                 who has the role root, or give all nodes join_by_peer_cert"
                     .to_owned(),
             ),
             Failure::Refused(problem) => {

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_consensus::{BootstrapMode, LocalNode};
+use mainstay_consensus::{BootstrapMode, Entitlement, LocalNode};
 use mainstay_monitoring::monitor;
 use mainstay_repair::Repairs;
 use mainstay_world::{World, restarted};
@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     config::Config,
-    enforced_settings, etcd_readiness,
+    enforced_settings, etcd_readiness, first_users,
     join::{JoinError, claim::claim, join, scale_down},
     run_error::RunError,
     ticker,
@@ -53,7 +53,7 @@ async fn join_if_needed(
     config: &Config,
 ) -> Result<(), JoinError> {
     if let BootstrapMode::Claim(peers) = &config.birth {
-        return claim(consensus, peers, config.join_timeout).await;
+        return claim(consensus, peers, Entitlement::Reservation, config.join_timeout).await;
     }
     let Some(urls) = config.birth.join_url() else { return Ok(()) };
     let mut urls: Vec<String> = urls.split(',').map(str::to_owned).collect();
@@ -69,6 +69,14 @@ async fn join_if_needed(
         urls.extend(founders.into_iter().flatten().filter(|url| url.starts_with(scheme)));
     }
     let user = config.join_user_file.as_deref();
+    if config.security.joins_by_peer_cert()
+        && user.is_none()
+        && consensus.cluster.status().cluster_id == 0
+    {
+        let others = config.birth.founders().iter().filter(|founder| founder.name != config.name);
+        let peers: Vec<_> = others.map(|founder| founder.peer_address.clone()).collect();
+        return claim(consensus, &peers, Entitlement::Certificate, config.join_timeout).await;
+    }
     join(consensus, Arc::clone(&world.net), &urls, config.join_timeout, user).await
 }
 
@@ -82,6 +90,7 @@ async fn run_loops(node: &ServingNode, config: &Config) -> ! {
         restarted("scaling-down", || scale_down::run(replica, cluster, config)),
         restarted("switchover-drills", switchovers),
         restarted("enforced-settings", || enforced_settings::run(log, replica, cluster)),
+        restarted("first-users", || first_users::run(&state.service, &node.consensus, config)),
         restarted("sampling", || ticker::run(state, log, cluster, console)),
         founding::ask_archive(config, &node.world, cluster, &node.founding),
         etcd_readiness::log_when_ready(log, cluster, config),

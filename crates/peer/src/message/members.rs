@@ -71,6 +71,15 @@ pub enum MemberOperation {
         /// Its peer URLs, as they were given.
         peer_urls: Vec<String>,
     },
+    /// As [`Self::Add`], for a node that has proved its name with a peer certificate. Since protocol 8.
+    Join {
+        /// Where it is dialled, `host:port`.
+        peer_address: String,
+        /// The id of the data directory that must respond there.
+        directory: u64,
+        /// The name that it must have.
+        name: String,
+    },
 }
 
 /// What a change of members did, or would do.

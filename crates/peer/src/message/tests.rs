@@ -125,6 +125,10 @@ fn the_calls_about_reservations_have_golden_bytes() {
             &[4, 1, b'h', 1, 1, b'u', 1][..],
         ),
         (MemberOperation::Claim { peer_address: address(), directory: 9 }, &[5, 1, b'h', 9]),
+        (
+            MemberOperation::Join { peer_address: address(), directory: 9, name: "n".to_owned() },
+            &[8, 1, b'h', 9, 1, b'n'],
+        ),
         (MemberOperation::PromoteCaughtUp { id: 7 }, &[6, 7]),
         (
             MemberOperation::SetPeerUrls { id: 7, peer_address: address(), peer_urls: urls() },
@@ -167,6 +171,10 @@ fn the_other_calls_have_golden_bytes() {
         (PeerRequest::ForwardWithOptions(vec![Bytes::from_static(b"a")], forward_options), &marked),
         (PeerRequest::ReadIndex, &[10]),
         (PeerRequest::Standing, &[29]),
+        (
+            PeerRequest::Join { peer_address: "h".to_owned(), directory: 9, name: "n".to_owned() },
+            &[30, 1, b'h', 9, 1, b'n'],
+        ),
         (PeerRequest::Autopilot(5), &[12, 5]),
         (PeerRequest::Downtimes(downtimes), &[13, 3, 0, 1, 2, 90]),
         (PeerRequest::ReadIndexFor(following), &[14, 7, 2]),

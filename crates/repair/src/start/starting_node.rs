@@ -8,7 +8,7 @@ use std::sync::Arc;
 use mainstay_peer::{
     handshake::LocalIdentity,
     message::{BootstrapState, CopyRequest, CopyResponse, NodePhase, PeerRequest, PeerResponse},
-    server::{PeerHandler, PeerServer},
+    server::{Caller, PeerHandler, PeerServer},
 };
 use mainstay_replica::damage::DamageReports;
 use mainstay_storage::{DamagedDirectory, Storage};
@@ -62,9 +62,9 @@ impl PeerHandler for StartingNode {
     }
 
     /// Serves only what other starting nodes need: who this node is, and for an authenticated
-    /// `peer` also copies of its log and the cluster's secret.
-    async fn respond(self: &Arc<Self>, peer: Option<u64>, request: PeerRequest) -> PeerResponse {
-        match (peer, request) {
+    /// member also copies of its log and the cluster's secret.
+    async fn respond(self: &Arc<Self>, caller: Caller, request: PeerRequest) -> PeerResponse {
+        match (caller.member, request) {
             (_, PeerRequest::BootstrapQuery) => {
                 PeerResponse::Bootstrap(self.bootstrap_state.clone())
             }

@@ -20,7 +20,10 @@ use std::{
 
 use bytes::Bytes;
 use mainstay_consensus::{Log, Replica};
-use mainstay_kv::{Auth, Command, Proposal, SiteCommand, Store, auth::SEVERAL_USERS};
+use mainstay_kv::{
+    Auth, Command, Proposal, SiteCommand, Store,
+    auth::{ROOT, SEVERAL_USERS},
+};
 use mainstay_world::{
     Buggify, Instant, NodeEvent, WorkerThread, planted, timeout, wall_clock_ms, whole_ms,
 };
@@ -68,6 +71,8 @@ pub(crate) struct Authorizer {
     renewals: Mutex<TokenRenewals>,
     /// Whether clients without a user may call etcd's `MemberList`.
     pub(crate) is_member_list_public: AtomicBool,
+    /// Whether this node serves only the certificate of `root` while authentication is disabled.
+    pub(crate) requires_users: AtomicBool,
     /// Signs JWTs: with RSA that takes milliseconds.
     signer: WorkerThread,
     /// Whether this node has been unable to confirm its permissions for too long.
@@ -146,6 +151,7 @@ impl Authorizer {
             policy: OnceLock::new(),
             renewals: Mutex::default(),
             is_member_list_public: AtomicBool::new(false),
+            requires_users: AtomicBool::new(false),
             signer: WorkerThread::new("tokens", SIGNATURES_MAX),
             is_cut_off: AtomicBool::new(false),
         }
@@ -177,9 +183,19 @@ impl Authorizer {
         access: Access<'_>,
     ) -> Result<Caller, Denied> {
         if self.replica.auth_revision_if_enabled() == 0 {
-            return Ok(Caller::Anybody);
+            return self.without_users(context);
         }
         self.check_user(context, access)
+    }
+
+    /// Checks a request while authentication is disabled, or this node has no data that says otherwise.
+    fn without_users(&self, context: &RequestContext) -> Result<Caller, Denied> {
+        match &context.identity {
+            _ if !self.requires_users.load(Ordering::Relaxed) => Ok(Caller::Anybody),
+            Identity::Certificate(user) if &**user == ROOT => Ok(Caller::Anybody),
+            Identity::Anonymous => Err(Denied::NoUser),
+            _ => Err(Denied::UsersUnknown),
+        }
     }
 
     /// As [`Self::authorize_now`]; a denied request is checked again once this node has caught up.
@@ -220,7 +236,9 @@ impl Authorizer {
         // Without a quorum the password is checked against this node's copy, as a cached one is:
         // that is when operators need the status most.
         let _caught_up = self.catch_up(context).await;
-        if let Identity::Password { user, password } = &context.identity {
+        if let Identity::Password { user, password } = &context.identity
+            && self.replica.auth_revision_if_enabled() != 0
+        {
             let (auth, connection) = (self.auth(), context.client);
             let attempt =
                 PasswordAttempt { connection, name: user, user: auth.user(user), password };
@@ -245,6 +263,10 @@ impl Authorizer {
         self.catch_up(context).await?;
         let auth = self.auth();
         if !auth.is_enabled() {
+            // etcd's clients would go on without a token.
+            if self.requires_users.load(Ordering::Relaxed) {
+                return Err(Denied::UsersUnknown.into());
+            }
             return Err(ServiceError::AuthDisabled);
         }
         let user = auth.user(name);
@@ -333,7 +355,7 @@ impl Authorizer {
     fn check_user(&self, context: &RequestContext, access: Access<'_>) -> Result<Caller, Denied> {
         let cache = self.cache();
         if !cache.auth.is_enabled() {
-            return Ok(Caller::Anybody);
+            return self.without_users(context);
         }
         let rights = match &context.identity {
             Identity::Anonymous => return Err(Denied::NoUser),

@@ -286,7 +286,8 @@ impl Service {
 
     fn change_text(&self, request: &MemberRequest) -> String {
         let change = match &request.operation {
-            MemberOperation::Add { peer_address, .. } => format!("add {peer_address}"),
+            MemberOperation::Add { peer_address, .. }
+            | MemberOperation::Join { peer_address, .. } => format!("add {peer_address}"),
             MemberOperation::Reserve { peer_address, is_learner, .. } => {
                 format!("add {peer_address} as a {}", if *is_learner { "learner" } else { "voter" })
             }

@@ -37,6 +37,12 @@ impl Service {
         self.0.pipeline.authorizer.is_member_list_public.store(is_public, Ordering::Relaxed);
     }
 
+    /// Sets whether this node serves only the certificate of `root` while authentication is disabled, and
+    /// refuses to disable it. By default it does neither.
+    pub fn set_users_required(&self, is_required: bool) {
+        self.0.pipeline.authorizer.requires_users.store(is_required, Ordering::Relaxed);
+    }
+
     /// Checks that the client may call etcd's `MemberList`.
     ///
     /// # Errors
@@ -167,6 +173,14 @@ impl Service {
         context: &RequestContext,
         change: AuthCommand,
     ) -> Result<WriteResult<u64>, ServiceError> {
+        let is_required = self.0.pipeline.authorizer.requires_users.load(Ordering::Relaxed);
+        if change == AuthCommand::Disable && is_required {
+            let caller = self.authorize(context, "change_auth", Access::Administer).await?.caller;
+            let missing = "the permission to disable authentication, because this node has the \
+                           option require_users";
+            let (user, missing) = (caller.user().to_owned(), missing.to_owned());
+            return Err(Denied::NotPermitted { user, missing }.into());
+        }
         self.write_audited(context, command::change_auth(change)).await
     }
 

@@ -131,7 +131,8 @@ impl RaftNode {
             PeerRequest::BootstrapQuery
             | PeerRequest::Standing
             | PeerRequest::ClusterAssignment(_)
-            | PeerRequest::Claim { .. } => {
+            | PeerRequest::Claim { .. }
+            | PeerRequest::Join { .. } => {
                 PeerResponse::Refused("this node is in a cluster already".to_owned())
             }
         }

@@ -49,6 +49,21 @@ option_group! {
         /// See docs/guides/security.md#tokens.
         #[arg(long, value_name = "KIND,...")]
         pub auth_token: Option<String>,
+        /// Serve nobody without a user, and enable authentication with `root` as a user who logs in by
+        /// certificate [default: false]
+        ///
+        /// It needs `trusted_ca_file`. See docs/reference/permissions.md#users-from-the-first-request.
+        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
+        pub require_users: Option<bool>,
+        /// On a witness with `require_users`: the sites' `witness_user_file`, whose user is added with
+        /// `root`
+        #[arg(long, value_name = "FILE")]
+        pub sites_user_file: Option<PathBuf>,
+        /// Let a node join without a user, under the name in its peer certificate [default: false]
+        ///
+        /// Only for peers that have an authority of their own. See docs/reference/tls.md#joining-by-certificate.
+        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
+        pub join_by_peer_cert: Option<bool>,
         /// Whether a client's certificate logs in the user that it names [default: true]
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub client_cert_login: Option<bool>,
