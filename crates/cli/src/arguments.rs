@@ -156,11 +156,11 @@ pub(crate) enum Command {
     RestoreKeys(RestoreKeysArguments),
     /// Import the keys and leases of a running etcd into an empty cluster
     ImportEtcd(ImportEtcdArguments),
-    /// Create certificates for TLS
+    /// Issue, list and revoke certificates for TLS
     Tls(TlsArguments),
     /// Put load on a cluster and measure it
     Bench(BenchArguments),
-    /// Write or check the configuration file of a node
+    /// Write the files of a secure cluster, or check the configuration of a node
     Config(ConfigArguments),
     /// Print a shell completion script
     Completion(CompletionArguments),
@@ -186,7 +186,7 @@ const FOREIGN_FLAGS: [(&str, &[&str]); 12] = [
     ("completion", OF_A_CLUSTER),
     ("config", OF_A_CLUSTER),
     ("man", OF_A_CLUSTER),
-    ("tls", OF_A_CLUSTER),
+    ("tls", &["endpoints", "timeout", "user", "cacert", "cert", "private_key"]),
     ("lost-writes", OF_A_CLUSTER),
     ("recover", &["endpoints", "timeout", "user"]),
     ("restore", &["endpoints", "timeout", "user"]),
@@ -201,7 +201,7 @@ pub(crate) fn command_line() -> clap::Command {
 }
 
 /// The parser with all commands. Help and completion omit the flags that a command refuses.
-fn all_arguments() -> clap::Command {
+pub(crate) fn all_arguments() -> clap::Command {
     let mut all = help::with_groups_and_examples(with_checked_paths(Arguments::command()));
     for (name, flags) in FOREIGN_FLAGS {
         let hidden: Vec<_> = all
@@ -309,6 +309,24 @@ impl Command {
 }
 
 impl Arguments {
+    /// The error for a variable that asks for a dry run of a command that would ignore it and act.
+    pub(crate) fn ignored_dry_run(&self, matches: &ArgMatches) -> Option<clap::Error> {
+        const VARIABLE: &str = "MAINSTAY_DRY_RUN";
+        let value = std::env::var(VARIABLE).ok()?.trim().to_ascii_lowercase();
+        let is_asked = !["", "0", "false", "no", "off"].contains(&value.as_str());
+        let acts = self.command.changes_something()
+            || matches!(self.command, Command::Restore(_) | Command::Recover(_));
+        let innermost =
+            std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1)).last()?;
+        let is_dry_run =
+            innermost.try_get_one::<bool>("dry_run").is_ok_and(|flag| flag == Some(&true));
+        let message = format!(
+            "this command does not read {VARIABLE}, so nothing was done; unset it, and use --dry-run where a command has it"
+        );
+        (is_asked && acts && !is_dry_run)
+            .then(|| command_line().error(ErrorKind::ArgumentConflict, message))
+    }
+
     /// The error for a client flag that was given to a command that does not support it.
     pub(crate) fn misplaced(&self, matches: &ArgMatches) -> Option<clap::Error> {
         let (name, of_command) = matches.subcommand()?;

@@ -32,7 +32,7 @@ use self::{
     table::{Decision, TABLE},
     translation::Translation,
 };
-use crate::exit::UsageError;
+use crate::{exit::UsageError, node_variables};
 
 /// The variable that names a file with Mainstay's own options.
 const OWN_FILE: &str = "MAINSTAY_CONFIG";
@@ -160,6 +160,7 @@ fn resolve(
     let own = Options::from_environment(variables)?;
     let (quota_bytes, request_bytes_max) = (given.quota_bytes, given.store.request_bytes_max);
     let mut config = Config::resolve(given, own.over(own_file), defaults)?;
+    node_variables::check(&mut config, environment)?;
     // etcd's operators raise the quota by changing the flag and restarting.
     config.enforced_settings.quota_bytes = quota_bytes;
     // The setting limits each value; etcd's flag limits the whole request.

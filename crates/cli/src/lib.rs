@@ -20,6 +20,7 @@ mod etcd_flags;
 mod exit;
 mod flags;
 mod log;
+mod node_variables;
 mod output;
 mod process_tree;
 mod stop_signals;
@@ -50,8 +51,10 @@ pub fn main() -> ExitCode {
     let matches = arguments::command_line().try_get_matches().unwrap_or_else(|error| refuse(error));
     let parsed = Arguments::from_arg_matches(&matches);
     let mut arguments = parsed.unwrap_or_else(|error| refuse(error));
-    if let Some(misplaced) = arguments.misplaced(&matches) {
-        misplaced.exit();
+    if let Some(error) =
+        arguments.misplaced(&matches).or_else(|| arguments.ignored_dry_run(&matches))
+    {
+        error.exit();
     }
     if std::io::stdout().is_terminal()
         && let Some(output) = arguments::output_on_a_terminal(&matches)

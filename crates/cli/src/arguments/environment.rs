@@ -15,11 +15,22 @@ use super::FOREIGN_FLAGS;
 pub(super) fn with_applicable_variables(all: Command, words: &[String]) -> Command {
     // Words after `--` are not flags.
     let end = words.iter().position(|word| word == "--").unwrap_or(words.len());
-    let words = &words[..end];
+    let words = &words[..end.min(words.len() - words_of_child(&all, words))];
     let command = command_of(&all, words);
     let foreign = FOREIGN_FLAGS.iter().find(|(name, _flags)| Some(*name) == command);
     let foreign = foreign.map_or(&[][..], |(_name, flags)| *flags);
     of_command(all, words, foreign)
+}
+
+/// How many of the last `words` belong to the program that a command such as `lock` runs.
+fn words_of_child(all: &Command, words: &[String]) -> usize {
+    let count = || {
+        let command = all.find_subcommand(command_of(all, words)?)?;
+        let child = command.get_arguments().find(|argument| argument.is_trailing_var_arg_set())?;
+        let matches = all.clone().ignore_errors(true).try_get_matches_from(words).ok()?;
+        Some(matches.subcommand()?.1.get_raw(child.get_id().as_str())?.len())
+    };
+    count().unwrap_or(0)
 }
 
 /// The same for one command and its subcommands. The variables of `foreign` flags, which the
@@ -131,6 +142,8 @@ mod tests {
         let has = |line: &str, name: &str| names(line).iter().any(|variable| variable == name);
         assert!(has("mainstay get k", "MAINSTAY_ENDPOINTS"));
         assert!(has("mainstay get k -- --endpoints", "MAINSTAY_ENDPOINTS"));
+        assert!(has("mainstay lock name etcdctl --endpoints a get k", "MAINSTAY_ENDPOINTS"));
+        assert!(!has("mainstay lock name --endpoints a etcdctl get k", "MAINSTAY_ENDPOINTS"));
         assert!(!has("mainstay get k --endpoints=a", "MAINSTAY_ENDPOINTS"));
         assert!(!has("mainstay get k -ojson", "MAINSTAY_OUTPUT"));
         assert!(has("mainstay get k --raw", "MAINSTAY_REVISION"));

@@ -20,7 +20,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::{
     etcd_flags,
     exit::{Exit, UsageError},
-    log,
+    log, node_variables,
     output::{stdio, stdio::note},
     process_tree::own_program,
     stop_signals::StopSignals,
@@ -103,8 +103,12 @@ pub(crate) fn configuration(
     let text = |(name, value): (OsString, OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };
-    let environment = Options::from_environment(variables.filter_map(text))?;
-    Config::resolve(flags, environment, file)
+    let variables: Vec<_> = variables.collect();
+    let environment = Options::from_environment(variables.iter().cloned().filter_map(text))?;
+    let mut config = Config::resolve(flags, environment, file)?;
+    config.check_certificates_are_demanded()?;
+    node_variables::check(&mut config, &variables)?;
+    Ok(config)
 }
 
 /// A lower limit for open files than this may be too few for the clients of a small cluster.
@@ -197,6 +201,19 @@ mod tests {
         let arguments = parse(&["--config", file.to_str().expect("text")]);
         let error = resolve(arguments, variables(&[])).expect_err("an unknown key").to_string();
         assert!(error.contains("line 2") && error.contains("nmae"), "{error}");
+    }
+
+    #[test]
+    fn a_plain_listener_for_other_machines_is_refused_where_certificates_are_demanded() {
+        let with = |urls: &str, mode: &str| {
+            let tls = ["--cert-file", "a", "--key-file", "b", "--trusted-ca-file", "c"];
+            let arguments = parse(&[&tls[..], &["--listen-client-urls", urls]].concat());
+            resolve(arguments, variables(&[("MAINSTAY_TLS_MODE", mode)])).map(drop)
+        };
+        let open = "https://10.0.0.1:2379,http://10.0.0.1:2378";
+        assert!(with(open, "").expect_err("is open").to_string().contains("without the client"));
+        with(open, "allow").expect("is chosen by name");
+        with("https://10.0.0.1:2379,http://127.0.0.1:2379", "").expect("is local");
     }
 
     #[test]

@@ -81,8 +81,7 @@ pub(crate) async fn run(
     let client = &arguments.write.client(client);
     let value = match arguments.value {
         Some(text) if text != "-" => Bytes::from(text),
-        Some(_) => read_input(io::stdin().lock(), "standard input")?,
-        None => unsaid_value(output)?,
+        _dash_or_none => piped_value(output)?,
     };
     let condition = match arguments.if_match {
         Some(revision) => Some(Condition::ModRevision(revision)),
@@ -113,11 +112,11 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-/// Reads the value from standard input, since the command line has none.
+/// Reads the value from standard input.
 ///
-/// Under cron or in a service, standard input is empty. Then this is an error, so that a forgotten
-/// argument does not overwrite the key with an empty value.
-fn unsaid_value(output: Output) -> anyhow::Result<Bytes> {
+/// That is empty under cron, in a service, and after a failed program in a pipe. Then this is an error,
+/// so that the key is not overwritten with an empty value.
+fn piped_value(output: Output) -> anyhow::Result<Bytes> {
     let input = io::stdin();
     if input.is_terminal() {
         note("type the value, and end it with Ctrl-D on a line of its own", output);
