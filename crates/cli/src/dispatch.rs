@@ -56,7 +56,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         }
         Command::ImportEtcd(import) => on_one_thread(Box::pin(import_etcd::run(import, &cluster))),
         Command::Canary(canary) => on_one_thread(canary::run(canary, &cluster)),
-        Command::Tls(arguments) => tls::run(&arguments),
+        Command::Tls(arguments) => tls::run(&arguments, cluster.output),
         command => on_one_thread(run_client(command, cluster)),
     }
 }

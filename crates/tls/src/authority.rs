@@ -1,36 +1,40 @@
 //! A small certificate authority: for development, tests, and clusters without another one.
 //!
 //! It is a directory with `ca.crt` and `ca.key`; every certificate that it signs is a pair of files
-//! beside them. The directory is as secret as the cluster.
+//! beside them, and has a copy in its `record`. The directory is as secret as the cluster.
+
+mod files;
+mod record;
 
 use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
+    fs, io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
-    PKCS_ECDSA_P256_SHA256, RevokedCertParams, SerialNumber, date_time_ymd,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
-use rustls::pki_types::{CertificateDer, pem::PemObject};
 use time::OffsetDateTime;
 use x509_cert::der::DateTime;
 
+use self::files::{lock, of_file, read_certificates};
+pub use self::{
+    files::{IssuedCertificate, PUBLIC, SECRET, replace_file},
+    record::RecordedCertificate,
+};
 use crate::certificate::Certificate;
 
 /// The files of the authority.
 const AUTHORITY: &str = "ca";
 
-/// The file with the revoked certificates.
-const REVOKED: &str = "revoked.pem";
-
 /// The days of validity of the authority, and of the certificates that it signs.
 const AUTHORITY_DAYS: i64 = 3_650;
 const CERTIFICATE_DAYS: i64 = 730;
+
+/// A certificate is due for renewal this long before it expires: earlier than `status` warns.
+const RENEWAL_BEFORE: Duration = Duration::from_secs(60 * 86_400);
 
 /// The authority cannot be made or used.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +48,17 @@ pub enum AuthorityError {
         #[source]
         source: io::Error,
     },
-    /// One of `ca.crt` and `ca.key` is missing or is not of this authority.
+    /// The directory has neither `ca.crt` nor `ca.key`.
+    #[error(
+        "{} has no certificate authority, so nothing was changed; check the path, or create a new \
+         authority with `mainstay tls init`",
+        directory.display()
+    )]
+    Missing {
+        /// The directory.
+        directory: PathBuf,
+    },
+    /// `ca.crt` and `ca.key` do not belong together, or another program made them.
     #[error(
         "{} has no authority that was made by this program; name another directory",
         directory.display()
@@ -52,6 +66,23 @@ pub enum AuthorityError {
     Foreign {
         /// The directory.
         directory: PathBuf,
+    },
+    /// The files of a new certificate would replace those of somebody else.
+    #[error("{} belongs to {owner}, and is not replaced; choose another name", file.display())]
+    Taken {
+        /// The existing file.
+        file: PathBuf,
+        /// Whose it is, as a noun phrase.
+        owner: String,
+    },
+    /// A file to revoke has no certificate of this authority.
+    #[error(
+        "{} is no certificate that this authority has issued, so nothing was revoked; check --dir",
+        file.display()
+    )]
+    NotIssued {
+        /// The file.
+        file: PathBuf,
     },
     /// A certificate cannot be made.
     #[error("no certificate can be made")]
@@ -78,48 +109,52 @@ impl Default for ValidityDays {
 pub struct Authority {
     directory: PathBuf,
     issuer: Issuer<'static, KeyPair>,
-}
-
-/// The files of a certificate.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IssuedCertificate {
-    /// The certificate.
-    pub certificate: PathBuf,
-    /// Its private key, readable by the owner only.
-    pub key: PathBuf,
+    /// Its own certificate.
+    own: Certificate,
 }
 
 impl Authority {
-    /// Opens the authority in `directory`, or makes one if there is none.
+    /// Whether `directory` has a file of an authority.
+    #[must_use]
+    pub fn exists(directory: &Path) -> bool {
+        let files = IssuedCertificate::named(directory, AUTHORITY);
+        files.certificate.exists() || files.key.exists()
+    }
+
+    /// Opens the authority in `directory`. While it is being replaced, `ca.crt` may contain further
+    /// authorities; `ca.key` decides which of them signs.
+    ///
+    /// # Errors
+    /// [`AuthorityError`]
+    pub fn open(directory: &Path) -> Result<Self, AuthorityError> {
+        if !Self::exists(directory) {
+            return Err(AuthorityError::Missing { directory: directory.to_path_buf() });
+        }
+        let files = IssuedCertificate::named(directory, AUTHORITY);
+        let foreign = || AuthorityError::Foreign { directory: directory.to_path_buf() };
+        let key = fs::read_to_string(&files.key).map_err(of_file(&files.key))?;
+        let key = KeyPair::from_pem(&key).map_err(|_malformed| foreign())?;
+        let own = read_certificates(&files.certificate)?
+            .into_iter()
+            .find(|found| found.name.as_deref() == Some(&name(&key)))
+            .ok_or_else(foreign)?;
+        let issuer = Issuer::new(authority_parameters(&key)?, key);
+        Ok(Self { directory: directory.to_path_buf(), issuer, own })
+    }
+
+    /// Opens the authority in `directory`, or creates one if there is none.
     ///
     /// # Errors
     /// [`AuthorityError`]; an existing authority is never overwritten.
-    pub fn open(directory: &Path) -> Result<Self, AuthorityError> {
-        let files = issued(directory, AUTHORITY);
-        if !files.certificate.exists() && !files.key.exists() {
-            return Self::create(directory);
+    pub fn open_or_create(directory: &Path) -> Result<Self, AuthorityError> {
+        fs::create_dir_all(directory).map_err(of_file(directory))?;
+        let _lock = lock(directory)?;
+        if !Self::exists(directory) {
+            let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+            let certificate = authority_parameters(&key)?.self_signed(&key)?;
+            IssuedCertificate::named(directory, AUTHORITY).write(&certificate.pem(), &key)?;
         }
-        let foreign = || AuthorityError::Foreign { directory: directory.to_path_buf() };
-        let read = |file: &Path| fs::read_to_string(file).map_err(|source| of_file(file, source));
-        let key = KeyPair::from_pem(&read(&files.key)?).map_err(|_malformed| foreign())?;
-        let found = read_certificate(&files.certificate)?;
-        if found.and_then(|found| found.name).as_deref() != Some(&*name(&key)) {
-            return Err(foreign());
-        }
-        Self::with_key(directory, key)
-    }
-
-    fn create(directory: &Path) -> Result<Self, AuthorityError> {
-        fs::create_dir_all(directory).map_err(|source| of_file(directory, source))?;
-        let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let certificate = authority_parameters(&key)?.self_signed(&key)?;
-        write(directory, AUTHORITY, &certificate.pem(), &key.serialize_pem())?;
-        Self::with_key(directory, key)
-    }
-
-    fn with_key(directory: &Path, key: KeyPair) -> Result<Self, AuthorityError> {
-        let issuer = Issuer::new(authority_parameters(&key)?, key);
-        Ok(Self { directory: directory.to_path_buf(), issuer })
+        Self::open(directory)
     }
 
     /// The file with the certificate of the authority, which the other end needs.
@@ -131,14 +166,50 @@ impl Authority {
     /// The certificate file of the authority in `directory`, without opening or creating it.
     #[must_use]
     pub fn certificate_in(directory: &Path) -> PathBuf {
-        issued(directory, AUTHORITY).certificate
+        IssuedCertificate::named(directory, AUTHORITY).certificate
+    }
+
+    /// The paths `FILE.crt` and `FILE.key`, which need not exist.
+    #[must_use]
+    pub fn files(&self, file: &str) -> IssuedCertificate {
+        IssuedCertificate::named(&self.directory, file)
+    }
+
+    /// Checks that `FILE.crt` and `FILE.key` are free, or belong to `name` already. A node, which has
+    /// `hosts`, is another identity than a user of the same name.
+    ///
+    /// # Errors
+    /// [`AuthorityError::Taken`]
+    pub fn check_owner(
+        &self,
+        file: &str,
+        name: &str,
+        hosts: &[String],
+    ) -> Result<(), AuthorityError> {
+        let IssuedCertificate { certificate, key } = self.files(file);
+        if !certificate.exists() {
+            let owner = "no certificate".to_owned();
+            return (!key.exists()).ok_or(AuthorityError::Taken { file: key, owner });
+        }
+        let owner = match read_certificates(&certificate)?.first() {
+            Some(found) if found.is_self_signed => "the authority".to_owned(),
+            Some(found) => {
+                let owner = found.name.as_deref().unwrap_or_default();
+                if owner == name && found.hosts.is_empty() == hosts.is_empty() {
+                    return Ok(());
+                }
+                format!("the {} {owner:?}", if found.hosts.is_empty() { "user" } else { "node" })
+            }
+            None => "something else".to_owned(),
+        };
+        Err(AuthorityError::Taken { file: certificate, owner })
     }
 
     /// Signs a certificate for both ends of a connection, and writes `FILE.crt` and `FILE.key`. Its
     /// common name is `name`; `hosts` are the names and IP addresses at which it is dialled.
     ///
     /// # Errors
-    /// [`AuthorityError`]
+    /// [`AuthorityError`], also as [`Self::check_owner`].
     pub fn issue(
         &self,
         file: &str,
@@ -155,39 +226,49 @@ impl Authority {
         parameters.use_authority_key_identifier_extension = true;
         limit(&mut parameters, valid);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let certificate = parameters.signed_by(&key, &self.issuer)?;
-        write(&self.directory, file, &certificate.pem(), &key.serialize_pem())
+        let certificate = parameters.signed_by(&key, &self.issuer)?.pem();
+
+        let (_lock, files) = (lock(&self.directory)?, self.files(file));
+        self.check_owner(file, name, hosts)?;
+        // The record may lack the certificate that is replaced: directories of 0.1.4 have none.
+        if let Ok(replaced) = fs::read_to_string(&files.certificate) {
+            self.record(file, &replaced)?;
+        }
+        self.record(file, &certificate)?;
+        files.write(&certificate, &key)?;
+        Ok(files)
     }
 
-    /// Writes the list of revoked certificates, which replaces an earlier one.
+    /// As [`Self::issue`], unless the files already have such a certificate of this authority, which
+    /// is neither revoked nor due for renewal.
     ///
     /// # Errors
-    /// [`AuthorityError`]
-    pub fn revoke(&self, certificates: &[impl AsRef<Path>]) -> Result<PathBuf, AuthorityError> {
-        let mut revoked_certs = Vec::new();
-        for file in certificates {
-            let found = read_certificate(file.as_ref())?.ok_or_else(|| {
-                of_file(file.as_ref(), io::Error::other("it has no certificate in PEM format"))
-            })?;
-            revoked_certs.push(RevokedCertParams {
-                serial_number: SerialNumber::from(found.serial),
-                revocation_time: midnight(0),
-                reason_code: None,
-                invalidity_date: None,
-            });
-        }
-        let list = CertificateRevocationListParams {
-            this_update: midnight(0),
-            next_update: midnight(AUTHORITY_DAYS),
-            crl_number: SerialNumber::from(seconds_since_1970()),
-            issuing_distribution_point: None,
-            revoked_certs,
-            key_identifier_method: KeyIdMethod::Sha256,
+    /// As [`Self::issue`].
+    pub fn issue_if_due(
+        &self,
+        file: &str,
+        name: &str,
+        hosts: &[String],
+    ) -> Result<IssuedCertificate, AuthorityError> {
+        self.check_owner(file, name, hosts)?;
+        let (files, revoked) = (self.files(file), self.revoked_serials()?);
+        let renewal = Duration::from_secs(seconds_since_1970()) + RENEWAL_BEFORE;
+        let is_current = |found: &Certificate| {
+            self.has_issued(found)
+                && found.hosts == hosts
+                && found.not_after > renewal
+                && !revoked.contains(&found.serial)
         };
-        let path = self.directory.join(REVOKED);
-        let text = list.signed_by(&self.issuer)?.pem()?;
-        replace(&path, &text, 0o644).map_err(|source| of_file(&path, source))?;
-        Ok(path)
+        if files.key.exists()
+            && read_certificates(&files.certificate)?.first().is_some_and(is_current)
+        {
+            return Ok(files);
+        }
+        self.issue(file, name, hosts, ValidityDays::default())
+    }
+
+    fn has_issued(&self, certificate: &Certificate) -> bool {
+        certificate.issuer == self.own.subject && !certificate.is_self_signed
     }
 }
 
@@ -224,49 +305,4 @@ fn midnight(days: i64) -> OffsetDateTime {
 
 fn seconds_since_1970() -> u64 {
     mainstay_world::wall_clock_ms() / 1_000
-}
-
-/// The certificate in a file; `None` if it has none.
-fn read_certificate(file: &Path) -> Result<Option<Certificate>, AuthorityError> {
-    let text = fs::read(file).map_err(|source| of_file(file, source))?;
-    let certificate = CertificateDer::from_pem_slice(&text).ok();
-    Ok(certificate.and_then(|certificate| Certificate::read(&certificate)))
-}
-
-fn issued(directory: &Path, file: &str) -> IssuedCertificate {
-    IssuedCertificate {
-        certificate: directory.join(format!("{file}.crt")),
-        key: directory.join(format!("{file}.key")),
-    }
-}
-
-/// Writes both files. A running node may read them meanwhile, so each is replaced atomically.
-fn write(
-    directory: &Path,
-    file: &str,
-    certificate: &str,
-    key: &str,
-) -> Result<IssuedCertificate, AuthorityError> {
-    let files = issued(directory, file);
-    for (path, text, mode) in [(&files.key, key, 0o600), (&files.certificate, certificate, 0o644)] {
-        replace(path, text, mode).map_err(|source| of_file(path, source))?;
-    }
-    Ok(files)
-}
-
-fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
-    let new = path.with_extension("new");
-    // A leftover of an interrupted run could have another mode.
-    match fs::remove_file(&new) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, path)
-}
-
-fn of_file(file: &Path, source: io::Error) -> AuthorityError {
-    AuthorityError::File { file: file.to_path_buf(), source }
 }

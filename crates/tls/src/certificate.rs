@@ -1,7 +1,7 @@
 //! The parts of a certificate that people, metrics and permissions need: names, dates and
 //! algorithms. Nothing is verified here.
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use x509_cert::{
     SubjectPublicKeyInfo,
@@ -27,6 +27,8 @@ const RSA_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 pub struct Certificate {
     /// The last common name, or the first alternative name if there is none.
     pub name: Option<Arc<str>>,
+    /// The host names and IP addresses among its alternative names.
+    pub hosts: Vec<String>,
     /// The first second of its validity, since 1970.
     pub not_before: Duration,
     /// The last second of its validity, since 1970.
@@ -51,12 +53,12 @@ impl Certificate {
         let parsed = CertificateInner::<Raw>::from_der(der).ok()?;
         let fields = parsed.tbs_certificate();
         let common_name = common_name(fields.subject());
-        let alternative_name = || {
-            let (_critical, names) = fields.get_extension::<SubjectAltName>().ok()??;
-            names.0.iter().find_map(text).map(Arc::from)
-        };
+        let extension = fields.get_extension::<SubjectAltName>().ok().flatten();
+        let names = extension.map(|(_critical, names)| names.0).unwrap_or_default();
+        let alternative_name = || names.iter().find_map(text).map(Arc::from);
         Some(Self {
             name: common_name.clone().or_else(alternative_name),
+            hosts: names.iter().filter_map(host).collect(),
             not_before: fields.validity().not_before.to_unix_duration(),
             not_after: fields.validity().not_after.to_unix_duration(),
             is_self_signed: fields.subject() == fields.issuer(),
@@ -85,6 +87,18 @@ fn text(name: &GeneralName) -> Option<String> {
         GeneralName::DnsName(name)
         | GeneralName::Rfc822Name(name)
         | GeneralName::UniformResourceIdentifier(name) => Some(name.to_string()),
+        _ => None,
+    }
+}
+
+fn host(name: &GeneralName) -> Option<String> {
+    match name {
+        GeneralName::DnsName(name) => Some(name.to_string()),
+        GeneralName::IpAddress(octets) => {
+            let v4 = <[u8; 4]>::try_from(octets.as_bytes()).map(IpAddr::from);
+            let v6 = <[u8; 16]>::try_from(octets.as_bytes()).map(IpAddr::from);
+            Some(v4.or(v6).ok()?.to_string())
+        }
         _ => None,
     }
 }

@@ -31,7 +31,7 @@ struct TestAuthority {
 impl TestAuthority {
     fn open() -> Self {
         let directory = temporary_directory();
-        let authority = Authority::open(directory.path()).expect("an authority");
+        let authority = Authority::open_or_create(directory.path()).expect("an authority");
         Self { directory, authority }
     }
 
@@ -353,8 +353,12 @@ fn every_revocation_list_of_an_authority_counts_in_pem_and_in_der() {
         let [ann, bob, eve] = ["ann", "bob", "eve"]
             .map(|name| authority.issue(name, "localhost", ValidityDays::default()));
         let pem = [&ann, &bob].map(|one| {
-            fs::read(authority.authority.revoke(&[&one.certificate]).expect("a list"))
-                .expect("reads")
+            let file = authority.authority.revoke(&[&one.certificate]).expect("a list");
+            let list = fs::read(&file).expect("reads");
+            // The authority forgets it, so that each list names one certificate.
+            fs::remove_file(file).expect("is removed");
+            fs::remove_dir_all(authority.directory.path().join("issued")).expect("is removed");
+            list
         });
         let der = pem
             .each_ref()
@@ -500,12 +504,12 @@ async fn a_stalled_handshake_times_out_after_ten_seconds() {
 fn reopening_keeps_an_authority_and_a_foreign_one_is_refused() {
     let authority = TestAuthority::open();
     let before = fs::read(authority.authority.certificate()).expect("reads");
-    Authority::open(authority.directory.path()).expect("opens again");
+    Authority::open_or_create(authority.directory.path()).expect("opens again");
     assert_eq!(fs::read(authority.authority.certificate()).expect("reads"), before);
     let (other, foreign) = (authority.node(), temporary_directory());
     for (from, to) in [(&other.certificate, "ca.crt"), (&other.key, "ca.key")] {
         fs::copy(from, foreign.path().join(to)).expect("copies");
     }
-    let error = Authority::open(foreign.path()).err().expect("is refused").to_string();
+    let error = Authority::open_or_create(foreign.path()).err().expect("is refused").to_string();
     assert!(error.contains("no authority that was made by this program"), "{error}");
 }

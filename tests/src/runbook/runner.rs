@@ -66,7 +66,7 @@ pub struct RunbookRunner {
     replacements: Vec<(String, String)>,
     /// The first port of `mainstay dev`.
     dev_port: u16,
-    /// The `export` commands with which every page begins.
+    /// The commands that set the variables with which every page begins.
     environment: String,
     /// Those of the present page so far.
     exports: String,
@@ -128,6 +128,9 @@ impl RunbookRunner {
         let mut runner = Self::without_nodes(program).await;
         let directory = runner.directory.path().to_owned();
         runner.as_service_user = service_user::command_prefix(&directory)?;
+        // The package creates this directory.
+        std::os::unix::fs::chown(runner.file("data"), Some(SERVICE_ID), Some(SERVICE_ID))
+            .expect("root may");
         runner.program =
             service_user::reachable_program(&runner.as_service_user, &runner.program, &directory);
         let as_service =
@@ -138,6 +141,10 @@ impl RunbookRunner {
             // The machines share one directory. With `-C`, a file that is the same on all of them is
             // not replaced while a starting node reads it.
             ("install -D ", "install -C -D ".to_owned()),
+            (
+                "config init ",
+                "config init --install-dir /etc/mainstay --data-root /var/lib/mainstay ".to_owned(),
+            ),
             ("-o mainstay", format!("-o {SERVICE_ID}")),
             ("-g mainstay", format!("-g {SERVICE_ID}")),
             ("10.0.", NETWORK.to_owned()),
@@ -213,7 +220,7 @@ impl RunbookRunner {
     }
 
     /// Creates a client for a node. If its configuration has a certificate, the client uses TLS and the
-    /// administrator's certificate in the directory `tls`.
+    /// administrator's certificate in the directory `admin/tls`, or else in `tls`.
     ///
     /// # Panics
     /// If the node does not exist.
@@ -223,7 +230,8 @@ impl RunbookRunner {
         let address = options["client_addr"].as_str().expect("an address is a string");
         #[cfg(feature = "programs")]
         if options.contains_key("cert_file") {
-            return Client::with_certificate(&format!("https://{address}"), &self.file("tls"));
+            let directory = if self.file("admin").exists() { "admin/tls" } else { "tls" };
+            return Client::with_certificate(&format!("https://{address}"), &self.file(directory));
         }
         Client::new(&format!("http://{address}"))
     }
@@ -340,7 +348,7 @@ impl RunbookRunner {
                 self.start_in_background(program, pid_file);
             } else if let Some(name) = step.running.as_ref().filter(|_name| is_last) {
                 self.start_command(name, command);
-            } else if command.starts_with("export ") {
+            } else if command.starts_with("export ") || command.starts_with(". ") {
                 self.exports += &format!("{command}\n");
             } else if step.until {
                 let finished = until(&what, async || {

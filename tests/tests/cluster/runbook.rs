@@ -4,6 +4,7 @@
 mod damaged_data;
 mod deployment;
 mod new_addresses;
+mod secure_cluster;
 mod security;
 mod sites;
 

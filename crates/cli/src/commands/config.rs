@@ -1,4 +1,9 @@
-//! `mainstay config`: writes a configuration file to begin with, and checks one.
+//! `mainstay config`: writes the files of a secure deployment or a template, and checks a configuration.
+
+mod deployment;
+mod folders;
+mod init;
+mod node_options;
 
 use std::path::{Path, PathBuf};
 
@@ -6,6 +11,8 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use mainstay_node::{Config, Options};
 
+use self::init::InitArguments;
+pub(crate) use self::init::refresh_deployment_of;
 use crate::{
     commands::serve::configuration,
     exit::{Exit, UsageError},
@@ -21,13 +28,18 @@ pub(crate) struct ConfigArguments {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Print a configuration file template that lists every option
-    Init,
+    /// Write the configuration, certificates and keys of a secure cluster, or add nodes to one
+    #[command(
+        after_help = "It writes one folder for each node and the folder admin. Run it again in \
+        the same directory to add nodes or\nrenew certificates; your changes to the configuration \
+        files stay. Without any argument, it prints a\ntemplate that lists every option."
+    )]
+    Init(InitArguments),
     /// Check whether a node could start on this machine with this configuration file
     Check {
         /// The file
         file: PathBuf,
-        /// Do not look at the files, addresses and directories that it names
+        /// Do not look at the files, addresses, directories and archive that it names
         #[arg(long, env = "MAINSTAY_OPTIONS_ONLY")]
         options_only: bool,
     },
@@ -35,7 +47,10 @@ enum ConfigCommand {
 
 pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
     match &arguments.command {
-        ConfigCommand::Init => stdio::print(&template())?,
+        ConfigCommand::Init(init) if *init == InitArguments::default() => {
+            stdio::print(&template())?
+        }
+        ConfigCommand::Init(init) => init::run(init)?,
         ConfigCommand::Check { file, options_only } => {
             // With the causes, which name the line and the key, or the file.
             let config =

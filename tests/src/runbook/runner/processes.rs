@@ -76,11 +76,12 @@ impl RunbookRunner {
 
     pub(super) async fn systemctl(&mut self, what: &str, args: &str) {
         let args: Vec<_> = args.split_whitespace().collect();
-        let [verb, unit] = args[..] else { panic!("{what}: a verb and a unit") };
+        let [verb, .., unit] = args[..] else { panic!("{what}: a verb and a unit") };
         let name = unit.strip_prefix("mainstay@").unwrap_or_else(|| panic!("{what}: which unit?"));
         assert!(self.config_file(name).exists(), "{what}: there is no node {name}");
         match verb {
             "start" => self.start(name),
+            "enable" if args.contains(&"--now") => self.start(name),
             "stop" => self.stop(name).await,
             "restart" => {
                 self.stop(name).await;

@@ -37,7 +37,7 @@ struct Host {
 impl Host {
     fn new() -> Self {
         let commands = CommandLine::new(PROGRAM);
-        let authority = Authority::open(commands.directory()).expect("an authority");
+        let authority = Authority::open_or_create(commands.directory()).expect("an authority");
         let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
         authority.issue("n1", "n1", &hosts, ValidityDays::default()).expect("a certificate");
         Self { directory: commands.directory().display().to_string(), commands }

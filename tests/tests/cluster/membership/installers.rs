@@ -35,7 +35,8 @@ fn peer_url(cluster: &Cluster, at: usize) -> String {
 /// Starts the first of three nodes alone. The others know only its peer address.
 async fn founded() -> Cluster {
     let mut cluster = Cluster::planned(PROGRAM, 3).await;
-    let authority = Authority::open(&cluster.directory().join("tls")).expect("an authority");
+    let authority =
+        Authority::open_or_create(&cluster.directory().join("tls")).expect("an authority");
     let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
     let peer = authority.issue("peer", "peer", &hosts, ValidityDays::default()).expect("is issued");
     let founder = format!("localhost:{}", cluster[0].plan.peer_port);

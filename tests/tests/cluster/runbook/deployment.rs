@@ -10,14 +10,18 @@ pub(super) const SITE_A: [&str; 3] = ["n1", "n2", "n3"];
 pub(super) const SITE_B: [&str; 3] = ["b1", "b2", "b3"];
 pub(super) const WITNESS: [&str; 3] = ["w1", "w2", "w3"];
 
+/// Adds the user of the runbook's examples, which the guide leaves to the reader.
+const ADD_APPLICATION: &str = "echo secret > shop.password; mainstay role add shop
+    mainstay role grant-permission shop readwrite shop/ --prefix
+    mainstay user add shop < shop.password; mainstay user grant-role shop shop";
+
 /// Enough writes for every logical client to have made several.
 pub(super) const SOME: usize = 100;
 
 /// The cluster of the production guide, and the history of some writes that all its nodes have. `None` if
 /// the test is skipped.
 pub(super) async fn production() -> Option<(RunbookRunner, WriteHistory)> {
-    let mut runner = follow_production_guide().await?;
-    set_variables_of_runbook(&mut runner, 1).await;
+    let runner = follow_production_guide().await?;
     let history = write_some(&runner, SITE_A).await;
     Some((runner, history))
 }
@@ -25,10 +29,8 @@ pub(super) async fn production() -> Option<(RunbookRunner, WriteHistory)> {
 /// That cluster as the primary of the guide for two sites.
 pub(super) async fn two_sites() -> Option<(RunbookRunner, WriteHistory)> {
     let mut runner = follow_production_guide().await?;
-    set_variables_of_runbook(&mut runner, 1).await;
     let history = write_some(&runner, SITE_A).await;
     runner.follow(&RunbookPage::read("../guides/production-sites.md")).await;
-    set_variables_of_runbook(&mut runner, 2).await;
     runner.succeeds("mainstay dr switchover --dry-run").await;
     Some((runner, history))
 }
@@ -37,18 +39,13 @@ async fn follow_production_guide() -> Option<RunbookRunner> {
     or_skip(find_curl())?;
     let mut runner = or_skip(RunbookRunner::with_empty_machines(PROGRAM).await)?;
     runner.follow(&guide("production.md")).await;
+    runner.follow(&RunbookPage::read("README.md")).await;
+    runner.keep_exports();
+    runner.run(ADD_APPLICATION).await.expect_exit(0);
     assert_eq!(runner.run("mainstay get shop/stock").await.stdout, "9\n");
     // The default of ten seconds before a promotion would make the tests too long.
     runner.client("n1").configure(r#"{"learner_stable_ms":"100"}"#).await;
     Some(runner)
-}
-
-/// Exports the variables that the runbook's first page has for one site, or for two.
-async fn set_variables_of_runbook(runner: &mut RunbookRunner, sites: usize) {
-    let mut first_page = RunbookPage::read("README.md");
-    first_page.steps.truncate(sites);
-    runner.follow(&first_page).await;
-    runner.keep_exports();
 }
 
 /// Writes data that all `nodes` have afterwards, and returns the history of the writes.

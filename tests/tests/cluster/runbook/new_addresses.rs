@@ -50,8 +50,8 @@ async fn nodes_that_all_have_new_addresses_keep_their_ids_and_writes() {
     runner.follow(&page("new-addresses.md")).await;
     until_all_addresses_are_stored(&runner).await;
     let clients = NODES.map(|name| runner.client(name));
-    let certificates = "mainstay tls init --dir tls n1=10.0.1.1,10.0.1.2 n2=10.0.1.1,10.0.1.2 \
-        && install -g mainstay -m 640 -t /etc/mainstay/tls tls/n[12].*";
+    let certificates = "mainstay config init n1=10.0.1.1:2379,10.0.1.2 n2=10.0.1.2:2379,10.0.1.1 \
+        && install -g mainstay -m 640 -t /etc/mainstay n[12]/n*.crt n[12]/n*.key";
     ends(&runner, certificates, 0, "").await;
 
     // After a crash of all, n1 and n2 return with each other's peer address.

@@ -61,7 +61,7 @@ async fn an_open_cluster_gets_tls_and_users_while_it_runs() {
 #[ignore = "second tier"]
 async fn the_authority_is_rotated_while_clients_write() {
     let Some((mut runner, _history)) = production().await else { return };
-    let file = |name| Some(runner.file("tls").join(name));
+    let file = |name| Some(runner.file("admin/tls").join(name));
     let files = Files {
         certificate: file("client.crt"),
         key: file("client.key"),

@@ -81,6 +81,7 @@ mod long_run {
 
         let guide =
             RunbookPage::text_of("../guides/production-sites.md").replace("10.0.3.", "10.0.4.");
+        runner.succeeds("mainstay config init --remove w1,w2,w3").await;
         let guide = ["1", "2", "3"]
             .iter()
             .fold(guide, |text, number| text.replace(&format!("w{number}"), &format!("v{number}")));

@@ -26,7 +26,7 @@ const SOME: usize = 300;
 
 /// Signs the certificates of all nodes and of the clients.
 fn issue(directory: &Path) -> (Authority, IssuedCertificate) {
-    let authority = Authority::open(directory).expect("an authority");
+    let authority = Authority::open_or_create(directory).expect("an authority");
     let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
     for node in ["n1", "n2", "n3"] {
         authority.issue(node, node, &hosts, ValidityDays::default()).expect("a certificate");
@@ -106,7 +106,7 @@ async fn a_running_cluster_moves_to_tls_and_replaces_its_authority_without_a_fai
     let both = [std::fs::read(&trusted), {
         std::fs::remove_file(directory.join("ca.crt")).expect("is there");
         std::fs::remove_file(directory.join("ca.key")).expect("is there");
-        std::fs::read(Authority::open(&directory).expect("a new one").certificate())
+        std::fs::read(Authority::open_or_create(&directory).expect("a new one").certificate())
     }];
     let both = both.map(|file| file.expect("reads")).concat();
     let reloads = |at: usize| cluster[at].log().matches("changed certificates are in use").count();

@@ -67,7 +67,7 @@ pub(crate) async fn log_in(client: &Client, name: &str, password: &str) -> Strin
 async fn a_jwt_is_valid_on_every_node_until_it_expires_and_a_password_without_a_quorum() {
     let mut cluster = Cluster::planned(PROGRAM, 2).await;
     // Any private key will do.
-    Authority::open(&cluster.directory().join("tls")).expect("an authority");
+    Authority::open_or_create(&cluster.directory().join("tls")).expect("an authority");
     let key = cluster.directory().join("tls/ca.key");
     for (at, ttl) in ["1h", "1s"].into_iter().enumerate() {
         let option = format!("--auth-token=jwt,priv-key={},ttl={ttl}", key.display());

@@ -1,17 +1,39 @@
 //! `mainstay tls`: a small certificate authority in a directory, and the certificates that it signs.
 
-use std::{fmt::Write as _, path::PathBuf, str::FromStr};
+mod node_hosts;
 
+use std::{fmt::Write as _, io::Write as _, path::PathBuf};
+
+use anyhow::ensure;
 use clap::{Args, Subcommand};
-use mainstay_tls::authority::{Authority, ValidityDays};
+use mainstay_tls::authority::{Authority, RecordedCertificate, ValidityDays};
+use mainstay_world::whole_ms;
+use serde_json::json;
 
-use crate::{exit::Exit, output::stdio::line};
+pub(crate) use self::node_hosts::NodeHosts;
+use crate::{
+    commands::config::refresh_deployment_of,
+    exit::{Exit, UsageError},
+    output::{
+        Output,
+        format::show_time,
+        stdio::{BufferedStdout, line},
+        table::Table,
+    },
+};
 
-/// The names under which every node can be dialled on its own machine.
-const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+/// The files of a client that is issued alone, unless they are somebody else's.
+pub(crate) const CLIENT_FILE: &str = "client";
+
+/// The administrator.
+pub(crate) const ROOT: &str = "root";
 
 #[derive(Debug, Args)]
 pub(crate) struct TlsArguments {
+    /// The directory of the authority and its certificates
+    #[arg(long, env = "MAINSTAY_DIR", default_value = "./tls", value_name = "DIR")]
+    #[arg(global = true, hide_env_values = true)]
+    dir: PathBuf,
     #[command(subcommand)]
     command: TlsCommand,
 }
@@ -19,128 +41,186 @@ pub(crate) struct TlsArguments {
 #[derive(Debug, Subcommand)]
 enum TlsCommand {
     /// Create a certificate authority (CA), and certificates for nodes and clients
-    Init(TlsInitArguments),
-    /// Write the certificate revocation list revoked.pem, replacing any earlier list
-    Revoke(RevokeArguments),
+    #[command(
+        after_help = "A new authority gets the client root and the node node=localhost, unless \
+        you name others. In an existing one, this\ncommand does what `mainstay tls issue` does. Keep \
+        ca.key secret: whoever has it can be any node and any user."
+    )]
+    Init(Identities),
+    /// Issue or renew certificates with an existing authority
+    Issue(Identities),
+    /// List the certificates that the authority has issued
+    List,
+    /// Add certificates to the revocation list revoked.pem
+    Revoke {
+        /// Revoke every certificate of this user or node
+        #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+        name: Vec<String>,
+        /// Revoke this certificate, and the earlier ones of the same name
+        #[arg(value_name = "FILE")]
+        certificates: Vec<PathBuf>,
+    },
 }
 
-#[derive(Debug, Args)]
-struct RevokeArguments {
-    /// Where the authority is
-    #[arg(long, env = "MAINSTAY_DIR", default_value = "./tls", value_name = "DIR")]
-    #[arg(hide_env_values = true)]
-    dir: PathBuf,
-    /// All certificates that are revoked
-    #[arg(value_name = "FILE")]
-    certificates: Vec<PathBuf>,
-}
-
-#[derive(Debug, Args)]
-#[command(after_help = "An authority that the directory has already is used again, so the same \
-    command renews the certificates\nand others add nodes. Keep ca.key secret: whoever has it can \
-    be any node and any user.")]
-struct TlsInitArguments {
-    /// Where the authority and the certificates are
-    #[arg(long, env = "MAINSTAY_DIR", default_value = "./tls", value_name = "DIR")]
-    #[arg(hide_env_values = true)]
-    dir: PathBuf,
-    /// Users to make client certificates for; the files are called client, or by the users' names if
-    /// there are several
-    #[arg(long, env = "MAINSTAY_CLIENT", default_value = "root", value_name = "USER,...")]
+#[derive(Debug, Clone, Args)]
+struct Identities {
+    /// Users to make client certificates for. The files have the user's name; those of a single user
+    /// are called client, if that name is free
+    #[arg(long, env = "MAINSTAY_CLIENT", value_name = "USER,...", value_parser = user_name)]
     #[arg(hide_env_values = true, value_delimiter = ',')]
     client: Vec<String>,
     /// The nodes, each with the host names and IP addresses at which others dial it
-    #[arg(value_name = "NODE=HOST,...", default_value = "node=localhost")]
+    #[arg(value_name = "NODE=HOST,...")]
     nodes: Vec<NodeHosts>,
 }
 
-/// A node and its hosts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct NodeHosts {
-    name: String,
-    hosts: Vec<String>,
+fn user_name(text: &str) -> Result<String, &'static str> {
+    let is_file_name = !text.is_empty() && !text.starts_with('.') && !text.contains('/');
+    is_file_name
+        .then(|| text.to_owned())
+        .ok_or("it names files, so it is not empty, has no slash, and does not begin with a dot")
 }
 
-impl FromStr for NodeHosts {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let (name, hosts) = text.split_once('=').unwrap_or((text, text));
-        let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-        if name.is_empty() || name.starts_with('.') || !name.bytes().all(is_name) {
-            return Err("a node is written NAME=HOST,...; its name is that of its files".to_owned());
+pub(crate) fn run(
+    TlsArguments { dir, command }: &TlsArguments,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let text = match command {
+        TlsCommand::Init(identities) if !Authority::exists(dir) => {
+            let identities = identities.clone().with_defaults();
+            identities.check_names()?;
+            let authority = Authority::open_or_create(dir)?;
+            issue(&authority, "created", &identities)? + &usage(&authority, &identities)
         }
-        let hosts = hosts.split(',').map(str::trim).filter(|host| !host.is_empty());
-        let mut hosts: Vec<_> = hosts.map(str::to_owned).collect();
-        if let Some(host) = hosts.iter().find(|host| host.contains(['/', ' ']) || has_port(host)) {
-            return Err(format!("{host:?} is no host; write it without a port"));
+        TlsCommand::Init(identities) | TlsCommand::Issue(identities) => {
+            let authority = Authority::open(dir)?;
+            identities.check_names()?;
+            let text = issue(&authority, "exists already", identities)?;
+            if identities.client.is_empty() && identities.nodes.is_empty() {
+                text + "\nNo certificate was issued. Name nodes, or users with --client."
+            } else {
+                text
+            }
         }
-        hosts.extend(LOCAL.iter().filter(|local| !text.contains(*local)).map(ToString::to_string));
-        Ok(Self { name: name.to_owned(), hosts })
-    }
-}
-
-/// Whether this is `host:port`; an IPv6 address has more colons.
-fn has_port(host: &str) -> bool {
-    host.matches(':').count() == 1
-}
-
-pub(crate) fn run(arguments: &TlsArguments) -> anyhow::Result<Exit> {
-    match &arguments.command {
-        TlsCommand::Init(init) => make(init)?,
-        TlsCommand::Revoke(RevokeArguments { dir, certificates }) => {
-            let list = Authority::open(dir)?.revoke(certificates)?;
-            let count = certificates.len();
-            line(&format!(
-                "{} revokes {count}; nodes read it as --client-crl-file",
-                list.display()
-            ))?;
+        TlsCommand::Revoke { name, certificates } => {
+            revoke(&Authority::open(dir)?, name, certificates)?
         }
-    }
+        TlsCommand::List => return list(&Authority::open(dir)?, output).map(|()| Exit::Done),
+    };
+    line(&text)?;
+    refresh_deployment_of(dir)?;
     Ok(Exit::Done)
 }
 
-fn make(TlsInitArguments { dir, client, nodes }: &TlsInitArguments) -> anyhow::Result<()> {
-    let authority = Authority::open(dir)?;
-    let mut text = format!("authority  {}\n", authority.certificate().display());
-    for NodeHosts { name, hosts } in nodes {
-        let files = authority.issue(name, name, hosts, ValidityDays::default())?;
-        let (certificate, hosts) = (files.certificate.display(), hosts.join(", "));
-        let _never_fails = writeln!(text, "node       {certificate}  for {hosts}");
+impl Identities {
+    fn with_defaults(mut self) -> Self {
+        if self.client.is_empty() {
+            self.client.push(ROOT.to_owned());
+        }
+        if self.nodes.is_empty() {
+            self.nodes.push(NodeHosts::local("node"));
+        }
+        self
     }
-    for name in client {
-        let file = if client.len() == 1 { "client" } else { name };
-        let files = authority.issue(file, name, &[], ValidityDays::default())?;
+
+    /// Refuses names whose files would be the same, or those of the authority.
+    fn check_names(&self) -> Result<(), UsageError> {
+        let mut seen = Vec::new();
+        for name in self.nodes.iter().map(|node| &node.name).chain(&self.client) {
+            if name == "ca" {
+                return Err(UsageError(
+                    "the name ca is that of the authority's own files; choose another one"
+                        .to_owned(),
+                ));
+            }
+            if seen.contains(&name) {
+                return Err(UsageError(format!("the name {name} is given twice")));
+            }
+            seen.push(name);
+        }
+        Ok(())
+    }
+
+    /// What the files of the user `name` are called.
+    fn file_of<'a>(&self, authority: &Authority, name: &'a str) -> &'a str {
+        let is_alone = self.client.len() == 1 && !authority.files(name).certificate.exists();
+        let has_client_file = authority.files(CLIENT_FILE).certificate.exists();
+        let may_use = authority.check_owner(CLIENT_FILE, name, &[]).is_ok();
+        if may_use && (is_alone || has_client_file) { CLIENT_FILE } else { name }
+    }
+}
+
+/// Issues all certificates, or none if one would replace somebody else's files. Returns a line for each.
+fn issue(authority: &Authority, state: &str, identities: &Identities) -> anyhow::Result<String> {
+    let nodes = identities.nodes.iter().map(|node| (&*node.name, &*node.name, &node.hosts[..]));
+    let users = identities
+        .client
+        .iter()
+        .map(|name| (identities.file_of(authority, name), &**name, &[][..]));
+    let all: Vec<_> = nodes.chain(users).collect();
+    for (file, name, hosts) in &all {
+        authority.check_owner(file, name, hosts)?;
+    }
+    let mut text = format!("authority  {}  {state}", authority.certificate().display());
+    for (file, name, hosts) in all {
+        let files = authority.issue(file, name, hosts, ValidityDays::default())?;
         let certificate = files.certificate.display();
-        let _never_fails = writeln!(text, "client     {certificate}  for the user {name}");
+        let _never_fails = if hosts.is_empty() {
+            write!(text, "\nclient     {certificate}  for the user {name}")
+        } else {
+            write!(text, "\nnode       {certificate}  for {}", hosts.join(", "))
+        };
     }
-    let first = nodes.first().map_or("node", |node| &node.name);
-    let file = |name: &str| dir.join(name).display().to_string();
-    let (certificate, key) = (file(&format!("{first}.crt")), file(&format!("{first}.key")));
-    let ca = authority.certificate().display().to_string();
-    let _never_fails = write!(
-        text,
-        "\nEvery certificate has its private key beside it. A node takes them with\n  \
+    Ok(text)
+}
+
+fn usage(authority: &Authority, identities: &Identities) -> String {
+    let Some(first) = identities.nodes.first() else { return String::new() };
+    let (files, ca) = (authority.files(&first.name), authority.certificate());
+    let (certificate, key, ca) = (files.certificate.display(), files.key.display(), ca.display());
+    format!(
+        "\n\nEvery certificate has its private key beside it. A node takes them with\n  \
          --cert-file {certificate} --key-file {key} \\\n  \
          --peer-cert-file {certificate} --peer-key-file {key} --peer-trusted-ca-file {ca}\n\
          and a client with\n  --cacert {ca}",
-    );
-    line(&text)
+    )
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn revoke(authority: &Authority, names: &[String], files: &[PathBuf]) -> anyhow::Result<String> {
+    let mut files = files.to_vec();
+    for name in names {
+        let of_name = authority.issued_for(name)?;
+        ensure!(
+            !of_name.is_empty(),
+            "this authority has issued no certificate for {name:?}, so nothing was revoked; \
+             `mainstay tls list` shows the names"
+        );
+        files.extend(of_name);
+    }
+    let list = authority.revoke(&files)?;
+    let count = authority.revoked_count()?;
+    Ok(format!("{} revokes {count}; nodes read it as --client-crl-file", list.display()))
+}
 
-    #[test]
-    fn the_hosts_of_a_node_are_the_given_ones_and_localhost() {
-        let hosts = |text: &str| text.parse::<NodeHosts>().map(|node| node.hosts);
-        let wanted = ["10.0.0.1", "n1.example", "localhost", "127.0.0.1", "::1"];
-        assert_eq!(hosts("n1=10.0.0.1, n1.example").expect("a node"), wanted);
-        assert_eq!(hosts("n1").expect("a node"), ["n1", "localhost", "127.0.0.1", "::1"]);
-        assert_eq!(hosts("n1=localhost").expect("a node"), LOCAL);
-        for text in ["", "=a", "../n1=a", "n1=a:2379", "n1=http://a", "n 1=a"] {
-            assert!(hosts(text).is_err(), "{text}");
+fn list(authority: &Authority, output: Output) -> anyhow::Result<()> {
+    let mut table = Table::new(&["NAME", "STATE", "EXPIRES", "FILE"]);
+    let mut screen = BufferedStdout::new();
+    for RecordedCertificate { file, certificate, is_revoked } in authority.issued()? {
+        let (name, file) =
+            (certificate.name.as_deref().unwrap_or_default(), file.display().to_string());
+        let state = if is_revoked { "revoked" } else { "issued" };
+        let expires_at_ms = whole_ms(certificate.not_after);
+        let row = [name.to_owned(), state.to_owned(), show_time(expires_at_ms), file.clone()];
+        match output {
+            Output::Simple => writeln!(screen, "{}", row.join("\t"))?,
+            Output::Table => table.row(row),
+            Output::Json => screen.json(&json!({
+                "name": name, "revoked": is_revoked, "expires_at_ms": expires_at_ms, "file": file,
+            }))?,
         }
     }
+    if output == Output::Table {
+        screen.write_all(table.render().as_bytes())?;
+    }
+    screen.finish()
 }

@@ -26,7 +26,7 @@ use clap::{Args, Subcommand};
 use mainstay_client::Credentials;
 use mainstay_process::Signal;
 use mainstay_scenario::Fault;
-use mainstay_tls::authority::{Authority, ValidityDays};
+use mainstay_tls::authority::Authority;
 use mainstay_world::{DataDirLock, Instant, sleep, timeout, whole_ms};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
@@ -249,10 +249,10 @@ async fn start_nodes(
 /// Makes the certificates of the nodes and of a client. The authority of an earlier run is kept, so
 /// that clients go on trusting the cluster.
 fn certificates(directory: &Path) -> anyhow::Result<Certificates> {
-    let authority = Authority::open(directory)?;
+    let authority = Authority::open_or_create(directory)?;
     let hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    authority.issue("client", "root", &[], ValidityDays::default())?;
-    let node = authority.issue("node", "node", &hosts, ValidityDays::default())?;
+    authority.issue_if_due("client", "root", &[])?;
+    let node = authority.issue_if_due("node", "node", &hosts)?;
     Ok(Certificates { authority: authority.certificate(), node })
 }
 

@@ -7,9 +7,10 @@
 use std::{collections::BTreeMap, io, path::PathBuf, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
+use bytes::Bytes;
 use mainstay_tls::{
     Acceptor, AllowedNames, Certificates, Files, Mode, Protocol, ServerOptions, TlsNet, TlsPolicy,
-    authority::{Authority, IssuedCertificate, ValidityDays},
+    authority::{Authority, IssuedCertificate},
     certified_client,
 };
 use mainstay_world::{Listener, Net, RealNet, Stream, sleep, spawn};
@@ -139,8 +140,11 @@ impl TlsToNodes {
             return Ok(Arc::clone(net));
         }
         let ((name, is_http2), authority) = (&kind, Authority::open(&self.directory)?);
-        let file = format!("relay-{}", nets.len());
-        let issue = |name| authority.issue(&file, name, &[], ValidityDays::default());
+        // The name comes from a client's certificate, so it may not be fit for a file.
+        let issue = |name: &str| {
+            let file = format!("relay-{:x}", Bytes::copy_from_slice(name.as_bytes()));
+            authority.issue_if_due(&file, name, &[])
+        };
         let files =
             files(authority.certificate(), name.as_deref().map(issue).transpose()?.as_ref());
         let protocol = if *is_http2 { Protocol::Http2 } else { Protocol::Http1 };

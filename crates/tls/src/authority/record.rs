@@ -1,0 +1,203 @@
+//! What an authority has issued and revoked.
+//!
+//! The folder `issued` has a numbered copy of every certificate, and a second copy of the revocation
+//! list, so that deleting the published list readmits nobody. Nothing is ever taken out of either.
+
+use std::{
+    collections::BTreeSet,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use rcgen::{CertificateRevocationListParams, KeyIdMethod, RevokedCertParams, SerialNumber};
+use rustls::pki_types::{CertificateRevocationListDer, pem::PemObject as _};
+use x509_cert::{certificate::Raw, crl::CertificateList, der::Decode as _};
+
+use super::{
+    AUTHORITY_DAYS, Authority, AuthorityError,
+    files::{PUBLIC, certificates_in, lock, of_file, read_certificates, replace_file},
+    midnight,
+};
+use crate::certificate::Certificate;
+
+/// The folder with the copies.
+const RECORD: &str = "issued";
+
+/// The file with the revoked certificates.
+const REVOKED: &str = "revoked.pem";
+
+/// A certificate that an authority has issued.
+#[derive(Debug, Clone)]
+pub struct RecordedCertificate {
+    /// A file that contains it.
+    pub file: PathBuf,
+    /// Its names and dates.
+    pub certificate: Certificate,
+    /// Whether it is on the revocation list.
+    pub is_revoked: bool,
+}
+
+/// The content of the revocation lists in a directory.
+#[derive(Default)]
+struct Revocations {
+    /// The serial numbers that this authority has revoked.
+    serials: BTreeSet<Vec<u8>>,
+    /// The lists of other authorities, such as the one that this one replaces.
+    other_lists: BTreeSet<Vec<u8>>,
+}
+
+impl Authority {
+    /// The file with the revocation list, which exists after the first [`Self::revoke`].
+    #[must_use]
+    pub fn revocation_list(&self) -> PathBuf {
+        self.directory.join(REVOKED)
+    }
+
+    /// All certificates that this authority is known to have issued, oldest first.
+    ///
+    /// # Errors
+    /// [`AuthorityError::File`]
+    pub fn issued(&self) -> Result<Vec<RecordedCertificate>, AuthorityError> {
+        let (revoked, mut seen, mut all) = (self.revoked_serials()?, BTreeSet::new(), Vec::new());
+        for folder in [&self.directory.join(RECORD), &self.directory] {
+            for file in certificate_files(folder)? {
+                if let Some(certificate) = read_certificates(&file)?.into_iter().next()
+                    && self.has_issued(&certificate)
+                    && seen.insert(certificate.serial.clone())
+                {
+                    let is_revoked = revoked.contains(&certificate.serial);
+                    all.push(RecordedCertificate { file, certificate, is_revoked });
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// The files of all certificates that this authority has issued for `name`.
+    ///
+    /// # Errors
+    /// [`AuthorityError::File`]
+    pub fn issued_for(&self, name: &str) -> Result<Vec<PathBuf>, AuthorityError> {
+        let all = self.issued()?.into_iter();
+        Ok(all
+            .filter(|one| one.certificate.name.as_deref() == Some(name))
+            .map(|one| one.file)
+            .collect())
+    }
+
+    /// Adds the certificates in `files` to the revocation list, together with the earlier ones of the
+    /// same name, which they have replaced. Returns the list's file, which is written even if `files` is
+    /// empty.
+    ///
+    /// # Errors
+    /// [`AuthorityError`]; the list stays as it was.
+    pub fn revoke(&self, files: &[impl AsRef<Path>]) -> Result<PathBuf, AuthorityError> {
+        let _lock = lock(&self.directory)?;
+        let (mut revocations, issued) = (self.revocations()?, self.issued()?);
+        for file in files.iter().map(AsRef::as_ref) {
+            let found = read_certificates(file)?.into_iter().next();
+            let found = found.filter(|found| self.has_issued(found));
+            let found = found.ok_or_else(|| AuthorityError::NotIssued { file: file.to_owned() })?;
+            let position = issued.iter().position(|one| one.certificate.serial == found.serial);
+            let earlier = issued[..position.unwrap_or(0)].iter().map(|one| &one.certificate);
+            let replaced = earlier.filter(|one| one.name == found.name);
+            revocations.serials.extend(replaced.chain([&found]).map(|one| one.serial.clone()));
+        }
+        let text = self.encode(&revocations)?;
+        for path in [self.record_folder()?.join(REVOKED), self.revocation_list()] {
+            replace_file(&path, text.as_bytes(), PUBLIC)?;
+        }
+        Ok(self.revocation_list())
+    }
+
+    /// How many certificates this authority has revoked.
+    ///
+    /// # Errors
+    /// [`AuthorityError::File`]
+    pub fn revoked_count(&self) -> Result<usize, AuthorityError> {
+        Ok(self.revoked_serials()?.len())
+    }
+
+    /// Adds a copy of the certificate in `pem`, whose files are called `file`, unless it has one.
+    pub(super) fn record(&self, file: &str, pem: &str) -> Result<(), AuthorityError> {
+        let found = certificates_in(pem.as_bytes()).into_iter().next();
+        let Some(certificate) = found.filter(|found| self.has_issued(found)) else { return Ok(()) };
+        let serial = certificate.serial.iter().take(8).map(|byte| format!("{byte:02x}"));
+        let ending = format!("-{}.crt", serial.collect::<String>());
+        let folder = self.record_folder()?;
+        let copies = certificate_files(&folder)?;
+        if copies.iter().any(|copy| copy.to_string_lossy().ends_with(&ending)) {
+            return Ok(());
+        }
+        let copy = folder.join(format!("{:06}-{file}{ending}", copies.len() + 1));
+        replace_file(&copy, pem.as_bytes(), PUBLIC)
+    }
+
+    pub(super) fn revoked_serials(&self) -> Result<BTreeSet<Vec<u8>>, AuthorityError> {
+        Ok(self.revocations()?.serials)
+    }
+
+    fn record_folder(&self) -> Result<PathBuf, AuthorityError> {
+        let folder = self.directory.join(RECORD);
+        fs::create_dir_all(&folder).map_err(of_file(&folder))?;
+        Ok(folder)
+    }
+
+    fn revocations(&self) -> Result<Revocations, AuthorityError> {
+        let mut all = Revocations::default();
+        for file in [self.directory.join(RECORD).join(REVOKED), self.revocation_list()] {
+            let text = match fs::read(&file) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                text => text.map_err(of_file(&file))?,
+            };
+            let damaged = || of_file(&file)(io::Error::other("its revocation list is damaged"));
+            let lists: Result<Vec<_>, _> =
+                CertificateRevocationListDer::pem_slice_iter(&text).collect();
+            for der in lists.ok().filter(|lists| !lists.is_empty()).ok_or_else(damaged)? {
+                let list = CertificateList::<Raw>::from_der(&der).map_err(|_error| damaged())?;
+                if list.tbs_cert_list.issuer == self.own.subject {
+                    let entries = list.tbs_cert_list.revoked_certificates.into_iter().flatten();
+                    all.serials.extend(entries.map(|one| one.serial_number.as_bytes().to_vec()));
+                } else {
+                    all.other_lists.insert(der.to_vec());
+                }
+            }
+        }
+        Ok(all)
+    }
+
+    /// This authority's list in PEM, followed by those of the others.
+    fn encode(&self, revocations: &Revocations) -> Result<String, AuthorityError> {
+        let entry = |serial: &Vec<u8>| RevokedCertParams {
+            serial_number: SerialNumber::from_slice(serial),
+            revocation_time: midnight(0),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let list = CertificateRevocationListParams {
+            this_update: midnight(0),
+            next_update: midnight(AUTHORITY_DAYS),
+            crl_number: SerialNumber::from(mainstay_world::wall_clock_ms()),
+            issuing_distribution_point: None,
+            revoked_certs: revocations.serials.iter().map(entry).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let others = revocations
+            .other_lists
+            .iter()
+            .map(|der| pem::encode(&pem::Pem::new("X509 CRL", &der[..])));
+        Ok(list.signed_by(&self.issuer)?.pem()? + &others.collect::<String>())
+    }
+}
+
+/// The files `*.crt` in `folder`, by name; none if it does not exist.
+fn certificate_files(folder: &Path) -> Result<Vec<PathBuf>, AuthorityError> {
+    if !folder.exists() {
+        return Ok(Vec::new());
+    }
+    let paths = fs::read_dir(folder).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+    let mut files: Vec<PathBuf> = paths.map_err(of_file(folder))?;
+    files.retain(|file| file.extension().is_some_and(|extension| extension == "crt"));
+    files.sort();
+    Ok(files)
+}
