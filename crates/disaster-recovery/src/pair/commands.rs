@@ -19,6 +19,10 @@ use crate::{
 /// How long a request waits for the leader's part of a change.
 const COMPLETION_MAX: Duration = Duration::from_secs(10);
 
+/// The step of applying the options of voters that have no archive.
+const BACKUPS_END: &str = "no voter has an archive, so backups end and the stored rules are removed; \
+    the archive keeps what it has, but later writes cannot be restored";
+
 /// A change of the rules.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum PairChange {
@@ -123,8 +127,11 @@ impl PairHandle {
             .await
             .transpose()
             .map_err(|why| refused(why.to_string()))?;
-        let rules = next_rules(Some(&stored.rules), &facts).unwrap_or_else(|| stored.rules.clone());
-        let steps = differences(&stored.rules, &rules);
+        let rules = next_rules(Some(&stored.rules), &facts);
+        let steps = match &rules {
+            Some(rules) => differences(&stored.rules, rules),
+            None => vec![BACKUPS_END.to_owned()],
+        };
         if steps.is_empty() {
             return Err(refused("the voters agree on no option that differs from the rules"));
         }
@@ -253,8 +260,13 @@ impl PairHandle {
         )
     }
 
-    async fn store(&self, stored: &Pair, rules: PairRules) -> Result<(), PairChangeError> {
-        let is_stored = self.replace(Some(stored), Some(rules)).await.map_err(change_error)?;
+    /// Stores `rules`, or removes the stored ones for `None`.
+    async fn store(
+        &self,
+        stored: &Pair,
+        rules: impl Into<Option<PairRules>>,
+    ) -> Result<(), PairChangeError> {
+        let is_stored = self.replace(Some(stored), rules.into()).await.map_err(change_error)?;
         is_stored.ok_or_else(|| refused("the rules have changed meanwhile, so repeat this"))
     }
 

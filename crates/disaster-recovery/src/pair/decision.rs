@@ -5,7 +5,8 @@
 //! - A rule changes when all voters propose the same *new* value: another one than they last agreed
 //!   on. So a site that takes over does not impose the options that it had as the standby.
 //! - In a pair, an option that is not given changes nothing. For an archive alone it proposes its
-//!   default, and without any archive no rules are kept.
+//!   default, but never a shorter retention or an earlier acknowledgement: it may have been lost.
+//! - The rules of an archive alone end when no voter has an archive, and an operator applies that.
 //! - A change of roles never ends the encryption, nor do the options that a site had before it.
 
 use mainstay_kv::{ArchiveAck, FailoverMode, PairOptions, PairRules, PairSite, PairWitness};
@@ -41,7 +42,9 @@ pub(super) struct PairFacts {
 pub(super) fn next_rules(stored: Option<&PairRules>, facts: &PairFacts) -> Option<PairRules> {
     let lacks_archive = facts.voters.agreed(|it| it.pair.archive.is_none()) == Some(true);
     let mut rules = match stored {
-        Some(stored) if lacks_archive && !stored.is_paired() => return None,
+        Some(stored) if lacks_archive && !stored.is_paired() => {
+            return (!facts.applies_all).then(|| stored.clone());
+        }
         Some(stored) if stored.epoch == facts.epoch => with_agreed_options(stored, facts),
         _ if !facts.voters.most_have_archive() => return stored.cloned(),
         _ => first_of_epoch(stored, facts),
@@ -130,8 +133,8 @@ fn with_agreed_options(stored: &PairRules, facts: &PairFacts) -> PairRules {
             agreed.archive_keys = keys;
         }
     }
-    if agreement.new_value(&mut agreed.archive_ack, |it| &it.archive_ack).is_some() {
-        rules.archive_ack = agreed.archive_ack_or_default();
+    if let Some(ack) = agreement.new_value(&mut agreed.archive_ack, |it| &it.archive_ack) {
+        rules.archive_ack = ack.unwrap_or(agreed.archive_ack_or_default().max(stored.archive_ack));
     }
     if let Some(failover) = agreement.new_value(&mut agreed.failover, |it| &it.failover) {
         rules.failover = failover;
@@ -140,12 +143,14 @@ fn with_agreed_options(stored: &PairRules, facts: &PairFacts) -> PairRules {
         rules.permit_ttl_ms = ttl_ms.unwrap_or(PairRules::PERMIT_TTL_MS_DEFAULT);
     }
     if let Some(days) = agreement.new_value(&mut agreed.archive_days, |it| &it.archive_days) {
-        rules.archive_days = days.unwrap_or(PairRules::ARCHIVE_DAYS_DEFAULT);
+        rules.archive_days =
+            days.unwrap_or(PairRules::ARCHIVE_DAYS_DEFAULT.max(stored.archive_days));
     }
     if let Some(days) =
         agreement.new_value(&mut agreed.archive_daily_days, |it| &it.archive_daily_days)
     {
-        rules.archive_daily_days = days.unwrap_or(PairRules::ARCHIVE_DAILY_DAYS_DEFAULT);
+        rules.archive_daily_days =
+            days.unwrap_or(PairRules::ARCHIVE_DAILY_DAYS_DEFAULT.max(stored.archive_daily_days));
     }
     if let Some(name) = agreement.new_value(&mut agreed.site, |it| &it.site)
         && let [own, others @ ..] = &mut rules.sites[..]

@@ -111,17 +111,14 @@ impl Updater {
         {
             self.add_voters(sites, witness).await;
         }
-        if rules.as_ref() == before {
-            return;
-        }
+        let Some(rules) = rules.filter(|rules| Some(rules) != before) else { return };
         // With the first rules, writes wait until the archive has them.
-        let is_first_with_witness =
-            stored.is_none() && rules.as_ref().is_some_and(|it| it.witness.is_some());
+        let is_first_with_witness = stored.is_none() && rules.witness.is_some();
         if is_first_with_witness && !pair.is_archived().await {
             return;
         }
-        match pair.replace(stored.as_deref(), rules.clone()).await {
-            Ok(true) => log_stored(rules.as_ref()),
+        match pair.replace(stored.as_deref(), Some(rules.clone())).await {
+            Ok(true) => log_stored(&rules),
             other => debug!("the rules of the pair were not stored yet: {other:?}"),
         }
     }
@@ -175,10 +172,7 @@ impl Updater {
     }
 }
 
-fn log_stored(rules: Option<&PairRules>) {
-    let Some(rules) = rules else {
-        return info!("no voter has an archive, so its rules were removed");
-    };
+fn log_stored(rules: &PairRules) {
     info!(
         archive = rules.agreed.archive,
         archive_ack = rules.archive_ack.as_str(),

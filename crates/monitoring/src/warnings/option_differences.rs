@@ -13,8 +13,8 @@ const BY_SET: &str = "To change the rule instead, run `mainstay dr pair set RULE
 const OF_WITNESS: &str = "To use another witness instead, run `mainstay dr pair move-witness`; to use \
     none, `mainstay dr pair leave`.";
 const WITHOUT_WITNESS: &str = "To form a pair instead, run `mainstay dr pair move-witness`.";
-const OF_ARCHIVE: &str = "To do without the archive instead, run `mainstay dr pair leave` if there is \
-    a standby, and restart all voters without it.";
+const OF_ARCHIVE: &str = "To end the backups instead, run `mainstay dr pair leave` if there is a \
+    standby, restart all voters without the archive, and run `mainstay dr pair apply`.";
 const OF_KEYS: &str = "To change the keys instead, restart all nodes with a file that still has the key \
     in use; `clear` as its first line ends the encryption.";
 const LOCAL: &str = "Each node follows its own value, so all should have the same.";

@@ -122,6 +122,12 @@ impl SitesConfig {
             _ if !has_archive && self.ack != ArchiveAck::Before => {
                 ("archive_ack", options.archive_ack.clone().unwrap_or_default(), NO_ARCHIVE)
             }
+            _ if !has_archive && let Some(days) = options.archive_days => {
+                ("archive_days", days.to_string(), NO_ARCHIVE)
+            }
+            _ if !has_archive && let Some(days) = options.archive_daily_days => {
+                ("archive_daily_days", days.to_string(), NO_ARCHIVE)
+            }
             (None, _) if self.failover == FailoverMode::On => {
                 ("failover", "on".to_owned(), "it needs witness")
             }
@@ -165,6 +171,11 @@ mod tests {
         for (options, names) in [
             (Options { witness: Some(vec!["w:1".to_owned()]), ..none() }, ["witness", "archive"]),
             (Options { archive_ack: some("After"), ..none() }, ["archive_ack", "standby_of"]),
+            (Options { archive_days: Some(7), ..none() }, ["archive_days", "needs archive"]),
+            (
+                Options { archive_daily_days: Some(7), ..none() },
+                ["archive_daily_days", "needs archive"],
+            ),
             (
                 Options { failover: some("on"), archive: some("/a"), ..none() },
                 ["failover", "witness"],

@@ -1,14 +1,23 @@
 //! Tests that nodes which have lost their disks neither forget, fork nor leak the history in their archive.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    os::unix::fs::{MetadataExt as _, symlink},
+    path::Path,
+};
 
 use mainstay_tests::{Client, Cluster, CommandLine, Node, Signal, until};
+use serde_json::{Value, json};
 
-use super::{pair_rules::until_rule, quorum_loss::copy_of};
+use super::{
+    archive::{archived, wait_until_archived},
+    pair_rules::until_rule,
+    quorum_loss::copy_of,
+};
 use crate::{
     PROGRAM,
     cluster::{
-        cli::doctor::diagnosed,
+        cli::{doctor::diagnosed, refused_starts::assert_refused},
         security::users::{enable_for_root_and_ann, log_in},
     },
 };
@@ -53,6 +62,14 @@ async fn restore_into(node: &Node, archive: &str) {
 fn roll_back(node: &Node, image: &Path) {
     fs::remove_dir_all(&node.plan.data_dir).expect("is there");
     copy_of(image, &node.plan.data_dir);
+}
+
+/// Writes a configuration file of the first node, with this archive or, if that is empty, none.
+fn config_file(cluster: &Cluster, archive: &str) -> String {
+    let (path, data_dir) = (cluster.directory().join("n1.toml"), &cluster[0].plan.data_dir);
+    let text = format!("name = 'n1'\ndata_dir = '{}'\narchive = '{archive}'", data_dir.display());
+    fs::write(&path, text).expect("is written");
+    path.display().to_string()
 }
 
 async fn status_of_read(client: &Client, token: &str) -> u16 {
@@ -110,7 +127,7 @@ async fn the_option_that_starts_anew_does_not_act_again_when_the_new_cluster_los
 async fn a_founder_waits_while_its_archive_cannot_be_read() {
     let mut cluster = Cluster::planned(PROGRAM, 1).await;
     let archive = cluster.directory().join("archive");
-    std::os::unix::fs::symlink("archive", &archive).expect("the directory is ours");
+    symlink("archive", &archive).expect("the directory is ours");
     cluster[0].plan.extra.push(format!("--archive={}", archive.display()));
     cluster.start(0);
     waits_with(&cluster[0], "shows that there is no earlier one").await;
@@ -216,12 +233,13 @@ async fn a_rolled_back_disk_gets_the_later_writes_from_its_archive_or_has_its_ow
     let options = std::mem::take(&mut cluster[0].plan.extra);
     roll_back(&cluster[0], &image);
     cluster.start(0);
+    cluster[0].wait_until_started().await;
+    let apply = ["dr", "pair", "apply", "--endpoints", &cluster.endpoints()];
+    commands.run(&apply).await.expect_exit(0);
     cluster[0].client().put("only-here", "1").until_available().await.expect_status(200);
     cluster.kill_all().await;
-    let (config, data_dir) = (cluster.directory().join("n1.toml"), &cluster[0].plan.data_dir);
-    let text = format!("name = 'n1'\ndata_dir = '{}'\narchive = '{archive}'", data_dir.display());
-    fs::write(&config, text).expect("is written");
-    let restore = ["restore", "--config", &config.display().to_string(), "--yes", "--accept-loss"];
+    let (config, data_dir) = (config_file(&cluster, &archive), &cluster[0].plan.data_dir);
+    let restore = ["restore", "--config", &config, "--yes", "--accept-loss"];
     commands.run(&restore).await.expect_exit(0);
     let replaced = data_dir.join("before-forced-1").display().to_string();
     let lost = commands.run(&["lost-writes", "--data-dir", &replaced]).await;

@@ -55,12 +55,46 @@ async fn a_node_without_the_options_does_not_lead_and_a_rule_changes_when_all_vo
     restart(&mut cluster, 0, &flags(3)).await;
     until_rule(&client, "archive_days", json!(3)).await;
 
-    // Without a standby, all voters together can give the archive up.
+    // Without a standby, all voters and an operator together can give the archive up.
     for at in 0..3 {
         restart(&mut cluster, at, "").await;
     }
+    diagnosed(&endpoints, "options_differ", &["No voter can use the archive"]).await;
+    until("the end of the backups", async || {
+        let done = commands.run(&["dr", "pair", "apply", "--endpoints", &endpoints]).await;
+        (done.exit == 0).ok_or(done.stderr)
+    })
+    .await;
     until_rule(&client, "stored", json!(false)).await;
     cluster.serves().await;
+}
+
+#[tokio::test]
+async fn a_lost_option_neither_shortens_the_retention_nor_ends_the_backups() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    let archive = format!("--archive={}", cluster.directory().join("archive").display());
+    cluster[0].plan.extra = vec![archive.clone(), "--archive-days=365".to_owned()];
+    cluster.start_all();
+    cluster.serves().await;
+    let (client, endpoints) = (cluster[0].client().clone(), cluster.endpoints());
+    until_rule(&client, "stored", json!(true)).await;
+
+    // The new option shows when the leader has considered the options of this start.
+    restart(&mut cluster, 0, &format!("{archive} --archive-daily-days=400")).await;
+    until_rule(&client, "archive_daily_days", json!(400)).await;
+    let rules = client.request("GET", "/v1/dr/pair").response().await.json();
+    assert_eq!(rules["archive_days"], 365);
+
+    restart(&mut cluster, 0, "").await;
+    client.put("not", "archived").until_available().await.expect_status(200);
+    diagnosed(&endpoints, "options_differ", &["has no archive", "mainstay dr pair apply"]).await;
+    let (commands, apply) =
+        (CommandLine::new(PROGRAM), ["dr", "pair", "apply", "--endpoints", &endpoints]);
+    let plan = commands.run(&[&apply[..], &["--dry-run"]].concat()).await;
+    assert!(plan.expect_exit(0).stdout.contains("backups end"), "{plan:?}");
+    until_rule(&client, "archive_days", json!(365)).await;
+    commands.run(&apply).await.expect_exit(0);
+    until_rule(&client, "stored", json!(false)).await;
 }
 
 #[tokio::test]

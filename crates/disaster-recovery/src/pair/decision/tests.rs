@@ -61,16 +61,40 @@ fn a_rule_changes_only_when_all_voters_propose_the_new_value() {
 }
 
 #[test]
-fn missing_options_remove_nothing_from_a_pair_and_everything_from_an_archive_alone() {
+fn missing_options_remove_nothing_from_a_pair() {
     let none = PairOptions::default();
     let stored = seeded(&paired());
     let kept = after(&stored, &facts([&none; 3]));
     assert_eq!(kept.agreed.archive, stored.agreed.archive);
     assert_eq!(PairRules { agreed: stored.agreed.clone(), ..kept }, stored);
-    assert_eq!(next_rules(Some(&seeded(&lone())), &facts([&none; 3])), None);
-    let plain = PairOptions { archive: lone().archive, ..none };
-    let rules = after(&seeded(&lone()), &facts([&plain; 3]));
+}
+
+#[test]
+fn a_missing_option_brings_back_its_default_only_if_that_protects_more() {
+    let plain = PairOptions { archive: lone().archive, ..PairOptions::default() };
+    for (given, kept) in [((365, 400), (365, 400)), ((2, 3), (7, 30))] {
+        let options = PairOptions {
+            archive_days: Some(given.0),
+            archive_daily_days: Some(given.1),
+            ..lone()
+        };
+        let rules = after(&seeded(&options), &facts([&plain; 3]));
+        assert_eq!((rules.archive_days, rules.archive_daily_days), kept);
+        assert_eq!(rules.archive_ack, ArchiveAck::After);
+    }
+    let named =
+        PairOptions { archive_ack: Some(ArchiveAck::Before), archive_days: Some(7), ..plain };
+    let rules = after(&seeded(&lone()), &facts([&named; 3]));
     assert_eq!((rules.archive_ack, rules.archive_days), (ArchiveAck::Before, 7));
+}
+
+#[test]
+fn an_archive_alone_is_given_up_only_by_all_voters_and_an_operator() {
+    let (stored, none) = (seeded(&lone()), PairOptions::default());
+    assert_eq!(after(&stored, &facts([&none; 3])), stored);
+    let applied = |voters: [&PairOptions; 3]| PairFacts { applies_all: true, ..facts(voters) };
+    assert_eq!(after(&stored, &applied([&none, &none, &lone()])), stored);
+    assert_eq!(next_rules(Some(&stored), &applied([&none; 3])), None);
 }
 
 #[test]
