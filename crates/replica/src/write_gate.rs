@@ -5,7 +5,8 @@
 //! Without the permit it acknowledges an entry when the *chain* holds it: a successor applies
 //! everything in the chain, so that is safe without any clock. With neither, the gate is closed.
 //!
-//! It is also closed at a cluster that is *fenced*, because another one holds its site's name, and
+//! It is also closed at a cluster that is *fenced*, because another one holds its site's name, at
+//! one that is *forked*, because it would hand out revisions and fencing tokens a second time, and
 //! at a node whose options do not suffice for the stored rules.
 //!
 //! The rules are those of the store. Until some are stored, the node's own options count, or the rules
@@ -283,6 +284,11 @@ impl WriteGate {
 }
 
 impl WriteGateState {
+    /// Whether the history goes on elsewhere, or may, so that no rule lets this cluster write.
+    const fn forbids_writes(&self) -> bool {
+        self.has_ended || self.is_fenced || self.is_forked
+    }
+
     /// Whether an acknowledgement waits for the chain.
     #[must_use]
     pub const fn is_awaited(&self) -> bool {
@@ -315,13 +321,12 @@ impl WriteGateConfig {
     fn has_permit(self, facts: &WriteGateState, now: Instant) -> bool {
         // Until a change of the rules is reported, the standby goes by the earlier ones.
         let is_held = facts.permit_until.is_some_and(|until| now < until)
-            && facts.permit_version == self.version
-            && !facts.is_forked;
+            && facts.permit_version == self.version;
         // A site that has just started may have been replaced meanwhile, which only the chain shows.
         let has_checked = !self.is_paired || facts.contact_at.is_some() || facts.is_stalled(now);
         let is_allowed =
             if self.has_witness { is_held } else { self.ack != ArchiveAck::After && has_checked };
-        is_allowed && !facts.has_ended && !facts.is_fenced && !self.is_obstructed()
+        is_allowed && !facts.forbids_writes() && !self.is_obstructed()
     }
 
     /// Whether writes depend on an archive that this node cannot use. Those of a cluster alone with
@@ -345,10 +350,10 @@ impl WriteGateConfig {
 
     fn is_open(self, facts: &WriteGateState, now: Instant) -> bool {
         let is_denied = facts.denied_until.is_some_and(|end| now < end);
-        if facts.has_ended || facts.is_fenced || is_denied || self.is_obstructed() {
+        if facts.forbids_writes() || is_denied || self.is_obstructed() {
             return false;
         }
-        let contact_age = facts.contact_at.filter(|_at| !facts.is_forked).map(|at| now.since(at));
+        let contact_age = facts.contact_at.map(|at| now.since(at));
         if self.lacks_permit(facts, now) {
             // An isolated site closes before its successor opens.
             let valid = self.permit_ttl.map_or(CONTACT_VALID, |ttl| CONTACT_VALID.min(ttl * 3 / 4));
@@ -365,7 +370,6 @@ impl WriteGateConfig {
         now: Instant,
     ) -> bool {
         let is_within_bound = !entry.is_barrier
-            && !facts.is_forked
             && facts.lag(entry.term, now).is_some_and(|lag| lag < ARCHIVE_LAG_MAX);
         let is_unbounded = !self.has_witness || facts.unbounded_in == Some(entry.term);
         let may_be_lost = match self.ack {
@@ -473,7 +477,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_fence_closes_every_site_and_a_fork_all_but_a_lone_one_in_the_default_mode() {
+    async fn a_fence_and_a_fork_close_every_site() {
         let now = Instant::now();
         let sound = WriteGateState { contact_at: Some(now), ..healthy(now) };
         for ack in [ArchiveAck::Before, ArchiveAck::Bounded, ArchiveAck::After] {
@@ -481,9 +485,10 @@ mod tests {
                 let rules = WriteGateConfig { has_witness, ..rules(ack) };
                 assert!(rules.is_open(&sound, now));
                 let fenced = WriteGateState { is_fenced: true, ..sound };
-                assert!(!rules.is_open(&fenced, now) && !rules.may_read(&fenced, 1, now));
-                let is_open = rules.is_open(&WriteGateState { is_forked: true, ..sound }, now);
-                assert_eq!(is_open, ack == ArchiveAck::Before && !has_witness);
+                for closed in [fenced, WriteGateState { is_forked: true, ..sound }] {
+                    assert!(!rules.is_open(&closed, now) && !rules.may_read(&closed, 1, now));
+                    assert!(!rules.may_acknowledge(&closed, WRITE, now));
+                }
             }
         }
     }

@@ -159,7 +159,7 @@ impl<'a> SiteRules<'a> {
         let condition = Condition::new(State::Forked, Severity::Critical, headline)
             .at(site)
             .with("Its disks were put back to an earlier state, or a copy of it is running.")
-            .with("Nothing more is archived.");
+            .with("It rejects writes and linearizable reads, and nothing more is archived.");
         Some(condition.advise(
             "Stop any copy. Then let the standby take over, restore from the archive, or keep this \
              state as a new cluster.",
@@ -374,7 +374,9 @@ impl<'a> SiteRules<'a> {
         let alarms = self.take(|_site, _alarm| true);
         let has = |kind: FactKind| alarms.iter().any(|(_site, alarm)| kind.is(alarm));
         let closed = self.deployment.sites.iter().find(|site| site.is_closed_primary());
-        let closed = closed.filter(|site| site.leader.is_some());
+        // A forked site has a condition that says why it is closed.
+        let is_forked = |site: &Site| site.alarm_facts.iter().any(|it| FactKind::Forked.is(it));
+        let closed = closed.filter(|site| site.leader.is_some() && !is_forked(site));
         let site = closed.or(alarms.first().map(|(site, _alarm)| *site))?;
         let label = capitalised(&site.label());
         let (headline, page) = if has(FactKind::SeparateArchives) {

@@ -27,9 +27,9 @@ use crate::{
 
 /// The alarm of a cluster whose log does not continue its chain.
 pub(crate) const FORK_ALARM: &str = "this cluster has lost entries that it had committed: its disks were \
-    put back to an earlier state, or a copy of it is running. Nothing more is archived. Stop a copy; \
+    put back to an earlier state, or a copy of it is running. It takes no more writes. Stop a copy; \
     let the standby take over (mainstay dr failover), or go on from the archive (mainstay restore), \
-    or keep this state as a new cluster (mainstay recover --force); see \
+    or give up the archive's later writes (mainstay recover --force --accept-loss); see \
     docs/runbook/forked-cluster.md";
 
 /// The dependencies and settings of an archiver.

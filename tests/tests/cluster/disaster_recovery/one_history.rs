@@ -252,3 +252,28 @@ async fn a_rolled_back_disk_gets_the_later_writes_from_its_archive_or_has_its_ow
     cluster[0].client().put("later", "1").until_available().await.expect_status(200);
     cluster[0].client().get("archived-2").response().await.expect_status(200);
 }
+
+#[tokio::test]
+async fn a_cluster_that_finds_its_disk_rolled_back_takes_no_writes_until_it_is_recovered() {
+    let mut cluster = archived(1, |it| it.join("archive").display().to_string()).await;
+    cluster.start_all();
+    wait_until_archived(&cluster).await;
+    cluster.kill_all().await;
+    let image = copy_of(&cluster[0].plan.data_dir, &cluster.directory().join("image"));
+    cluster.start_all();
+    wait_until_archived(&cluster).await;
+    cluster.kill_all().await;
+    roll_back(&cluster[0], &image);
+    cluster.start_all();
+    diagnosed(&cluster.endpoints(), "forked", &["put back"]).await;
+    let client = cluster[0].client().clone();
+    client.put("again", "1").response().await.expect_problem(503, "read_only");
+    client.get("last").response().await.expect_problem(503, "read_only");
+
+    cluster.kill_all().await;
+    let config = config_file(&cluster, &cluster.directory().join("archive").display().to_string());
+    let recover = ["recover", "--config", &config, "--yes", "--force", "--accept-loss"];
+    CommandLine::new(PROGRAM).run(&recover).await.expect_exit(0);
+    cluster.start_all();
+    client.put("again", "1").until_available().await.expect_status(200);
+}
