@@ -61,7 +61,7 @@ auth:
 restore:
   # Stops all nodes and runs `mainstay restore` on the first one's volume. Switch it off again to start them.
   enabled: false
-  # Further options of that command, such as [--time, "2026-12-19T17:30:00Z"].
+  # Further options of that command, such as [--time, "2026-12-19T17:30:00Z"]. Empty it with the switch.
   args: []
 
 archive:

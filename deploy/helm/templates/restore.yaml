@@ -1,4 +1,7 @@
 {{- /* With restore.enabled, the nodes are stopped, and this Job restores into the first one's volume. */}}
+{{- if and .Values.restore.args (not .Values.restore.enabled) }}
+{{- fail "restore.args is set without restore.enabled, and the next restore would go back to that old point; nothing was changed. Repeat this command with --set-json 'restore.args=[]'" }}
+{{- end }}
 {{- if .Values.restore.enabled }}
 {{- $name := include "mainstay.name" . }}
 {{- if not .Values.archive.url }}

@@ -311,12 +311,13 @@ def _check_lost_volumes(server: ApiServer) -> None:
 
     succeeds("put", "key", "kept")
     lose_volumes()
-    upgrade("--set=restore.enabled=true")
+    upgrade("--set=restore.enabled=true", "--set=restore.args={--output=json}")
     expect(server.api.call(f"{STATEFUL_SETS}/lost")["spec"]["replicas"] == 0, "the pods stay")
     for pod in pods:
         pod.stop()
     kubelet.run_job(server.api.call("/apis/batch/v1/namespaces/default/jobs/lost-restore-2"))
-    upgrade("--set=restore.enabled=false")
+    expect_refusal(lambda: upgrade("--set=restore.enabled=false"), "without restore.enabled")
+    upgrade("--set=restore.enabled=false", "--set-json=restore.args=[]")
     pods[:] = [kubelet.start_pod("lost", at) for at in range(3)]
     expect("kept" in succeeds("get", "key"), "the restore has lost the key")
     passed("pods that have lost all volumes wait, and the chart restores their archive")
