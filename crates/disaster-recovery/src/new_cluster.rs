@@ -13,11 +13,13 @@
 //! Nothing is changed before the last step, and the archive is only read.
 //!
 //! ```text
+//! access      who would get access back with an earlier state
 //! choice      whether the directories or the archive give the state
 //! comparison  which of a state and a time line has writes that the other lacks
 //! loss        what would be given up
 //! ```
 
+mod access;
 mod choice;
 pub(crate) mod comparison;
 mod loss;
@@ -91,6 +93,18 @@ pub enum OwnArchive {
     },
     /// It was read.
     Read(TimeLines),
+}
+
+impl Wanted {
+    /// Whether the operator has named a state, and so accepts the loss of the writes after it.
+    #[must_use]
+    pub fn is_point_chosen(&self) -> bool {
+        match self {
+            Self::Recovery => false,
+            Self::Archive { target, .. } => *target != RestoreTarget::Newest,
+            Self::Saved(_) => true,
+        }
+    }
 }
 
 impl OwnArchive {
@@ -193,11 +207,7 @@ impl NewClusterPlan {
             let mut used =
                 directories.as_ref().map(QuorumRecovery::used_numbers).unwrap_or_default();
 
-            let is_point_chosen = match &wanted {
-                Wanted::Recovery => false,
-                Wanted::Archive { target, .. } => *target != RestoreTarget::Newest,
-                Wanted::Saved(_) => true,
-            };
+            let is_point_chosen = wanted.is_point_chosen();
             let chooser = Chooser { scratch, progress };
             let Choice { state, directories, compared, lacks_after, losses } = match wanted {
                 Wanted::Saved(state) => Choice::of(*state),

@@ -182,6 +182,12 @@ impl QuorumRecovery {
         OriginalArchive::of(&self.survivor.store)
     }
 
+    /// The users and roles in the best directory.
+    #[must_use]
+    pub fn auth(&self) -> Arc<mainstay_kv::Auth> {
+        Arc::clone(self.survivor.store.auth())
+    }
+
     /// The directory with the most complete log.
     pub(crate) fn best(&self) -> &OpenDirectory {
         &self.directories[self.best]

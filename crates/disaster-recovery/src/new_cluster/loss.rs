@@ -1,4 +1,4 @@
-//! The writes that a new cluster would knowingly give up, and that need an operator's consent.
+//! The writes and protections that a new cluster would knowingly give up, and that need an operator's consent.
 
 use crate::restore::failure::time_text;
 
@@ -35,6 +35,12 @@ pub enum Loss {
         /// Its revision.
         revision: u64,
     },
+    /// The data directory that is replaced may have later writes.
+    #[error("the node's data directory may have later writes, but cannot be read: {why}")]
+    UnknownDirectory {
+        /// The reason.
+        why: String,
+    },
     /// Only the intact part of a data directory can be used.
     #[error(
         "{directory} is damaged: {damage}; the new cluster gets the revisions up to {revision}, and \
@@ -55,6 +61,21 @@ pub enum Loss {
          and nothing is lost (without a witness or site names, that needs the option standby_of)"
     )]
     OtherSiteIsPrimary,
+    /// The old cluster required users, and the chosen state does not.
+    #[error(
+        "the old cluster has authentication enabled and this state does not, so the new cluster is \
+         open to everybody until you run mainstay auth enable"
+    )]
+    Authentication,
+    /// Users were deleted, got another password or lost a right after the chosen state.
+    #[error(
+        "these users get back an account, a password or a right that was taken from them since: {}",
+        users.join(", ")
+    )]
+    RevokedAccess {
+        /// Their names.
+        users: Vec<String>,
+    },
 }
 
 /// The refusal to give up writes.

@@ -100,6 +100,17 @@ pub enum RecoveryError {
 }
 
 impl RecoveryError {
+    /// Whether the directory was never that of a cluster's node, and so has no writes.
+    #[must_use]
+    pub const fn is_without_data(&self) -> bool {
+        matches!(
+            self,
+            Self::NoCluster { .. }
+                | Self::Unreadable { source: OfflineReadError::Empty, .. }
+                | Self::NotSalvaged { source: SalvageError::Files(OfflineReadError::Empty), .. }
+        )
+    }
+
     /// Whether a directory has files that a start would refuse.
     pub(super) const fn is_of_files(&self) -> bool {
         match self {

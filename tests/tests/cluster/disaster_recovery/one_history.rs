@@ -277,3 +277,82 @@ async fn a_cluster_that_finds_its_disk_rolled_back_takes_no_writes_until_it_is_r
     cluster.start_all();
     client.put("again", "1").until_available().await.expect_status(200);
 }
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_restore_that_gives_access_back_needs_consent() {
+    let (mut cluster, archive) = archived_cluster(1).await;
+    let (client, commands) = (cluster[0].client().clone(), CommandLine::new(PROGRAM));
+    let saved = cluster.directory().join("open.snapshot").display().to_string();
+    let save = ["snapshot", "save", &saved, "--endpoints", &cluster.endpoints()];
+    commands.run(&save).await.expect_exit(0);
+    let open = client.put("open", "1").response().await.expect_status(200).revision();
+    enable_for_root_and_ann(&client).await;
+    let root = log_in(&client, "root", "top").await;
+    let write = async || {
+        let written = client.put("app/k", "new").header("Authorization", &root).response().await;
+        written.expect_status(200).revision()
+    };
+    let change = async |changes: &[Value]| {
+        for change in changes {
+            let request = client.post("/v1/auth", change).header("Authorization", &root);
+            request.timeout_ms(60_000).response().await.expect_status(200);
+        }
+    };
+    change(&[
+        json!({"add_user": {"name": "bob", "password": "leaked"}}),
+        json!({"add_user": {"name": "cat"}}),
+        json!({"grant_role": {"user": "cat", "role": "app"}}),
+        json!({"add_user": {"name": "dan"}}),
+        json!({"grant_role": {"user": "dan", "role": "root"}}),
+        json!({"add_user": {"name": "eve"}}),
+    ])
+    .await;
+    let with_ann = write().await;
+    write().await;
+    change(&[
+        json!({"delete_user": {"name": "ann"}}),
+        json!({"change_password": {"name": "bob", "password": "fresh"}}),
+        json!({"revoke_role": {"user": "cat", "role": "app"}}),
+        json!({"revoke_role": {"user": "dan", "role": "root"}}),
+        json!({"grant_role": {"user": "eve", "role": "app"}}),
+    ])
+    .await;
+    let without_ann = write().await;
+    write().await;
+    cluster.kill_all().await;
+
+    let restore = async |archive: &str, more: &[&str]| {
+        let config = config_file(&cluster, archive);
+        commands.run(&[&["restore", "--config", &config], more].concat()).await
+    };
+    let [open, with_ann, without_ann] = [open, with_ann, without_ann].map(|it| it.to_string());
+    for (archive, point, price) in [
+        (&*archive, ["--revision", &open], "open to everybody"),
+        (&*archive, ["--revision", &with_ann], "was taken from them since: ann, bob, cat, dan."),
+        (&*archive, ["--from", &saved], "open to everybody"),
+        // Only the data directory knows.
+        ("", ["--from", &saved], "open to everybody"),
+    ] {
+        let refused = restore(archive, &[&point[..], &["--yes"]].concat()).await;
+        assert_refused(&refused, 1, &[price, "Nothing was done", "--accept-loss"]);
+    }
+    let plan = restore(&archive, &["--revision", &without_ann, "--dry-run", "-ojson"]).await;
+    assert_eq!(plan.expect_exit(0).json()["losses"], json!([]));
+    restore(&archive, &["--revision", &open, "--yes", "--accept-loss"]).await.expect_exit(0);
+}
+
+#[tokio::test]
+async fn a_restore_over_a_data_directory_that_cannot_be_read_needs_consent() {
+    let (mut cluster, archive) = archived_cluster(1).await;
+    cluster.kill_all().await;
+    let (config, commands) = (config_file(&cluster, &archive), CommandLine::new(PROGRAM));
+    for entry in fs::read_dir(&cluster[0].plan.data_dir).expect("is there").flatten() {
+        if entry.path().is_file() {
+            fs::write(entry.path(), [0xff; 512]).expect("is written");
+        }
+    }
+    let restore = ["restore", "--config", &config, "--yes"];
+    assert_refused(&commands.run(&restore).await, 1, &["may have later writes", "--accept-loss"]);
+    commands.run(&[&restore[..], &["--accept-loss"]].concat()).await.expect_exit(0);
+}

@@ -11,12 +11,12 @@ use std::{
 
 use clap::Args;
 use mainstay_disaster_recovery::{
-    ClusterName, Destination, EncryptionKeys, OwnArchive, ProgressReporter, RestoreSource,
+    ClusterName, Destination, EncryptionKeys, Loss, OwnArchive, ProgressReporter, RestoreSource,
     RestoreTarget, RestoredCluster, Sources, ValueScratch, Wanted,
     quorum_loss::{QuorumRecovery, RecoveryError},
 };
 use mainstay_etcd_migration::data_dir::{fence, layout::find_node_dir};
-use mainstay_world::with_causes;
+use mainstay_world::{DataDirError, with_causes};
 
 use crate::{
     commands::recovery::{
@@ -66,7 +66,8 @@ pub(crate) struct RestoreArguments {
     /// Do not ask for confirmation
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
-    /// Go on although writes are given up that --revision, --time or a file does not account for
+    /// Go on although writes are given up that --revision, --time or a file does not account for, or
+    /// access that was taken away comes back
     #[arg(long)]
     accept_loss: bool,
     /// Leave most processor time to other processes; restore drills do that
@@ -169,10 +170,24 @@ pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::
     if is_configured && !dry_run {
         check_old_cluster_is_stopped(&request.node).await?;
     }
-    let sources = Box::pin(sources(&state, &request)).await?;
+    let (sources, unread) = Box::pin(sources(&state, &request)).await?;
+    // Reading a second state takes as long as the restore, and cannot matter once a loss is accepted.
+    let mut newest_auth = None;
+    if sources.wanted.is_point_chosen() && !accept_loss {
+        newest_auth =
+            Box::pin(sources.newest_archived_auth(request.scratch(), &request.progress)).await;
+        if newest_auth.is_none() {
+            let directory = Box::pin(own_directory(&request)).await;
+            newest_auth = directory.ok().flatten().map(|directory| directory.auth());
+        }
+    }
     let archive_url = request.node.archive.as_deref().unwrap_or(&state.from);
     let has_url = request.node.archive.is_some() || !matches!(sources.wanted, Wanted::Saved(_));
-    let planned = request.plan(sources, has_url.then_some(archive_url)).await?;
+    let mut planned = request.plan(sources, has_url.then_some(archive_url)).await?;
+    planned.plan.losses.extend(unread);
+    if let Some(newest) = &newest_auth {
+        planned.plan.compare_access(newest);
+    }
     let restored = planned.plan.state();
     request.show(&planned, &source::text(restored))?;
     let (document, headline) =
@@ -205,7 +220,11 @@ async fn check_old_cluster_is_stopped(node: &OriginalNode) -> Result<(), Command
 }
 
 /// Opens the wanted source, the node's own archive if that is another one, and the node's directory.
-async fn sources(state: &WantedState, request: &Request) -> anyhow::Result<Sources> {
+/// Also returns the loss if that directory matters and cannot be read.
+async fn sources(
+    state: &WantedState,
+    request: &Request,
+) -> anyhow::Result<(Sources, Option<Loss>)> {
     let Request { node, destination, progress, .. } = request;
     let wanted = state.open(request.scratch(), progress).await?;
     let url = node.archive.as_deref();
@@ -218,26 +237,36 @@ async fn sources(state: &WantedState, request: &Request) -> anyhow::Result<Sourc
         }
         _ => OwnArchive::read(url, None, &node.keys).await,
     };
-    let (mut directories, mut replaced_cluster) = (None, None);
+    let mut replaced_cluster = None;
     if let Some(destination) = destination {
         replaced_cluster =
             destination.present_node().await.map(|it| it.cluster_id).filter(|id| *id != 0);
-        let wants_newest = matches!(wanted, Wanted::Archive { target: RestoreTarget::Newest, .. });
-        if wants_newest && replaced_cluster.is_some() {
-            directories = own_directory(destination.path(), request).await;
-        }
     }
-    Ok(Sources { wanted, directories, archive, replaced_cluster, site: node.site() })
+    let read = if wanted.is_point_chosen() { Ok(None) } else { own_directory(request).await };
+    let (directories, unread) = match read {
+        Ok(directories) => (directories, None),
+        Err(error) => (None, Some(Loss::UnknownDirectory { why: with_causes(&error) })),
+    };
+    Ok((Sources { wanted, directories, archive, replaced_cluster, site: node.site() }, unread))
 }
 
-/// The directory that the new cluster replaces, which may have later writes than the archive.
-async fn own_directory(path: &Path, request: &Request) -> Option<QuorumRecovery> {
-    let read =
-        read_directories(&[path.to_path_buf()], request.accept_loss, &request.progress).await;
-    let note = |error: RecoveryError| {
-        let why = with_causes(&error);
-        let text = format!("the node's data directory is not compared with the archive: {why}");
-        error_report::note(&text, request.output);
+/// The directory that the new cluster replaces, which may have later writes than the archive. `None` if
+/// it has no data, or if a dry run finds its node running.
+async fn own_directory(request: &Request) -> Result<Option<QuorumRecovery>, RecoveryError> {
+    let Some(destination @ Destination::InPlace(path)) = &request.destination else {
+        return Ok(None);
     };
-    read.map_err(note).ok()
+    if destination.present_node().await.is_some_and(|node| node.cluster_id == 0) {
+        return Ok(None);
+    }
+    let paths = std::slice::from_ref(path);
+    match read_directories(paths, request.accept_loss, &request.progress).await {
+        Err(error) if error.is_without_data() => Ok(None),
+        Err(RecoveryError::Directory(why @ DataDirError::InUse { .. })) if request.dry_run => {
+            let text = format!("the node's data directory is not compared: {why}");
+            error_report::note(&text, request.output);
+            Ok(None)
+        }
+        read => read.map(Some),
+    }
 }
