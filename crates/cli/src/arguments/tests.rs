@@ -418,6 +418,7 @@ const NOT_IN_ENVIRONMENT: &[&str] = &[
     "delay --by",
     "switchover --to",
     "failback --to",
+    "save --unencrypted",
     "restore --config",
     "restore --archive",
     "restore --from",

@@ -205,6 +205,30 @@ async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated(
 }
 
 #[tokio::test]
+async fn a_cluster_that_encrypts_its_backups_is_saved_in_plain_text_only_on_request() {
+    let commands = CommandLine::new(PROGRAM);
+    let mut cluster = archived(1, |directory| text(&directory.join("archive"))).await;
+    let (keys, id) = new_key(&commands, "keys", &[]).await;
+    restart(&mut cluster, Some(&keys)).await;
+    let endpoints = cluster.endpoints();
+    let save = async |words: &[&str]| {
+        commands.run(&[&["snapshot", "save", "--endpoints", &endpoints], words].concat()).await
+    };
+    let [clear, encrypted] =
+        ["clear", "encrypted"].map(|name| text(&commands.directory().join(name)));
+    for words in [&[&*clear][..], &["-"], &[&clear, "--consistency=stale"]] {
+        let refused = save(words).await;
+        assert_refused(&refused, FAILED, &[&id, "nothing was saved", KEY_FILE, "--unencrypted"]);
+        assert!(refused.stdout.is_empty() && !Path::new(&clear).exists());
+    }
+    save(&[&clear, "--unencrypted", KEY_FILE, &keys]).await.expect_exit(USAGE);
+    let saved = save(&[&clear, "--unencrypted", "-ojson"]).await;
+    assert_eq!(saved.expect_exit(0).json()["key_id"], Value::Null);
+    let saved = save(&[&encrypted, KEY_FILE, &keys, "-ojson"]).await;
+    assert_eq!(saved.expect_exit(0).json()["key_id"], id);
+}
+
+#[tokio::test]
 async fn the_stored_example_of_encrypted_format_1_is_read_with_its_report_of_lost_writes() {
     let commands = CommandLine::new(PROGRAM);
     unpack(EXAMPLE, commands.directory());

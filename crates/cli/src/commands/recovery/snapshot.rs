@@ -2,7 +2,7 @@
 //!
 //! A file appears under its name only when it is complete, synced and read back. `mainstay restore`
 //! makes a new cluster of it. With a key file it is encrypted as it arrives, so nothing reaches the
-//! disk in the clear.
+//! disk in the clear. A cluster that encrypts its backups is saved without a key only on request.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -16,7 +16,7 @@ use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_client::{Client, Consistency};
 use mainstay_disaster_recovery::{
-    EncryptionKeys, Encryptor, SnapshotFilePart, SnapshotFileReader, SnapshotStatus,
+    CLEAR_ENTRY, EncryptionKeys, Encryptor, SnapshotFilePart, SnapshotFileReader, SnapshotStatus,
     snapshot_status,
 };
 use serde_json::json;
@@ -52,6 +52,9 @@ enum SnapshotCommand {
         consistency: ConsistencyArgument,
         #[command(flatten)]
         key_file: KeyFileArgument,
+        /// Write all values and password hashes in plain text, although the cluster encrypts its backups
+        #[arg(long, conflicts_with = "archive_key_file")]
+        unencrypted: bool,
     },
     /// Verify a snapshot file, and show which cluster and revision it holds
     Status {
@@ -68,18 +71,38 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     match arguments.command {
-        SnapshotCommand::Save { file, consistency, key_file } if file.as_os_str() == "-" => {
-            save_to_standard_output(client, consistency.into(), &key_file.read()?).await?;
-        }
-        SnapshotCommand::Save { file, consistency, key_file } => {
-            let status = save(client, &file, consistency.into(), &key_file.read()?).await?;
-            show(&status, &file, output)?;
+        SnapshotCommand::Save { file, consistency, key_file, unencrypted } => {
+            let (consistency, keys) = (consistency.into(), key_file.read()?);
+            if !unencrypted && keys.names().iter().all(|name| name == CLEAR_ENTRY) {
+                check_backups_are_plain(client, consistency).await?;
+            }
+            if file.as_os_str() == "-" {
+                save_to_standard_output(client, consistency, &keys).await?;
+            } else {
+                show(&save(client, &file, consistency, &keys).await?, &file, output)?;
+            }
         }
         SnapshotCommand::Status { file, key_file } => {
             show(&snapshot_status(&file, &key_file.read()?)?, &file, output)?;
         }
     }
     Ok(Exit::Done)
+}
+
+/// Fails if the cluster encrypts its backups.
+async fn check_backups_are_plain(client: &Client, consistency: Consistency) -> anyhow::Result<()> {
+    let keys = match client.backup().await {
+        Ok(backup) => backup.value.keys,
+        // A stale snapshot may be the rescue of the only copy, from a node that can do little else.
+        Err(_unknown) if consistency == Consistency::Stale => return Ok(()),
+        Err(error) => return Err(error.into()),
+    };
+    let Some(key) = keys.first().filter(|writing| *writing != CLEAR_ENTRY) else { return Ok(()) };
+    bail!(CommandRefused(format!(
+        "the cluster encrypts its backups with the key {key}, but this command has no key, so nothing \
+         was saved. Give --archive-key-file, or add --unencrypted to write all values and password \
+         hashes in plain text"
+    )))
 }
 
 /// Saves the state to a new file.
