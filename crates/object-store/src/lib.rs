@@ -26,7 +26,7 @@ mod s3;
 mod setup_error;
 mod transport;
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 use mainstay_world::{FileSystemObjectStore, ObjectStore};
 
@@ -47,11 +47,24 @@ pub use open_error::OpenError;
 /// # Errors
 /// [`OpenError`], as one sentence without credentials.
 pub fn open(url: &str, environment: &Environment) -> Result<Arc<dyn ObjectStore>, OpenError> {
+    open_with_mount_record(url, environment, None)
+}
+
+/// As [`open`]. For a directory, the file `record` keeps on which file system that was, so that a
+/// missing mount is noticed after a restart too.
+///
+/// # Errors
+/// As [`open`].
+pub fn open_with_mount_record(
+    url: &str,
+    environment: &Environment,
+    record: Option<PathBuf>,
+) -> Result<Arc<dyn ObjectStore>, OpenError> {
     match Location::parse(url)? {
         Location::Directory(directory) => {
             // Fails only without a working directory.
             let directory = std::path::absolute(&directory).unwrap_or(directory);
-            Ok(Arc::new(FileSystemObjectStore::new(&directory)))
+            Ok(Arc::new(FileSystemObjectStore::new(&directory).with_mount_record(record)))
         }
         Location::Cloud(cloud) => {
             let bucket = connect(&cloud, environment)?;

@@ -18,8 +18,8 @@ use std::{
 use mainstay_storage::{
     NODE_RECORD_FILE, PEER_SECRET_FILE,
     entry_names::{
-        BEFORE_FORCED_PREFIX, DAMAGED_PREFIX, FORCED_MARKER, FORCED_MOVING_DIR, HISTORY_DIR,
-        REMOVED_PREFIX,
+        ARCHIVE_DEVICE_FILE, BEFORE_FORCED_PREFIX, DAMAGED_PREFIX, FORCED_MARKER,
+        FORCED_MOVING_DIR, HISTORY_DIR, REMOVED_PREFIX,
     },
     is_node_file, is_state_file,
 };
@@ -40,7 +40,8 @@ pub const NODE_DIR: &str = "member/mainstay";
 const UNFINISHED: &str = "member/mainstay.moving";
 
 /// The beginnings of the names of what a node keeps besides its storage and its history.
-const KEPT_BY_THE_NODE: [&str; 6] = [
+const KEPT_BY_THE_NODE: [&str; 7] = [
+    ARCHIVE_DEVICE_FILE,
     MARKER,
     start_count::NAME,
     FORCED_MARKER,

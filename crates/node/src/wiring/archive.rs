@@ -1,14 +1,15 @@
 //! Wires the archive: opens its object store and starts archiving.
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::{ArchiveFloor, LocalNode};
 use mainstay_disaster_recovery::{ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_fault_injection::FaultInjector;
 use mainstay_http::ArchiveAccess;
-use mainstay_object_store::{Environment, OpenError, open};
+use mainstay_object_store::{Environment, OpenError, open_with_mount_record};
 use mainstay_repair::ArchivedLog;
+use mainstay_storage::entry_names::ARCHIVE_DEVICE_FILE;
 use mainstay_world::{ObjectStore, World};
 use tracing::info;
 
@@ -20,8 +21,18 @@ pub(crate) fn open_store(
     config: &Config,
     faults: Option<&FaultInjector>,
 ) -> Result<Option<Arc<dyn ObjectStore>>, OpenError> {
+    open_store_of_node(config, None, faults)
+}
+
+/// The same for a node that holds the lock of `node_dir`, and keeps the archive's file system there.
+pub(crate) fn open_store_of_node(
+    config: &Config,
+    node_dir: Option<&Path>,
+    faults: Option<&FaultInjector>,
+) -> Result<Option<Arc<dyn ObjectStore>>, OpenError> {
     let Some(archive) = &config.archive else { return Ok(None) };
-    let mut store = open(&archive.url, &Environment::of_process())?;
+    let record = node_dir.map(|node_dir| node_dir.join(ARCHIVE_DEVICE_FILE));
+    let mut store = open_with_mount_record(&archive.url, &Environment::of_process(), record)?;
     if let Some(faults) = faults {
         store = faults.store(store);
     }

@@ -6,6 +6,9 @@
 /// The directory of the node's local history.
 pub const HISTORY_DIR: &str = "history";
 
+/// The file that says on which file system the archive's directory was last seen.
+pub const ARCHIVE_DEVICE_FILE: &str = "archive-device";
+
 /// The prefix of the damaged files that a repair has set aside.
 pub const DAMAGED_PREFIX: &str = "damaged-";
 

@@ -8,19 +8,20 @@
 //! cost depends on the page, not on the size of the archive.
 //!
 //! A mount point without its file system looks like an empty directory, so calls fail while the
-//! directory is empty and on another device than before. New files and directories are for their
-//! owner only.
+//! directory is empty and on another device than before. A node keeps that device in a file, because it
+//! may start before the mount. New files and directories are for their owner only.
 
 use std::{
     fs::{self, DirBuilder, DirEntry, File},
     io::{self, ErrorKind, Write},
     os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tracing::warn;
 
 use crate::{
     BoxFuture,
@@ -49,28 +50,55 @@ pub struct FileSystemObjectStore {
 
 /// The device on which the directory was last seen with content.
 #[derive(Debug, Default)]
-struct MountGuard(Mutex<Option<u64>>);
+struct MountGuard {
+    device: Mutex<Option<u64>>,
+    /// The file that keeps it for the next process: the number, a space and the directory, as one line.
+    record: Option<PathBuf>,
+}
 
 impl MountGuard {
+    /// Begins with the device in `record`, if that is about `directory`.
+    fn recorded_in(record: PathBuf, directory: &Path) -> Self {
+        let text = fs::read_to_string(&record).unwrap_or_default();
+        let device = text.strip_suffix(&Self::record_end(directory)).and_then(|it| it.parse().ok());
+        Self { device: Mutex::new(device), record: Some(record) }
+    }
+
+    fn record_end(directory: &Path) -> String {
+        format!(" {}\n", directory.components().as_path().display())
+    }
+
+    fn note(&self, device: u64, directory: &Path) {
+        let mut seen = self.device.lock();
+        let is_new = seen.replace(device) != Some(device);
+        let Some(record) = self.record.as_ref().filter(|_record| is_new) else { return };
+        // A torn record counts as none, and is written again at the next start.
+        let _absent = fs::remove_file(record);
+        let text = format!("{device}{}", Self::record_end(directory));
+        if let Err(error) = write(record, text.as_bytes()) {
+            // The archive must go on working while the node's own disk is full or has failed.
+            warn!(%error, file = %record.display(), "the archive's file system cannot be recorded");
+        }
+    }
+
     /// Fails if the file system that held `directory` is no longer mounted. One that is mounted
     /// again may have a new device number, and is recognised by its content.
     fn check(&self, directory: &Path) -> Result<(), ObjectError> {
-        let seen = || self.0.lock();
         let mut around = directory.ancestors().map(fs::metadata);
         let nearest =
             around.find(|found| !found.as_ref().is_err_and(|it| it.kind() == ErrorKind::NotFound));
         let Some(nearest) = nearest else { return Ok(()) };
         let device = nearest.map_err(|error| failure("read", directory, &error))?.dev();
-        let before = *seen();
+        let before = *self.device.lock();
         if before == Some(device) {
             return Ok(());
         }
         if fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some()) {
-            *seen() = Some(device);
+            self.note(device, directory);
         } else if before.is_some() {
             let why = format!(
-                "{} is empty and on another file system than before: mount that again, or restart \
-                 the node to use this one",
+                "{0} is empty and on another file system than before: mount that again. To begin a \
+                 new archive there, without the earlier backups, create the file {0}/.new-archive",
                 directory.display()
             );
             return Err(ObjectError::new(ObjectErrorKind::Temporary, why));
@@ -85,6 +113,14 @@ impl FileSystemObjectStore {
     pub fn new(directory: &Path) -> Self {
         let place = format!("file://{}", directory.display()).into();
         Self { directory: directory.into(), place, mount: Arc::default() }
+    }
+
+    /// Keeps in the file `record` on which file system the directory was, so that a missing mount is
+    /// noticed after a restart too.
+    #[must_use]
+    pub fn with_mount_record(self, record: Option<PathBuf>) -> Self {
+        let Some(record) = record else { return self };
+        Self { mount: Arc::new(MountGuard::recorded_in(record, &self.directory)), ..self }
     }
 
     /// Runs `work` on a thread that may block.
@@ -361,7 +397,7 @@ mod tests {
         let root = tempfile::tempdir().expect("a directory");
         let directory = root.path().join("archive");
         let store = FileSystemObjectStore::new(&directory);
-        let change_device = || *store.mount.0.lock().as_mut().expect("was seen") ^= 1;
+        let change_device = || *store.mount.device.lock().as_mut().expect("was seen") ^= 1;
         let create = || store.create("a", Bytes::from_static(b"1"));
         fill(&store).await;
         change_device();
@@ -375,6 +411,30 @@ mod tests {
         assert!(error.is_retryable() && error.why.contains("mount that again"), "{error}");
         store.list("", "").await.expect_err("it does not count as empty");
         assert!(!directory.exists());
+    }
+
+    #[tokio::test]
+    async fn the_file_system_of_a_directory_is_remembered_across_a_restart() {
+        let root = tempfile::tempdir().expect("a directory");
+        let (directory, record) = (root.path().join("archive"), root.path().join("record"));
+        let start =
+            |path: &Path| FileSystemObjectStore::new(path).with_mount_record(Some(record.clone()));
+        fill(&start(&directory)).await;
+        let device = fs::metadata(&directory).expect("is there").dev();
+        let golden = |device| format!("{device} {}\n", directory.display());
+        assert_eq!(fs::read_to_string(&record).expect("is written"), golden(device));
+        fs::remove_dir_all(&directory).expect("is removed");
+        assert_eq!(names(&start(&directory), "", "").await, [""; 0], "only emptied");
+
+        fs::write(&record, golden(device ^ 1)).expect("is written");
+        assert_eq!(names(&start(&root.path().join("other")), "", "").await, [""; 0]);
+        let store = start(&directory.join(""));
+        let error = store.list("", "").await.expect_err("it is not mounted");
+        assert!(error.is_retryable() && error.why.contains(".new-archive"), "{error}");
+        fs::create_dir(&directory).expect("is made");
+        fs::write(directory.join(".new-archive"), "").expect("is written");
+        assert_eq!(names(&store, "", "").await, [""; 0]);
+        assert_eq!(fs::read_to_string(&record).expect("is written"), golden(device));
     }
 
     #[test]

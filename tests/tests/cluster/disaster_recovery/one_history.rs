@@ -356,3 +356,32 @@ async fn a_restore_over_a_data_directory_that_cannot_be_read_needs_consent() {
     assert_refused(&commands.run(&restore).await, 1, &["may have later writes", "--accept-loss"]);
     commands.run(&[&restore[..], &["--accept-loss"]].concat()).await.expect_exit(0);
 }
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_node_that_starts_before_its_archive_is_mounted_does_not_archive_to_its_own_disk() {
+    let mut cluster = archived(1, |it| it.join("archive").display().to_string()).await;
+    let archive = cluster.directory().join("archive");
+    // A link to another file system stands in for the mount, which would need root.
+    let device = |path: &Path| fs::metadata(path).expect("is there").dev();
+    let mut places = ["/dev/shm", "/var/tmp"].into_iter().map(Path::new);
+    let place = places.find(|place| device(place) != device(cluster.directory()));
+    let volume = tempfile::tempdir_in(place.expect("a second file system")).expect("is writable");
+    symlink(volume.path(), &archive).expect("the directory is ours");
+    cluster.start_all();
+    wait_until_archived(&cluster).await;
+    cluster.kill_all().await;
+
+    fs::remove_file(&archive).and_then(|()| fs::create_dir(&archive)).expect("is replaced");
+    cluster.start_all();
+    cluster[0].client().put("unmounted", "1").until_available().await.expect_status(200);
+    until("the outage of the archive", async || {
+        assert_eq!(fs::read_dir(&archive).expect("is there").count(), 0, "it was written to");
+        let state = cluster[0].client().request("GET", "/v1/backup").response().await.json();
+        state["trouble"].as_str().is_some_and(|it| it.contains("mount that again")).ok_or(state)
+    })
+    .await;
+
+    fs::write(archive.join(".new-archive"), "").expect("is written");
+    wait_until_archived(&cluster).await;
+}
