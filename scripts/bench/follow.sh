@@ -5,7 +5,7 @@
 #
 # One etcd (default: the one in the path) and three real nodes run on loopback. etcd has KEYS keys
 # (default: 50000) of 1 KiB and takes RATE writes a second (default: 1000). The lag is the upper bound
-# that the follower reports, over SECONDS (default: 15). Then `--switch --fence` runs under the same
+# that the follower reports, over SECONDS (default: 15). Then `--switch` runs under the same
 # load; the pause lasts from the fence until the new cluster takes writes.
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
@@ -37,7 +37,7 @@ sleep "$seconds"
 written=$(($(source_revision) - first))
 tail -n "+$((skipped + 1))" "$work/follow.json" | field lag_ms >"$work/lags"
 
-"$mainstay" import-etcd --from "$source_address" --switch --fence --output json \
+"$mainstay" import-etcd --from "$source_address" --switch --output json \
   >"$work/switch.json" 2>"$work/switch.log" || fail "$(<"$work/switch.log")"
 began="$(now_ms)"
 "$mainstay" put moved yes >/dev/null

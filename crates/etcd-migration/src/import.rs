@@ -3,7 +3,8 @@
 //!
 //! First the whole source is read at one revision onto disk (`etcd_client`, `spool`), and checked
 //! against the limits of the cluster (`limit_check`). Then it is written step by step
-//! (`destination`, `users`), read back through the same API as the source, and compared. The effect
+//! (`destination`), read back through the same API as the source, and compared. Users come before
+//! the first key (`users`), so that the copy is never more open than its source. The effect
 //! of each step on the store, and the state after an interrupted import, are defined by
 //! [`mainstay_kv::Import`]. Instead of ending after the copy, an import can keep up with the source
 //! until a switch (`follow`).
@@ -21,6 +22,7 @@ mod users;
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
 use mainstay_client::{Client, Endpoint, ImportedLease};
+use mainstay_etcd_protocol::convert::is_alarm;
 use mainstay_world::Net;
 
 use self::{
@@ -30,19 +32,16 @@ use self::{
     spool::{ImportSpool, KeyspaceChecksum},
 };
 pub use self::{
+    destination::{Login, REVISION_JUMP, administrator},
     error::ImportError,
     etcd_client::{EtcdError, EtcdStatus},
-    follow::{FollowLag, Follower, SwitchOutcome},
+    follow::{Fence, FollowLag, Follower, SwitchOutcome},
+    users::{ImportedUsers, unmark_users},
 };
-use crate::db_file::reader::users::SnapshotUsersAndRoles;
 
 /// How often the source is read before giving up. A read fails if etcd compacts its revision in the
 /// meantime.
 const READ_ATTEMPTS_MAX: u32 = 5;
-
-/// How far the revision jumps when an import ends although its source takes writes, so that the two
-/// never use the same revision: eleven days of 1,000 writes a second.
-pub const REVISION_JUMP: u64 = 1_000_000_000;
 
 /// The etcd that is read.
 pub struct ImportSource(EtcdClient);
@@ -73,9 +72,9 @@ pub struct Importer<'a> {
     /// What the source says of itself.
     pub source_status: EtcdStatus,
     /// The users and roles to import; none before [`Self::read_users`].
-    pub users: SnapshotUsersAndRoles,
+    pub users: ImportedUsers,
     source: EtcdClient,
-    destination: ImportDestination<'a>,
+    destination: ImportDestination,
     spool_dir: PathBuf,
     progress: OnProgress<'a>,
 }
@@ -87,16 +86,6 @@ pub struct ImportSourceData {
     /// Those that are alive, followed by the `ended_leases`.
     leases: Vec<ImportedLease>,
     ended_leases: usize,
-}
-
-/// How an import without following has ended.
-#[derive(Debug)]
-pub struct ImportEnd {
-    /// The users that the destination had already.
-    pub existing_users: Vec<String>,
-    /// The revision of the source just before the end; `None` if it could not be read. Unless it is
-    /// the one that was imported, the revision of the destination has jumped.
-    pub source_revision: Option<u64>,
 }
 
 /// The size of the source or of the destination.
@@ -144,38 +133,73 @@ impl ImportSourceData {
     pub const fn ended_leases(&self) -> usize {
         self.ended_leases
     }
+
+    fn alive_leases(&self) -> &[ImportedLease] {
+        &self.leases[..self.leases.len() - self.ended_leases]
+    }
 }
 
 impl<'a> Importer<'a> {
     /// Checks that the cluster of `client`, whose etcd API is at `endpoints`, is empty or continues
-    /// an import of the same source.
+    /// an import of the same source. The import uses the first of `logins` that the cluster accepts.
     ///
     /// # Errors
     /// It does not, or a cluster cannot be read. Nothing was done.
     pub async fn new(
         ImportSource(mut source): ImportSource,
-        client: &'a Client,
+        (client, logins): (&Client, Vec<Option<Login>>),
         (net, endpoints): (Arc<dyn Net>, Vec<Endpoint>),
         spool_dir: PathBuf,
         progress: OnProgress<'a>,
     ) -> Result<Self, ImportError> {
         let source_status = source.status().await.map_err(ImportError::of_source)?;
-        let destination = ImportDestination::connect(client, net, endpoints).await?;
+        let destination = ImportDestination::connect(client, logins, net, endpoints).await?;
         destination.check(&source_status)?;
-        let users = SnapshotUsersAndRoles::default();
+        let users = ImportedUsers::default();
         Ok(Self { source_status, users, source, destination, spool_dir, progress })
     }
 
-    /// Reads the users and roles of the source, if it has any.
+    /// Reads the users and roles of the source, which the import keeps up with from now on.
+    /// `ends_import` is false for a command that only follows.
     ///
     /// # Errors
     /// They cannot be read or imported. Nothing was done.
-    pub async fn read_users(&mut self) -> Result<(), ImportError> {
-        if self.source_status.has_users {
-            let read = users::read(&mut self.source, &self.spool_dir).await;
-            self.users = read.map_err(ImportError::of_source)?;
+    pub async fn read_users(&mut self, ends_import: bool) -> Result<(), ImportError> {
+        self.users = ImportedUsers::wanted(ends_import);
+        Box::pin(self.users.read(&mut self.source, &self.destination, &self.spool_dir)).await
+    }
+
+    /// Checks that the destination is closed to anonymous clients if only its demand for a
+    /// certificate closes the source. The two networks present no certificate.
+    ///
+    /// # Errors
+    /// It is open. Nothing was done.
+    pub async fn check_certificates(
+        &mut self,
+        to_source: Arc<dyn Net>,
+        to_destination: Arc<dyn Net>,
+    ) -> Result<(), ImportError> {
+        if self.users.source.is_enabled
+            || !self.destination.etcd().serves_anybody(to_destination).await?
+            || self.source.serves_anybody(to_source).await.map_err(ImportError::of_source)?
+        {
+            return Ok(());
         }
-        Ok(())
+        let why = "etcd requires a client certificate, but this cluster serves everybody; nothing \
+            was done. Let it require certificates (option client_cert_auth) or users (`mainstay \
+            auth enable`). --without-users makes a copy that everybody can read";
+        Err(ImportError::Refused(why.to_owned()))
+    }
+
+    /// The client of the destination, with the login that it accepts.
+    #[must_use]
+    pub const fn client(&self) -> &Client {
+        self.destination.client()
+    }
+
+    /// The present revision of the source, if it can be read.
+    pub async fn source_revision(&mut self) -> Option<u64> {
+        self.source.revision().await.ok()
     }
 
     /// Reads the whole source at one revision, and checks that the destination can take it.
@@ -210,23 +234,79 @@ impl<'a> Importer<'a> {
         self.destination.begin(self.source_status.cluster_id).await
     }
 
-    /// Writes the data and ends the import.
+    /// Ends the import, after `data` was written. Returns the revision of the source just before,
+    /// if that could be read. Unless it is the revision of `data`, the end needs `may_miss_writes`,
+    /// and the revision of the destination jumps.
+    ///
+    /// # Errors
+    /// Writes may be missing, or a step failed; the import can be continued.
+    pub async fn end(
+        &mut self,
+        data: &ImportSourceData,
+        may_miss_writes: bool,
+    ) -> Result<Option<u64>, ImportError> {
+        let imported = data.revision;
+        let present = match self.write_late_changes(data).await {
+            Err(error) if may_miss_writes && error.is_temporary() => None,
+            present => Some(present?),
+        };
+        let revision = match present {
+            Some(present) if present == imported => imported,
+            Some(present) if !may_miss_writes => {
+                return Err(ImportError::Refused(format!(
+                    "etcd has moved on from revision {imported} to {present}, and those writes are \
+                     missing here. Stop its writers, or use --follow and --switch, which lose no \
+                     write; --accept-missing-writes ends the import without them"
+                )));
+            }
+            other => imported.max(other.unwrap_or(0)).saturating_add(REVISION_JUMP),
+        };
+        self.destination.end(revision).await?;
+        Ok(present)
+    }
+
+    /// The revision of the destination.
+    #[must_use]
+    pub const fn revision(&self) -> u64 {
+        self.destination.revision()
+    }
+
+    /// Writes the changes since `data` that have no revision: of users, and of leases without keys.
+    /// Returns the revision of the source after that.
+    async fn write_late_changes(&mut self, data: &ImportSourceData) -> Result<u64, ImportError> {
+        self.users.distrust_old_source();
+        self.follow_users().await?;
+        let present = self.source.lease_ids().await?;
+        let revision = self.source.revision().await?;
+        if revision != data.revision {
+            return Ok(revision);
+        }
+        let known: BTreeSet<u64> = data.leases.iter().map(|lease| lease.id).collect();
+        let granted: Vec<u64> = present.difference(&known).copied().collect();
+        let ended_ttl_ms = self.destination.limits().lease_ttl_ms_min;
+        let granted = self.source.granted_leases(&granted, ended_ttl_ms).await?;
+        self.destination.write_leases(&granted).await?;
+        let ended = data
+            .alive_leases()
+            .iter()
+            .map(|it| it.id)
+            .filter(|id| !present.contains(id) && !is_alarm(*id));
+        self.destination.remove_leases(&ended.collect::<Vec<_>>()).await?;
+        Ok(self.source.revision().await?)
+    }
+
+    /// Writes the changes of users and roles.
+    async fn follow_users(&mut self) -> Result<(), ImportError> {
+        Box::pin(self.users.read(&mut self.source, &self.destination, &self.spool_dir)).await?;
+        Box::pin(self.users.write(&mut self.destination)).await
+    }
+
+    /// Writes the users and then the data.
     ///
     /// # Errors
     /// A step failed; the import can be continued.
-    pub async fn write(&mut self, data: &ImportSourceData) -> Result<ImportEnd, ImportError> {
-        self.write_keys(data).await?;
-        let existing_users = users::write(self.destination.etcd(), &self.users).await?;
-        let source_revision = self.source.revision().await.ok();
-        let revision = match source_revision {
-            Some(present) if present == data.revision => present,
-            other => data.revision.max(other.unwrap_or(0)).saturating_add(REVISION_JUMP),
-        };
-        self.destination.end(revision).await?;
-        Ok(ImportEnd { existing_users, source_revision })
-    }
-
-    async fn write_keys(&mut self, data: &ImportSourceData) -> Result<(), ImportError> {
+    pub async fn write(&mut self, data: &ImportSourceData) -> Result<(), ImportError> {
+        self.follow_users().await?;
         let Self { destination, progress, .. } = self;
         let keys = data.spool.fingerprint().keys();
         if !destination.is_empty() {
@@ -244,10 +324,7 @@ impl<'a> Importer<'a> {
     /// It cannot be read, or differs.
     pub async fn verify(&mut self, data: &ImportSourceData) -> Result<KeyspaceTotals, ImportError> {
         let (revision, expected) = (self.destination.revision(), data.spool.fingerprint());
-        let found = self
-            .read_back(revision)
-            .await
-            .map_err(ImportError::during("the import is complete; reading it back failed"))?;
+        let found = self.read_back(revision).await?;
         let etcd = self.destination.etcd();
         let ids = data.leases.iter().map(|lease| lease.id).collect();
         let leases =
@@ -255,8 +332,7 @@ impl<'a> Importer<'a> {
         let has_arrived = |lease: &&ImportedLease| {
             leases.iter().any(|here| (here.id, here.ttl_ms) == (lease.id, lease.ttl_ms))
         };
-        let alive = &data.leases[..data.leases.len() - data.ended_leases];
-        let leases = alive.iter().filter(has_arrived).count() as u64;
+        let leases = data.alive_leases().iter().filter(has_arrived).count() as u64;
         if found.value() != expected.value() {
             return Err(ImportError::Mismatch {
                 found: found.keys(),

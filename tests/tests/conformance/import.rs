@@ -318,7 +318,8 @@ async fn users_are_imported_with_their_passwords_and_permissions() {
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot_with_unused_revisions() {
+async fn an_import_during_writes_fails_or_on_request_is_a_consistent_snapshot_with_unused_revisions()
+ {
     let migration = Migration::from_mainstay().await;
     migration.source().fill().await;
     let mut api = migration.source();
@@ -327,7 +328,13 @@ async fn an_import_during_writes_to_the_source_is_a_consistent_snapshot_with_unu
             api.put(format!("many/{:05}", number % 5_000), number.to_string(), 0).await;
         }
     });
-    let report = migration.import(&[]).await;
+    let refused = migration.refused(&[], FAILED).await;
+    assert!(
+        refused.contains("moved on") && refused.contains("--accept-missing-writes"),
+        "{refused}"
+    );
+    migration.here().kv.put(put("early", "x", 0)).await.expect_err("the import stays open");
+    let report = migration.import(&["--accept-missing-writes"]).await;
     writing.abort();
     migration.compare(&report).await;
     assert_eq!(report["source_moved_on"], true);
@@ -458,4 +465,49 @@ async fn an_import_that_is_given_up_leaves_a_cluster_that_takes_writes() {
         if response.status == 200 { Ok(()) } else { Err(response.text()) }
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_source_that_requires_certificates_is_copied_to_an_open_cluster_only_on_request() {
+    let commands = CommandLine::new(PROGRAM);
+    let tls = commands.directory().join("tls").display().to_string();
+    commands.run(&["tls", "init", "--dir", &tls, "n1=127.0.0.1"]).await.expect_exit(DONE);
+    let mut clusters = Vec::new();
+    for demands in ["true", "true", "optional"] {
+        let mut cluster = Cluster::planned(PROGRAM, 1).await;
+        cluster[0].plan.extra.extend([
+            format!("--cert-file={tls}/n1.crt"),
+            format!("--key-file={tls}/n1.key"),
+            format!("--trusted-ca-file={tls}/ca.crt"),
+            format!("--client-cert-auth={demands}"),
+        ]);
+        cluster.start_all();
+        clusters.push((format!("https://127.0.0.1:{}", cluster[0].plan.client_port), cluster));
+    }
+    let files = |flag| {
+        format!(
+            "--{flag}cacert={tls}/ca.crt --{flag}cert={tls}/client.crt --{flag}key={tls}/client.key"
+        )
+    };
+    let run = async |at: usize, line: &str| {
+        let line = format!("{line} --endpoints {} {}", clusters[at].0, files(""));
+        commands.run(&line.split(' ').collect::<Vec<_>>()).await
+    };
+    for at in 0..clusters.len() {
+        until("a read", async || (run(at, "get k").await.exit == 3).ok_or("none")).await;
+    }
+    let import = format!("import-etcd --from {} {}", clusters[0].0, files("from-"));
+    run(1, &import).await.expect_exit(DONE);
+    assert!(run(2, &import).await.expect_exit(FAILED).stderr.contains("serves everybody"));
+    run(2, &format!("{import} --without-users")).await.expect_exit(DONE);
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_switch_makes_a_source_that_is_a_mainstay_read_only() {
+    let migration = Migration::from_mainstay().await;
+    assert_eq!(migration.import(&["--follow", "--switch"]).await["fenced"], true);
+    let source = mainstay_tests::Client::new(&format!("http://{}", migration.source.addresses[0]));
+    source.put("late", "x").response().await.expect_problem(503, "read_only");
 }

@@ -7,13 +7,14 @@ use futures_util::{StreamExt as _, stream};
 use mainstay_etcd_protocol::{
     etcdserverpb::{
         CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, RangeRequest,
-        RequestOp, StatusRequest, TxnRequest, WatchCreateRequest, WatchRequest, WatchResponse,
-        request_op::Request, watch_request::RequestUnion,
+        RequestOp, SnapshotRequest, StatusRequest, TxnRequest, WatchCreateRequest, WatchRequest,
+        WatchResponse, request_op::Request, watch_request::RequestUnion,
     },
     mvccpb::Event,
 };
 use mainstay_tests::{
-    Cluster, CommandLine, CommandOutput, Process, Signal, WAIT_TIMEOUT, free_port, or_skip, until,
+    Cluster, CommandLine, CommandOutput, Process, Signal, WAIT_TIMEOUT, base64, free_port, or_skip,
+    until,
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -93,7 +94,11 @@ impl LiveMove {
 
     /// Starts a follower, and waits until it has caught up.
     async fn follow(&self) -> Process {
-        let follower = self.command(&["--follow"]);
+        self.follow_with(&[]).await
+    }
+
+    async fn follow_with(&self, args: &[&str]) -> Process {
+        let follower = self.command(&[&["--follow"], args].concat());
         until("a lag to be shown", async || {
             let shows_lag = |line: &str| {
                 serde_json::from_str::<Value>(line).is_ok_and(|line| line["lag_ms"].is_u64())
@@ -102,6 +107,36 @@ impl LiveMove {
         })
         .await;
         follower
+    }
+
+    /// Changes the users of etcd, as root with `password` unless that is empty.
+    async fn change_users(&self, password: &str, calls: &[(&str, Value)]) {
+        let gateway = mainstay_tests::Client::new(&format!("http://{}", self.members[0].1));
+        let mut token = String::new();
+        if !password.is_empty() {
+            let login = json!({"name": "root", "password": password});
+            let response = gateway.post("/v3/auth/authenticate", &login).response().await;
+            token = response.json()["token"].as_str().expect("logs in").to_owned();
+        }
+        for (call, body) in calls {
+            let request = gateway.post(&format!("/v3/auth/{call}"), body);
+            let request =
+                if token.is_empty() { request } else { request.header("authorization", &token) };
+            request.response().await.expect_status(200);
+        }
+    }
+
+    /// Waits until the new cluster responds with `status` to a read of `app/a` with this login.
+    async fn read_gives(&self, login: &str, status: u16) {
+        until(&format!("{status} for {login}"), async || {
+            let request = self.here[0].client().get("app/a");
+            let response = request
+                .header("authorization", &format!("Basic {}", base64(login)))
+                .response()
+                .await;
+            (response.status == status).ok_or(response.text())
+        })
+        .await;
     }
 
     /// The member of etcd that leads.
@@ -118,6 +153,14 @@ impl LiveMove {
         })
         .await
     }
+}
+
+fn root_and_enable() -> [(&'static str, Value); 3] {
+    [
+        ("user/add", json!({"name": "root", "password": "top"})),
+        ("user/grant", json!({"user": "root", "role": "root"})),
+        ("enable", json!({})),
+    ]
 }
 
 async fn revision(server: &mut EtcdClient) -> Result<i64, Status> {
@@ -232,7 +275,7 @@ async fn a_move_under_writes_has_every_event_and_lease_despite_a_restart_and_ele
     keeps_up(&mut source, &mut here).await;
     here.kv.put(put("early", "x", 0)).await.expect_err("the cluster takes no writes yet");
 
-    let report = live.run(&["--switch", "--fence"]).await.expect_exit(DONE).json();
+    let report = live.run(&["--switch"]).await.expect_exit(DONE).json();
     assert_eq!(follower.exit_code().await, DONE, "{}", follower.stderr());
     assert!(!follower.stderr().contains("copying"), "{}", follower.stderr());
     source.kv.put(put("late", "x", 0)).await.expect_err("etcd is fenced");
@@ -315,20 +358,91 @@ async fn a_failed_switch_releases_etcd_and_a_quiet_one_brings_users_and_leases()
     source.put("key", "3", 7).await;
     follower.signal(Signal::Terminate);
     follower.end().await;
-    let gateway = mainstay_tests::Client::new(&format!("http://{}", live.members[0].1));
-    for (call, request) in [
-        ("user/add", json!({"name": "root", "password": "top"})),
-        ("user/grant", json!({"user": "root", "role": "root"})),
-        ("enable", json!({})),
-    ] {
-        gateway.post(&format!("/v3/auth/{call}"), &request).response().await.expect_status(200);
-    }
+    live.change_users("", &root_and_enable()).await;
     let switched = live.run(&["--switch", "--quiet-for", "200ms", "--from-user", "root:top"]).await;
     let report = switched.expect_exit(DONE).json();
     assert_eq!((&report["revision"], &report["authentication"]), (&json!("5"), &json!(true)));
+    assert_eq!(report["fenced"], true);
     let endpoints = live.here.endpoints();
     let lease = ["lease", "show", "7", "--output", "json", "--endpoints", &endpoints];
     live.commands.run(&lease).await.expect_exit(FAILED);
     let shown = live.commands.run(&[&lease[..], &["--user", "root:top"]].concat()).await;
     assert_eq!(shown.expect_exit(DONE).json()["ttl_ms"], 900_000);
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_following_cluster_admits_only_those_whom_etcd_admits() {
+    let Some(etcd) = or_skip(Etcd::find()) else { return };
+    let live = LiveMove::start(&etcd, 1).await;
+    live.source(0).put("app/a", "1", 0).await;
+    let perm = json!({"permType": "READ", "key": base64("app/"), "range_end": base64("app0")});
+    let role = [
+        ("role/add", json!({"name": "app"})),
+        ("role/grant", json!({"name": "app", "perm": perm})),
+    ];
+    live.change_users("", &role).await;
+    for name in ["ann", "bob", "eve"] {
+        let add = ("user/add", json!({"name": name, "password": "old"}));
+        live.change_users("", &[add, ("user/grant", json!({"user": name, "role": "app"}))]).await;
+    }
+    live.change_users("", &root_and_enable()).await;
+
+    let client = live.here[0].client();
+    let mut follower = live.follow_with(&["--from-user", "root:top"]).await;
+    for path in
+        ["/v1/kv/app/a", "/v1/kv/app/a?consistency=stale", "/v1/watch?key=app/a", "/v1/snapshot"]
+    {
+        client.request("GET", path).response().await.expect_problem(401, "no_user");
+    }
+    let mut here = live.here(0);
+    revision(&mut here).await.expect_err("it needs a user");
+    here.maintenance.snapshot(SnapshotRequest {}).await.expect_err("it needs a user");
+    live.read_gives("bob:old", 200).await;
+    live.change_users("top", &[("user/delete", json!({"name": "bob"}))]).await;
+    live.read_gives("bob:old", 401).await;
+
+    // What changes while no command runs arrives with the switch, even the password that it uses.
+    follower.signal(Signal::Terminate);
+    follower.end().await;
+    let changes = [
+        ("user/revoke", json!({"name": "eve", "role": "app"})),
+        ("user/changepw", json!({"name": "ann", "password": "new"})),
+        ("user/changepw", json!({"name": "root", "password": "new"})),
+    ];
+    live.change_users("top", &changes).await;
+    let switched = live.run(&["--switch", "--from-user", "root:new", "--user", "root:top"]).await;
+    assert_eq!(switched.expect_exit(DONE).json()["not_kept"], json!([]));
+    for (login, status) in [("ann:new", 200), ("ann:old", 401), ("eve:old", 403), ("root:top", 401)]
+    {
+        live.read_gives(login, status).await;
+    }
+    let roles = ["role", "list", "--user", "root:new", "--endpoints", client.url()];
+    assert_eq!(
+        live.commands.run(&roles).await.expect_exit(DONE).stdout,
+        "app\n  read [app/, app0)\n"
+    );
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn an_import_does_not_lock_itself_out_and_its_follower_fails_if_it_is_abandoned() {
+    let Some(etcd) = or_skip(Etcd::find()) else { return };
+    let live = LiveMove::start(&etcd, 1).await;
+    live.source(0).put("app/a", "1", 0).await;
+    live.change_users("", &root_and_enable()).await;
+    let client = live.here[0].client();
+    let root = client.request("PUT", "/v1/auth/users/root").json(&json!({"password": "own"}));
+    root.until_available().await.expect_status(200);
+    let refused = live.run(&["--follow", "--from-user", "root:top"]).await;
+    assert!(refused.expect_exit(FAILED).stderr.contains("could then not log in"));
+    client.get("app/a").response().await.expect_status(404);
+
+    client.request("PUT", "/v1/auth/users/root/roles/root").response().await.expect_status(200);
+    client.request("POST", "/v1/auth/enable").response().await.expect_status(200);
+    let mut follower = live.follow_with(&["--from-user", "root:top", "--user", "root:own"]).await;
+    live.read_gives("root:own", 200).await;
+    let abandon = ["import-etcd", "--abandon", "--user", "root:own", "--endpoints", client.url()];
+    live.commands.run(&abandon).await.expect_exit(DONE);
+    assert_eq!(follower.exit_code().await, FAILED, "{}", follower.stderr());
 }

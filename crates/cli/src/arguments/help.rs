@@ -144,7 +144,7 @@ pub(super) const EXAMPLES: &[&str] = &[
     "dr pair move-witness http://10.0.3.1:2379,http://10.0.3.2:2379,http://10.0.3.3:2379",
     "dr pair leave --dry-run",
     "import-etcd --from 10.0.1.1:2379 --endpoints 10.0.0.1 --follow",
-    "import-etcd --from 10.0.1.1:2379 --endpoints 10.0.0.1 --switch --fence",
+    "import-etcd --from 10.0.1.1:2379 --endpoints 10.0.0.1 --switch",
     "auth enable",
     "auth status",
     "auth disable --user root",

@@ -31,7 +31,7 @@ pub(crate) struct ClusterArguments {
     /// The user to log in as; asks for the password unless it is given
     #[arg(long, env = "MAINSTAY_USER", global = true, hide_env_values = true)]
     #[arg(value_name = "NAME[:PASSWORD]", help_heading = "Cluster")]
-    user: Option<UserArgument>,
+    pub(crate) user: Option<UserArgument>,
     #[command(flatten)]
     pub(crate) certificates: CertificateArguments,
 }
@@ -54,9 +54,14 @@ impl ClusterArguments {
 
     /// A client of the cluster.
     pub(crate) fn client(&self) -> anyhow::Result<Client> {
+        Ok(self.client_without_user()?.with_credentials(self.credentials()?))
+    }
+
+    /// A client of the cluster that ignores `--user`.
+    pub(crate) fn client_without_user(&self) -> anyhow::Result<Client> {
         let options =
             ClientOptions { timeout: self.timeout, ..ClientOptions::new(self.endpoints()) };
-        Ok(Client::new(self.net()?, options).with_credentials(self.credentials()?))
+        Ok(Client::new(self.net()?, options))
     }
 }
 

@@ -6,7 +6,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_client::{Client, Cluster, Endpoint, Import, ImportState, ImportedLease, KeyValue};
+use mainstay_client::{
+    Client, Cluster, Credentials, Endpoint, Import, ImportState, ImportedLease, KeyValue,
+};
 use mainstay_world::Net;
 
 use super::{
@@ -25,9 +27,23 @@ pub(super) const STEP_BYTES: usize = 1024 * 1024;
 /// The maximum number of keys or leases in a step. A step with a single revision may have more.
 pub(super) const STEP_ROWS: usize = 2_000;
 
+/// How far the revision jumps when an import ends although its source takes writes, so that the two
+/// never use the same revision: eleven days of 1,000 writes a second.
+pub const REVISION_JUMP: u64 = 1_000_000_000;
+
+/// A user with its password.
+#[derive(Clone)]
+pub struct Login {
+    /// The name.
+    pub name: String,
+    /// The password.
+    pub password: String,
+}
+
 /// The destination cluster.
-pub(super) struct ImportDestination<'a> {
-    client: &'a Client,
+pub(super) struct ImportDestination {
+    client: Client,
+    logins: Vec<Option<Login>>,
     cluster: Cluster,
     state: ImportState,
     limits: DestinationLimits,
@@ -43,24 +59,50 @@ pub(super) struct DestinationLimits {
     pub(super) lease_ttl_ms_min: u64,
 }
 
-impl<'a> ImportDestination<'a> {
+/// The first of `logins` that may administer the cluster of `client`, and a client with it. `None`
+/// stands for no password, as with a certificate.
+///
+/// # Errors
+/// The cluster accepts none of them, or cannot be reached.
+///
+/// # Panics
+/// If `logins` is empty.
+pub async fn administrator(
+    client: &Client,
+    logins: &[Option<Login>],
+) -> Result<(Option<Login>, Client), ImportError> {
+    let mut refusal = None;
+    for login in logins {
+        let credentials = login.as_ref().map(|it| Credentials::new(&it.name, &it.password));
+        let client = client.with_credentials(credentials);
+        match client.import_state().await {
+            Ok(_state) => return Ok((login.clone(), client)),
+            Err(error) if error.problem().is_some_and(|it| matches!(it.status, 401 | 403)) => {
+                refusal.get_or_insert(error);
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Err(refusal.expect("there is a login").into())
+}
+
+impl ImportDestination {
     /// Queries the state of the cluster.
     pub(super) async fn connect(
-        client: &'a Client,
+        client: &Client,
+        logins: Vec<Option<Login>>,
         net: Arc<dyn Net>,
         endpoints: Vec<Endpoint>,
     ) -> Result<Self, ImportError> {
+        let (login, client) = administrator(client, &logins).await?;
         let cluster = client.cluster().await?.value;
         let state = client.import_state().await?.value;
         let mut etcd = EtcdClient::connect(net, endpoints).await.map_err(|error| match error {
             EtcdError::Unavailable(why) => ImportError::Unavailable(why),
             other => other.into(),
         })?;
-        if etcd.revision().await.is_err_and(|error| error.needs_login()) {
-            let why = "this cluster asks for a user, and an import can only prove one by \
-                certificate: give --cert and --key, or run `mainstay auth disable` first; nothing \
-                was done";
-            return Err(ImportError::Refused(why.to_owned()));
+        if let Some(Login { name, password }) = login {
+            etcd.log_in(name, password).await?;
         }
         let limits = DestinationLimits {
             key_bytes_max: setting(&cluster, "key_bytes_max")?,
@@ -68,7 +110,27 @@ impl<'a> ImportDestination<'a> {
             quota_bytes: setting(&cluster, "quota_bytes")?,
             lease_ttl_ms_min: setting(&cluster, "lease_ttl_ms_min")?,
         };
-        Ok(Self { client, cluster, state, limits, etcd })
+        Ok(Self { client, logins, cluster, state, limits, etcd })
+    }
+
+    /// Chooses a login again, after the users have changed.
+    pub(super) async fn log_in(&mut self) -> Result<(), ImportError> {
+        let (login, client) = administrator(&self.client, &self.logins).await?;
+        self.client = client;
+        if let Some(Login { name, password }) = login {
+            self.etcd.log_in(name, password).await?;
+        }
+        Ok(())
+    }
+
+    /// The logins that the import may use.
+    pub(super) fn logins(&self) -> &[Option<Login>] {
+        &self.logins
+    }
+
+    /// The client for its native API.
+    pub(super) const fn client(&self) -> &Client {
+        &self.client
     }
 
     /// The limits of the cluster.
@@ -103,11 +165,14 @@ impl<'a> ImportDestination<'a> {
                 self.state = state.value;
                 Ok(self.state)
             }
-            Ok(_) => Err(ImportError::Ended),
-            // The end of an import enables authentication.
-            Err(error) if error.problem().is_some_and(|problem| problem.status == 401) => {
-                Err(ImportError::Ended)
+            Ok(state)
+                if state.value.revision >= self.state.revision.saturating_add(REVISION_JUMP) =>
+            {
+                let why = "another command has abandoned the import, so this cluster takes writes \
+                    without having all of etcd's";
+                Err(ImportError::Refused(why.to_owned()))
             }
+            Ok(_) => Err(ImportError::Ended),
             Err(error) => Err(error.into()),
         }
     }

@@ -24,9 +24,9 @@ pub enum ImportError {
     Call(#[from] CallError),
     /// The destination differs from the source after the import.
     #[error(
-        "the import ended, but {found} keys were read back at revision {revision} and are not the \
-         {expected} keys that were read from etcd: do not use this cluster, and begin again with \
-         new data directories"
+        "{found} keys were read back at revision {revision}, and they are not the {expected} keys \
+         that were read from etcd: do not use this cluster, and begin again with new data \
+         directories"
     )]
     Mismatch {
         /// The number of keys in the destination.
@@ -40,7 +40,7 @@ pub enum ImportError {
     #[error("{0}")]
     Gap(String),
     /// Another command has ended the import.
-    #[error("the import was switched or abandoned by another command")]
+    #[error("the import was ended by another command")]
     Ended,
     /// Another step failed.
     #[error("{what}")]

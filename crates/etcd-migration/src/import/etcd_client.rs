@@ -6,7 +6,9 @@
 //! written in the meantime. If that revision is compacted while it is read, the caller has to start
 //! again.
 
+mod auth_state;
 mod following;
+mod scan_width;
 
 use std::{
     collections::BTreeSet, fs::File, future::Future, io::Write as _, sync::Arc, time::Duration,
@@ -29,6 +31,8 @@ use mainstay_etcd_protocol::{
 use mainstay_world::{self as world, Net};
 use tonic::{Code, Response, Status};
 
+pub(super) use self::auth_state::{AuthState, AuthVersion};
+use self::scan_width::ScanWidth;
 use super::ImportError;
 
 /// The timeout for a call.
@@ -108,6 +112,17 @@ pub struct EtcdStatus {
     pub errors: Vec<String>,
     /// Whether it has any user or role.
     pub has_users: bool,
+}
+
+/// The progress of reading all keys of a revision.
+struct Scan {
+    /// The first key that is not read yet; `None` at the end.
+    start: Option<Bytes>,
+    limit: i64,
+    width: ScanWidth,
+    seen: u64,
+    /// The number of keys, which the first page tells.
+    all: u64,
 }
 
 /// A lease of a server.
@@ -233,6 +248,15 @@ impl EtcdClient {
         })
     }
 
+    /// Whether the server lets a client read that has no user, and connects through `net`.
+    pub(super) async fn serves_anybody(&mut self, net: Arc<dyn Net>) -> Result<bool, EtcdError> {
+        let read = async { Self::connect(net, self.endpoints.clone()).await?.revision().await };
+        let is_served = read.await.is_ok();
+        // An outage is no refusal.
+        self.revision().await?;
+        Ok(is_served)
+    }
+
     /// The current revision.
     pub(super) async fn revision(&mut self) -> Result<u64, EtcdError> {
         let header: ResponseHeader =
@@ -246,45 +270,29 @@ impl EtcdClient {
         revision: u64,
         mut take: impl FnMut(KeyValue, u64) -> Result<(), ImportError>,
     ) -> Result<(), ImportError> {
-        let mut key = Bytes::from_static(b"\0");
-        let mut limit = PAGE_KEYS_MIN;
-        let mut seen = 0_u64;
-        loop {
-            let request = RangeRequest {
-                key: key.clone(),
-                range_end: Bytes::from_static(b"\0"),
-                revision: i64::try_from(revision).unwrap_or(i64::MAX),
-                limit,
-                ..RangeRequest::default()
-            };
-            let page = match self.range(request).await {
+        let mut scan = Scan::new();
+        while let Some(mut request) = scan.request() {
+            request.revision = i64::try_from(revision).unwrap_or(i64::MAX);
+            let page = match self.range(request.clone()).await {
                 Err(EtcdError::Refused { code: Code::OutOfRange, message, .. })
                     if message.contains("compacted") =>
                 {
                     return Err(EtcdError::Compacted { revision }.into());
                 }
                 Err(EtcdError::Refused { code: Code::OutOfRange, message, .. })
-                    if message.contains("too large") && limit > 1 =>
+                    if message.contains("too large") && scan.limit > 1 =>
                 {
-                    limit = (limit / 8).max(1);
+                    scan.limit = (scan.limit / 8).max(1);
                     continue;
                 }
                 page => page?,
             };
-            let Some(last) = page.kvs.last() else { return Ok(()) };
-            key = Bytes::from([&last.key[..], &[0]].concat());
-            limit = next_limit(limit, &page);
-            // The count in the response covers only the keys from the start of this page on.
-            let all = seen + page.count.unsigned_abs();
-            seen += page.kvs.len() as u64;
-            let more = page.more;
+            scan.advance(request, &page);
             for pair in page.kvs {
-                take(pair_of(pair), all)?;
-            }
-            if !more {
-                return Ok(());
+                take(pair_of(pair), scan.all)?;
             }
         }
+        Ok(())
     }
 
     /// All leases that have not expired. `attached` are the leases that the keys refer to.
@@ -402,6 +410,48 @@ impl EtcdClient {
                 return;
             }
         }
+    }
+}
+
+impl Scan {
+    fn new() -> Self {
+        let (start, width) = (Some(Bytes::from_static(b"\0")), ScanWidth::default());
+        Self { start, limit: PAGE_KEYS_MIN, width, seen: 0, all: 0 }
+    }
+
+    /// The request for the next page, without its revision; `None` at the end.
+    fn request(&self) -> Option<RangeRequest> {
+        let key = self.start.clone()?;
+        let range_end = self.width.end(&key, self.all.saturating_sub(self.seen));
+        let range_end = range_end.unwrap_or(Bytes::from_static(b"\0"));
+        Some(RangeRequest { key, range_end, limit: self.limit, ..RangeRequest::default() })
+    }
+
+    /// Moves past `page`, the response to `request`.
+    fn advance(&mut self, request: RangeRequest, page: &RangeResponse) {
+        let is_unbounded = request.range_end == b"\0"[..];
+        if is_unbounded {
+            self.all = self.seen + page.count.unsigned_abs();
+        }
+        self.seen += page.kvs.len() as u64;
+        self.start = match (&page.kvs[..], page.more) {
+            ([first, .., last], true) => Some(self.after_full_page(&first.key, &last.key)),
+            ([only], true) => Some(self.after_full_page(&request.key, &only.key)),
+            _ => {
+                if page.count * 2 < self.limit {
+                    self.width.grow();
+                }
+                (!is_unbounded).then_some(request.range_end)
+            }
+        };
+        if !page.kvs.is_empty() {
+            self.limit = next_limit(self.limit, page);
+        }
+    }
+
+    fn after_full_page(&mut self, first: &[u8], last: &[u8]) -> Bytes {
+        self.width.fit(first, last);
+        [last, &[0]].concat().into()
     }
 }
 

@@ -19,7 +19,10 @@ use std::time::Duration;
 use mainstay_client::ErrorCode;
 use mainstay_world::{self as world, Instant};
 
-pub use self::{lag::FollowLag, switch::SwitchOutcome};
+pub use self::{
+    lag::FollowLag,
+    switch::{Fence, SwitchOutcome},
+};
 use self::{lag::LagMeter, leases::LeaseMirror, watch::SourceWatch};
 use super::{EtcdError, ImportError, ImportProgress, Importer};
 
@@ -30,6 +33,9 @@ const SAMPLE_DEADLINE: Duration = Duration::from_secs(3);
 
 /// How often the lag is reported, and at most how often leases and compaction are compared.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The longest pause between two checks for changes of users.
+const USERS_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 /// The pause after a temporary failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
@@ -60,6 +66,7 @@ pub struct Follower<'a> {
     failing: Option<(Instant, Instant)>,
     report_at: Instant,
     upkeep_at: Instant,
+    users_at: Instant,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -95,10 +102,11 @@ impl<'a> Follower<'a> {
             failing: None,
             report_at: now,
             upkeep_at: now,
+            users_at: now,
         }
     }
 
-    /// Follows until another command ends the import. Outages of either side are waited out.
+    /// Follows until another command switches. Outages of either side are waited out.
     ///
     /// # Errors
     /// Following cannot go on; the import stays, and can be continued.
@@ -109,6 +117,11 @@ impl<'a> Follower<'a> {
                 other => other?,
             }
         }
+    }
+
+    /// The import that follows.
+    pub const fn importer(&mut self) -> &mut Importer<'a> {
+        &mut self.importer
     }
 
     /// Does the next piece of work, or recovers from its failure.
@@ -196,6 +209,7 @@ impl<'a> Follower<'a> {
 
     async fn compare(&mut self) -> Result<(), ImportError> {
         self.importer.destination.refresh().await?;
+        self.importer.follow_users().await?;
         self.sample().await?;
         let revision = self.importer.destination.revision();
         match self.importer.compare().await {
@@ -230,7 +244,7 @@ impl<'a> Follower<'a> {
         if !importer.destination.has_begun() {
             importer.begin().await?;
         }
-        importer.write_keys(&data).await?;
+        importer.write(&data).await?;
         importer.destination.compact(data.revision).await?;
         // Whatever interrupts the comparison, the copy is complete.
         self.phase = Phase::Compare;
@@ -292,11 +306,16 @@ impl<'a> Follower<'a> {
         Ok(revision)
     }
 
-    /// Follows what has no events: the end of the import, leases and compaction.
+    /// Follows what has no events: the end of the import, users, leases and compaction.
     async fn upkeep(&mut self) -> Result<(), ImportError> {
         let began = Instant::now();
         self.upkeep_at = began + REPORT_INTERVAL;
         self.importer.destination.refresh().await?;
+        if began >= self.users_at {
+            self.importer.follow_users().await?;
+            // etcd 3.4 is asked about each user and role, so many of them are asked about less often.
+            self.users_at = Instant::now() + (began.elapsed() * 20).min(USERS_INTERVAL_MAX);
+        }
         self.leases.compare(&mut self.importer, false).await?;
         self.follow_compaction().await?;
         // With very many leases, listing them must not take the time that events need.

@@ -1,4 +1,4 @@
-//! Tests of the page size, and of reading leases from a member that lags behind its cluster.
+//! Tests of the pages, and of reading leases from a member that lags behind its cluster.
 
 use std::sync::Arc;
 
@@ -26,6 +26,55 @@ fn the_page_limit_grows_gradually_towards_the_target_size_and_shrinks_at_once() 
     assert_eq!(next_limit(PAGE_KEYS_MAX, &page(2_048, 10)), PAGE_KEYS_MAX);
     assert_eq!(next_limit(512, &page(512, 100_000)), 10, "a page has about a megabyte");
     assert_eq!(next_limit(16, &page(16, 1_500_000)), 1, "one key at least");
+}
+
+/// Scans `keys` at a model of etcd. Returns its work for each key, in keys that it counts; a
+/// request costs as much as a thousand.
+fn work_per_key(mut keys: Vec<Bytes>, value: &Bytes) -> usize {
+    keys.sort_unstable();
+    keys.dedup();
+    let (mut scan, mut read, mut work) = (Scan::new(), 0, 0);
+    while let Some(request) = scan.request() {
+        let index = |bound: &Bytes| keys.partition_point(|key| key < bound);
+        let end =
+            if request.range_end == b"\0"[..] { keys.len() } else { index(&request.range_end) };
+        assert_eq!(index(&request.key), read, "no key is skipped or repeated");
+        let (range, limit) = (&keys[read..end], usize::try_from(request.limit).expect("is small"));
+        let pair = |key: &Bytes| mvccpb::KeyValue {
+            key: key.clone(),
+            value: value.clone(),
+            ..Default::default()
+        };
+        let kvs: Vec<_> = range.iter().take(limit).map(pair).collect();
+        (read, work) = (read + kvs.len(), work + range.len() + 1_000);
+        let (more, count) = (range.len() > limit, range.len().try_into().expect("is small"));
+        scan.advance(request, &RangeResponse { kvs, more, count, ..RangeResponse::default() });
+    }
+    assert_eq!((read, scan.all), (keys.len(), keys.len() as u64));
+    work / keys.len()
+}
+
+#[test]
+fn reading_all_keys_costs_etcd_linear_time_however_they_are_named() {
+    let hash = |number: u32| xxhash_rust::xxh3::xxh3_64(&number.to_be_bytes());
+    let names: [&dyn Fn(u32) -> Bytes; 5] = [
+        &|number| format!("key/{number:08}").into(),
+        &|number| format!("{number}").into(),
+        &|number| hash(number).to_be_bytes().to_vec().into(),
+        &|number| {
+            format!("/registry/pods/namespace-{}/web-{:x}", number / 3_000, hash(number)).into()
+        },
+        &|number| [&[0xff; 40][..], &number.to_be_bytes()].concat().into(),
+    ];
+    for (kind, name) in names.into_iter().enumerate() {
+        // Pages of 2,048 and of 100 keys. Ranges without an end would cost 75 and 1,500.
+        for (value_bytes, work_max) in [(100, 25), (10_000, 100)] {
+            let work = work_per_key((0..300_000).map(name).collect(), &vec![0; value_bytes].into());
+            assert!(work <= work_max, "names {kind}, values of {value_bytes} bytes: {work}");
+        }
+        // A page has one key.
+        work_per_key((0..3_000).map(name).collect(), &vec![0; 2_000_000].into());
+    }
 }
 
 /// A protobuf message whose fields are all numbers.

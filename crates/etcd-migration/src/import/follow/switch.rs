@@ -6,14 +6,11 @@
 
 use std::time::Duration;
 
-use mainstay_client::{ErrorCode, TookEffect};
+use mainstay_client::{Client, ErrorCode, TookEffect};
 use mainstay_world::{self as world, Instant};
 
 use super::{Follower, LeaseMirror, Phase};
-use crate::{
-    db_file::reader::users::SnapshotUsersAndRoles,
-    import::{ImportError, users},
-};
+use crate::import::{ImportError, ImportedUsers};
 
 /// The longest wait for the destination to catch up, and for the writes to the source to stop.
 const WAIT_MAX: Duration = Duration::from_secs(10 * 60);
@@ -32,8 +29,16 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 const COUNTED_KEYS_MAX: u64 = 200_000;
 const COMPARED_LEASES_MAX: usize = 1_000;
 
+/// What makes the source refuse writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fence {
+    /// etcd's alarm `CORRUPT`.
+    Alarm,
+    /// The read-only mode of a source that is a Mainstay.
+    ReadOnly,
+}
+
 /// The result of a switch.
-#[derive(Debug)]
 pub struct SwitchOutcome {
     /// The last revision of the source, from which the destination goes on.
     pub revision: u64,
@@ -44,27 +49,25 @@ pub struct SwitchOutcome {
     /// The number of leases.
     pub leases: u64,
     /// The users and roles that were imported.
-    pub users: SnapshotUsersAndRoles,
-    /// The users that the destination had already.
-    pub existing_users: Vec<String>,
+    pub users: ImportedUsers,
+    /// `None` if the source still takes writes.
+    pub fence: Option<Fence>,
     /// When the source was fenced, or else first seen at its last revision.
     pub paused_at: Instant,
 }
 
 impl Follower<'_> {
-    /// Compares every key and lease, reads the users if wanted, and catches up.
+    /// Compares every key and lease, copies the users, and catches up.
     ///
     /// # Errors
     /// The sides differ, or one stays unavailable. Nothing was switched.
-    pub async fn prepare_switch(&mut self, with_users: bool) -> Result<(), ImportError> {
+    pub async fn prepare_switch(&mut self) -> Result<(), ImportError> {
         while self.phase != Phase::Follow {
             self.advance_within_outage().await?;
         }
         let importer = &mut self.importer;
-        if with_users {
-            importer.source_status.has_users = importer.source.status().await?.has_users;
-            importer.read_users().await?;
-        }
+        importer.users.distrust_old_source();
+        importer.follow_users().await?;
         self.leases.compare(importer, true).await?;
         let first = Instant::now();
         loop {
@@ -85,7 +88,7 @@ impl Follower<'_> {
         while self.lag.quiet_for() < quiet {
             if began.elapsed() > WAIT_MAX.saturating_add(quiet) {
                 return Err(ImportError::Refused(format!(
-                    "etcd is still written after {} minutes: stop its writers, or use --fence",
+                    "etcd is still written after {} minutes: stop its writers, or switch with the fence and without --quiet-for",
                     WAIT_MAX.as_secs() / 60
                 )));
             }
@@ -95,40 +98,61 @@ impl Follower<'_> {
     }
 
     /// Ends the import at the present revision of the source. With `fence`, the source is first
-    /// made to refuse writes, and released again if the import certainly has not ended.
+    /// made to refuse writes, and released again if the import certainly has not ended. `fence` is
+    /// a client of the source's native API, which is used if the source is a Mainstay.
     ///
     /// The future must not be dropped, or the source may stay fenced.
     ///
     /// # Errors
     /// A step failed; the error says whether the source is fenced.
-    pub async fn switch(&mut self, fence: bool) -> Result<SwitchOutcome, ImportError> {
-        if !fence {
+    pub async fn switch(&mut self, fence: Option<&Client>) -> Result<SwitchOutcome, ImportError> {
+        let Some(native) = fence else {
             return self.end_import(self.lag.changed_at).await.map_err(|(error, _)| error);
-        }
+        };
         // An earlier attempt may have ended the import, so its fence is never cleared here.
-        let was_fenced = self.importer.source.is_fenced().await?;
+        let mut was_fenced = self.importer.source.is_fenced().await?;
         let paused_at = Instant::now();
-        let (error, may_have_ended) = match self.importer.source.set_fenced(true).await {
+        let mut kind = Fence::Alarm;
+        let mut fenced = self.set_fenced(kind, native, true).await;
+        // A Mainstay has alarms only for its members, and they do not stop its native API.
+        if matches!(&fenced, Err(ImportError::Etcd(error)) if error.says("member not found")) {
+            let settings = native.cluster().await?.value.settings;
+            was_fenced = settings.get("read_only").is_some_and(|is_on| *is_on == true);
+            kind = Fence::ReadOnly;
+            fenced = self.set_fenced(kind, native, true).await;
+        }
+        let (error, may_have_ended) = match fenced {
             Ok(()) => match self.end_import(paused_at).await {
-                Ok(outcome) => return Ok(outcome),
+                Ok(outcome) => return Ok(SwitchOutcome { fence: Some(kind), ..outcome }),
                 Err(failure) => failure,
             },
-            Err(error) => (error.into(), false),
+            Err(error) => (error, false),
         };
-        let is_released =
-            !was_fenced && !may_have_ended && self.importer.source.set_fenced(false).await.is_ok();
-        self.note(if is_released {
-            "etcd takes writes again"
+        if !was_fenced && !may_have_ended && self.set_fenced(kind, native, false).await.is_ok() {
+            self.note("etcd takes writes again");
         } else {
-            "etcd may be fenced: repeat the command. To go back instead, make sure that this \
-             cluster is still read-only (mainstay status), and run `etcdctl alarm disarm`"
-        });
+            let release = match kind {
+                Fence::Alarm => "etcdctl alarm disarm",
+                Fence::ReadOnly => "mainstay read-only off",
+            };
+            self.note(&format!(
+                "etcd may be fenced: repeat the command. To go back instead, make sure that this \
+                 cluster is still read-only (mainstay status), and run `{release}` at the source"
+            ));
+        }
         Err(error)
     }
 
-    /// The present revision of the source, if it can be read.
-    pub async fn source_revision(&mut self) -> Option<u64> {
-        self.sample().await.ok()
+    async fn set_fenced(
+        &mut self,
+        kind: Fence,
+        native: &Client,
+        is_on: bool,
+    ) -> Result<(), ImportError> {
+        match kind {
+            Fence::Alarm => Ok(self.importer.source.set_fenced(is_on).await?),
+            Fence::ReadOnly => Ok(native.set_read_only(is_on).await.map(drop)?),
+        }
     }
 
     /// On failure, also returns whether the import may have ended.
@@ -136,7 +160,7 @@ impl Follower<'_> {
         &mut self,
         paused_at: Instant,
     ) -> Result<SwitchOutcome, (ImportError, bool)> {
-        let existing_users = Box::pin(self.write_the_rest()).await.map_err(|error| {
+        Box::pin(self.write_the_rest()).await.map_err(|error| {
             let has_ended =
                 matches!(error, ImportError::Ended) || error.has_code(ErrorCode::NoImport);
             (error, has_ended)
@@ -154,22 +178,19 @@ impl Follower<'_> {
             keys: ended.keys,
             leases: ended.leases,
             users: std::mem::take(&mut self.importer.users),
-            existing_users,
+            fence: None,
             paused_at,
         })
     }
 
-    /// Returns the users that the destination had already.
-    async fn write_the_rest(&mut self) -> Result<Vec<String>, ImportError> {
+    async fn write_the_rest(&mut self) -> Result<(), ImportError> {
         let slow = |_elapsed| {
             let seconds = PAUSE_MAX.as_secs();
             ImportError::Unavailable(format!("the last changes did not arrive within {seconds} s"))
         };
         let last = world::timeout(PAUSE_MAX, self.write_last_changes()).await.map_err(slow)??;
-        let importer = &mut self.importer;
-        let existing = users::write(importer.destination.etcd(), &importer.users).await?;
-        self.require_revision(last).await?;
-        Ok(existing)
+        self.importer.follow_users().await?;
+        self.require_revision(last).await
     }
 
     /// Returns the last revision of the source.

@@ -4,9 +4,8 @@
 use std::fmt::Write as _;
 
 use mainstay_client::diagnosis::text::count;
-use mainstay_etcd_migration::{
-    SnapshotUsersAndRoles,
-    import::{EtcdStatus, ImportEnd, ImportSourceData, KeyspaceTotals},
+use mainstay_etcd_migration::import::{
+    EtcdStatus, ImportSourceData, ImportedUsers, KeyspaceTotals,
 };
 use serde_json::{Value, json};
 
@@ -21,7 +20,7 @@ pub(super) struct ImportReport {
     /// Whether the import enables authentication.
     authentication: bool,
     /// The content of the destination, as read back; `None` after a dry run.
-    pub(super) here: Option<KeyspaceTotals>,
+    here: Option<KeyspaceTotals>,
     /// The warning that the source is not at the imported revision any more.
     moved_on: Option<String>,
     /// What was not imported, one sentence each.
@@ -41,13 +40,13 @@ impl ImportReport {
     pub(super) fn new(
         status: &EtcdStatus,
         data: &ImportSourceData,
-        saved: &SnapshotUsersAndRoles,
+        imported: &ImportedUsers,
     ) -> Self {
-        let source = data.totals();
+        let (source, saved) = (data.totals(), &imported.source);
         let mut not_kept = not_kept(status, &source, data.ended_leases());
         let (users, roles, authentication) =
             (saved.users.len(), saved.roles.len(), saved.is_enabled);
-        not_kept.extend_from_slice(&saved.omitted);
+        not_kept.extend(users_not_kept(imported));
         if status.has_users && users + roles + saved.omitted.len() == 0 {
             not_kept.push("users and roles, as --without-users says".to_owned());
         }
@@ -63,11 +62,11 @@ impl ImportReport {
         }
     }
 
-    /// Notes the users that the destination had already, and whether the source has moved on.
-    pub(super) fn note_end(&mut self, end: &ImportEnd) {
-        self.not_kept.extend(end.existing_users.iter().map(|user| password_not_kept(user)));
+    /// Notes what was read back, and whether the source has moved on.
+    pub(super) fn note_end(&mut self, here: KeyspaceTotals, source_revision: Option<u64>) {
+        self.here = Some(here);
         let imported = self.source.revision;
-        let what = match end.source_revision {
+        let what = match source_revision {
             Some(present) if present == imported => return,
             Some(present) => format!("etcd has moved on from revision {imported} to {present}"),
             None => {
@@ -142,9 +141,11 @@ impl ImportReport {
     }
 }
 
-/// The sentence about a user that the destination had already.
-pub(super) fn password_not_kept(user: &str) -> String {
-    format!("the password of {user:?}, who was here already and keeps its own")
+/// What was not imported of the users and roles, one sentence each.
+pub(super) fn users_not_kept(users: &ImportedUsers) -> Vec<String> {
+    let password =
+        |user| format!("the password of {user:?}, who was here already and keeps its own");
+    users.source.omitted.iter().cloned().chain(users.kept_passwords.iter().map(password)).collect()
 }
 
 fn not_kept(status: &EtcdStatus, source: &KeyspaceTotals, ended_leases: usize) -> Vec<String> {
