@@ -76,7 +76,7 @@ async fn a_clear_archive_takes_a_key_and_then_another_and_stays_readable() {
     let clear_revision = get(&cluster, "/v1/backup").await["newest"]["revision"].clone();
     assert!(run(&["doctor"]).await.stdout.contains("password hashes in the clear"));
 
-    let (keys, first) = new_key(&commands, "keys", &[]).await;
+    let (keys, first) = new_key(&commands, "keys", &["--accept-unencrypted"]).await;
     assert_eq!(mode(&keys), 0o600);
     restart(&mut cluster, Some(&keys)).await;
     cluster[0].client().put("secret", SECRET).response().await.expect_status(200);
@@ -174,7 +174,7 @@ async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated(
         cluster[0].client().put(key, "v".repeat(400_000)).response().await.expect_status(200);
     }
     let count = cluster[0].client().pairs("").await.len().to_string();
-    let (keys, id) = new_key(&commands, "keys", &[]).await;
+    let (keys, id) = new_key(&commands, "keys", &["--accept-unencrypted"]).await;
     let [clear, encrypted] =
         ["clear", "encrypted"].map(|name| text(&commands.directory().join(name)));
     let endpoints = cluster.endpoints();
@@ -192,7 +192,7 @@ async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated(
         commands.run(&[&["restore", "--from", file, "--dry-run"], more].concat()).await
     };
     assert_refused(&restore(&encrypted, &[]).await, FAILED, &[&id, "no key file"]);
-    let (strict, other_id) = new_key(&commands, "strict", &["--encrypted-only"]).await;
+    let (strict, other_id) = new_key(&commands, "strict", &[]).await;
     assert_refused(&restore(&encrypted, &[KEY_FILE, &strict]).await, FAILED, &[&id, &other_id]);
     assert_refused(&restore(&clear, &[KEY_FILE, &strict]).await, FAILED, &["is not encrypted"]);
     let bytes = fs::read(&encrypted).expect("is read");

@@ -37,9 +37,13 @@ pub(super) enum KeyCommand {
     New {
         /// The file, which must not exist
         file: PathBuf,
-        /// Refuse objects that are not encrypted; for an archive that is still empty
+        /// Refuse objects that are not encrypted; this is the default
         #[arg(long, env = "MAINSTAY_ENCRYPTED_ONLY")]
         encrypted_only: bool,
+        /// Also accept objects that are not encrypted, which anybody with access to the archive can
+        /// forge; for an archive that already has such objects
+        #[arg(long, conflicts_with = "encrypted_only")]
+        accept_unencrypted: bool,
     },
     /// Append a new key to a key file; move its line to the top to encrypt with it
     Add {
@@ -55,8 +59,8 @@ pub(super) enum KeyCommand {
 
 pub(super) fn run(command: &KeyCommand, output: Output) -> anyhow::Result<()> {
     match command {
-        KeyCommand::New { file, encrypted_only } => {
-            show(&KeyFile::create(file, !encrypted_only)?.keys, output)?;
+        KeyCommand::New { file, accept_unencrypted, .. } => {
+            show(&KeyFile::create(file, *accept_unencrypted)?.keys, output)?;
             let advice = "keep a copy of this file apart from the nodes and the archive: without it \
                 nothing can be restored. docs/guides/encrypted-backups.md says how a running cluster begins to use it";
             note(advice, output);
