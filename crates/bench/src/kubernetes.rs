@@ -20,8 +20,9 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
+use bytes::Bytes;
 use futures_util::future::join_all;
-use mainstay_etcd_protocol::etcdserverpb::WatchCreateRequest;
+use mainstay_etcd_protocol::etcdserverpb::{RangeRequest, WatchCreateRequest};
 use mainstay_process::on_one_thread;
 use mainstay_world::{Instant, Rng, random_u64, sleep, sleep_until, spawn, timeout};
 use parking_lot::Mutex;
@@ -39,6 +40,7 @@ use crate::{
     load::{LoadState, Pacer},
     plan::LoadPlan,
     report::{LoadCounters, Report},
+    request::PREFIX,
     sender::RETRY_DELAY,
 };
 
@@ -92,6 +94,10 @@ pub async fn measure_kubernetes(
     options: KubernetesOptions,
     preloads: bool,
 ) -> anyhow::Result<Option<Report>> {
+    let interval = options.compaction_interval;
+    if !plan.duration.is_zero() && !interval.is_zero() && interval <= plan.warm_up + plan.duration {
+        require_only_own_keys(plan).await?;
+    }
     let inventory = Inventory::read(plan, options.kubelets.into()).await?;
     if preloads {
         inventory.preload(plan, options.objects).await.context("write all pods first")?;
@@ -137,6 +143,27 @@ pub async fn measure_kubernetes(
         report.beside.push((name, std::mem::take(&mut *counters.lock())));
     }
     Ok(Some(report))
+}
+
+/// Fails if the store has other keys than those of benchmarks, whose history a compaction would
+/// destroy.
+async fn require_only_own_keys(plan: &LoadPlan) -> anyhow::Result<()> {
+    let mut link = Link::open(plan, 0).await;
+    let ((first, end), unbounded) = (calls::range(PREFIX), Bytes::from_static(b"\0"));
+    for (key, range_end) in [(unbounded.clone(), first), (end, unbounded)] {
+        let mut list =
+            RangeRequest { key, range_end, limit: 1, keys_only: true, ..RangeRequest::default() };
+        let page = link.page(plan, &mut list).await.context("look for other keys")?;
+        if let Some(pair) = page.kvs.first() {
+            bail!(
+                "this load compacts the history of all keys, and the store has keys outside \
+                 {PREFIX}, such as \"{}\"; nothing was done. Use an empty cluster, or \
+                 --compact-every 0",
+                pair.key.escape_ascii()
+            );
+        }
+    }
+    Ok(())
 }
 
 impl Cluster {

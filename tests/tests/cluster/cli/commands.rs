@@ -375,9 +375,16 @@ async fn bench_runs_a_load_like_that_of_kubernetes() {
     let pods = shell.run(&["get", "bench/pods/", "--prefix", "--count-only"]).await;
     assert_eq!(pods.expect_exit(DONE).stdout.trim(), "60");
 
+    shell.run(&["del", "harness/serves"]).await.expect_exit(DONE);
     let load = format!("{common} --keys 60 --seconds 2 --rate 100 --compact-every 500ms");
     let report = shell.bench(&load, &["operations", "renewals", "pages", "compactions"]).await;
     assert_eq!(report["missing"], 0, "{report}");
+    for key in ["app/colour", "users/ann"] {
+        shell.run(&["put", key, "1"]).await.expect_exit(DONE);
+        let refused = bench("--keys 60 --seconds 2 --compact-every 500ms").await;
+        assert!(refused.expect_exit(1).stderr.contains(key), "{}", refused.stderr);
+        shell.run(&["del", key]).await.expect_exit(DONE);
+    }
     for refused in ["--mode=kubernetes", "--incompressible"] {
         assert!(shell.run(&["bench", refused]).await.expect_exit(2).stderr.contains("need"));
     }

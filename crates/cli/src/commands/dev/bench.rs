@@ -248,10 +248,6 @@ async fn load(
         note(&text, output);
     }
     let report = if let Some(options) = kubernetes {
-        let interval = options.compaction_interval;
-        if !interval.is_zero() && interval < plan.warm_up + plan.duration {
-            note("this load compacts the history of all keys; --compact-every 0 keeps it", output);
-        }
         measure_kubernetes(plan, options, preloads).await?
     } else {
         if preloads {
