@@ -358,8 +358,7 @@ async fn list(
 ) -> Result<((Vec<LockState>, bool), u64), ServiceError> {
     let LockNames { mut names, mut has_more, revision } =
         replica.read(|store| LockNames::find(store, range, limit));
-    let room = limit.saturating_sub(names.len());
-    names.extend(blocked.into_iter().filter(|name| range.contains(name)).take(room));
+    names.extend(blocked.into_iter().filter(|name| range.contains(name)));
     let mut locks = Vec::new();
     let mut bytes = 0;
     for name in names {
@@ -379,6 +378,10 @@ async fn list(
         }
         let is_blocked = found.state.plain_key.is_some();
         if !found.holders.is_empty() || found.state.waiting > 0 || is_blocked {
+            if locks.len() == limit {
+                has_more = true;
+                break;
+            }
             locks.push(found.load_values(deadline).await?);
         }
     }

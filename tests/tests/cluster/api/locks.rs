@@ -181,3 +181,18 @@ mod long_run {
         acquire(client, "jobs?ttl_ms=2000&wait_ms=3000").await.expect_problem(409, "held");
     }
 }
+
+#[tokio::test]
+async fn a_list_that_has_no_room_for_a_blocked_lock_says_that_there_are_more() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = cluster[0].client();
+    acquire(client, "held?ttl_ms=600000").await.expect_status(200);
+    client.put("plain/colour", "green").response().await.expect_status(200);
+    acquire(client, "plain?ttl_ms=600000").await.expect_problem(409, "lock_blocked");
+    for (limit, more) in [(1, true), (2, false)] {
+        let path = format!("/v1/locks?limit={limit}");
+        let listed = client.request("GET", &path).response().await.json();
+        let count = listed["locks"].as_array().map(Vec::len);
+        assert_eq!((count, &listed["more"]), (Some(limit), &json!(more)), "{listed}");
+    }
+}
