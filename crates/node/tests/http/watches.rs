@@ -192,10 +192,11 @@ fn an_event_source_with_a_view_is_told_its_history_and_when_to_forget_its_id() {
             "{resumed}"
         );
         let compacted = view(&format!("1@{history}"), "its end").await;
-        assert!(compacted.contains("event: compacted\nid: \n"), "{compacted}");
+        assert!(compacted.contains("event: compacted\nid: 0@0\n"), "{compacted}");
         let replaced = view("3@7", "its end").await;
-        assert!(replaced.contains("id: \ndata: {\"reason\":\"store_replaced\""), "{replaced}");
+        assert!(replaced.contains("id: 0@0\ndata: {\"reason\":\"store_replaced\""), "{replaced}");
         assert!(!replaced.contains("event: change"), "{replaced}");
+        assert_eq!(view("0@0", &position).await, state);
 
         let from_now = text_for_event_source(&node, "key=a&progress_ms=600000", "", "id:").await;
         assert!(from_now.starts_with("event: progress\nid: 4\n"), "{from_now}");

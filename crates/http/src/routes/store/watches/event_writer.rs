@@ -5,7 +5,7 @@
 //!
 //! An `EventSource` with `initial=true` keeps a view of the keys, and resumes with the last id that it
 //! has seen. So each of its ids is followed by a `position`, whose id also names the history. A message
-//! after which it cannot resume has an empty id, so that it reconnects without one and gets the state.
+//! after which it cannot resume has the id [`NO_POSITION`], with which it gets the state again.
 
 use std::{collections::VecDeque, fmt::Display};
 
@@ -20,7 +20,10 @@ use mainstay_service::{
 use mainstay_world::{Instant, PollWhenWoken, sleep_until};
 use serde::Serialize;
 
-use super::{initial_state::InitialPages, position::HistorySource};
+use super::{
+    initial_state::InitialPages,
+    position::{HistorySource, NO_POSITION},
+};
 use crate::{event_source::RETRY, key_text};
 
 /// The most bytes of one revision that are copied at a time.
@@ -237,7 +240,7 @@ impl EventWriter {
         if self.options.view_of.is_none() || can_resume {
             return message(name, None, data);
         }
-        [RETRY.as_bytes(), &message(name, Some(&""), data)].concat()
+        [RETRY.as_bytes(), &message(name, Some(&NO_POSITION), data)].concat()
     }
 }
 

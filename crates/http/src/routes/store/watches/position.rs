@@ -15,6 +15,10 @@ use crate::{event_source::is_event_source, extract::context, problem::Problem};
 /// The header of a response that names its history.
 pub(super) const HISTORY_ID: HeaderName = HeaderName::from_static("mainstay-history-id");
 
+/// The event id that stands for none, because some libraries ignore an empty one. No history has
+/// the id 0.
+pub(super) const NO_POSITION: &str = "0@0";
+
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 const LAST_HISTORY_ID: HeaderName = HeaderName::from_static("last-history-id");
 
@@ -31,7 +35,8 @@ impl<S: Sync> FromRequestParts<S> for Resumption {
     type Rejection = Problem;
 
     async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        let id = context::only(&head.headers, &LAST_EVENT_ID)?.filter(|id| !id.is_empty());
+        let id = context::only(&head.headers, &LAST_EVENT_ID)?;
+        let id = id.filter(|id| !id.is_empty() && *id != NO_POSITION);
         let malformed = || Problem::bad_header("Last-Event-ID", "is not a whole number");
         let id =
             id.map(|id| id.to_str().ok().and_then(parse_id).ok_or_else(malformed)).transpose()?;
