@@ -96,6 +96,7 @@ string_enum! {
         ImportRunning = "import_running",
         Internal = "internal",
         InvalidToken = "invalid_token",
+        JobFailed = "job_failed",
         JobNotFound = "job_not_found",
         KeyEmpty = "key_empty",
         KeyReused = "key_reused",

@@ -143,7 +143,8 @@ impl Client {
         let path = path_and_query.to_owned();
         let call =
             if method.is_safe() { Call::read(path) } else { Call::write(method, path).json(body) };
-        self.call_json(&call).await
+        // A job that has failed is passed on whole.
+        self.call_json(&call.accepting(StatusCode::FAILED_DEPENDENCY)).await
     }
 
     /// As [`Self::call_json`], with the deadline of the whole request.
@@ -157,7 +158,15 @@ impl Client {
             Ok(value) => {
                 Ok(Response { value, header: ResponseMetadata::from_headers(&response.headers) })
             }
-            Err(error) => Err(malformed(call, response.endpoint, error.to_string())),
+            // The status that the call accepts may also come with an ordinary problem.
+            Err(error) => Err(match problem_of(response.status, &response.body) {
+                Some(problem) if !response.status.is_success() => CallError {
+                    took_effect: problem.took_effect,
+                    attempts: 1,
+                    failure: Failure::Refused(Box::new(problem)),
+                },
+                _ => malformed(call, response.endpoint, error.to_string()),
+            }),
         }
     }
 }

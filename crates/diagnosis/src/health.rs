@@ -79,6 +79,16 @@ impl NodeHealth {
         self.facts.iter().all(|(kind, _detail)| kind.rule().blocks < Blocks::Everything)
     }
 
+    /// Whether etcd's `/health` would pass: there is a leader, and no alarm. Reasons to refuse
+    /// writes that etcd lacks do not count, because its liveness probes cannot leave them out.
+    #[must_use]
+    pub fn passes_as_etcd(&self) -> bool {
+        let of_etcd =
+            |check: &&Check| matches!(check, Check::Leader | Check::Storage | Check::Quota);
+        let mut failures = self.checks.iter().filter(of_etcd).filter_map(|it| self.failure(*it));
+        self.serves() && failures.all(|(blocks, _detail)| blocks == Blocks::Nothing)
+    }
+
     /// Whether the node should get traffic.
     #[must_use]
     pub fn is_ready(&self) -> bool {
@@ -205,6 +215,22 @@ mod tests {
             assert_eq!(found, (status, takes_writes, is_ready), "{kinds:?}");
             assert_eq!(health.serves(), status != "unhealthy", "{kinds:?}");
         }
+    }
+
+    #[test]
+    fn etcds_health_fails_without_a_leader_and_with_an_alarm_unless_they_are_left_out() {
+        for (kind, name) in [
+            (NoLeader, "leader"),
+            (CutOff, "leader"),
+            (Quota, "NOSPACE"),
+            (NoSpaceAlarm, "NOSPACE"),
+            (CorruptAlarm, "CORRUPT"),
+        ] {
+            assert!(!health(&[kind]).passes_as_etcd(), "{kind:?}");
+            assert!(health(&[kind]).without([name].into_iter()).passes_as_etcd(), "{kind:?}");
+        }
+        assert!(health(&[Learner, FileDamaged, Operator, Memory, SiteClosed]).passes_as_etcd());
+        assert!(!health(&[Stopping]).passes_as_etcd());
     }
 
     #[test]

@@ -94,13 +94,15 @@ impl Dispatcher {
         Arc::new(Self { state, router, web_pages, ports, etcd_counts, key_counts })
     }
 
-    /// Responds to one request of `client`.
+    /// Responds to one request of `client`. With `is_plain_loopback`, it has reached a listener on
+    /// loopback without TLS.
     ///
     /// It is not `async`: each future would keep room for the request, and the outermost one for
     /// the largest handler, all of which is copied for every request.
     pub(crate) fn respond(
         &self,
         client: SocketAddr,
+        is_plain_loopback: bool,
         request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> {
         let state = &*self.state;
@@ -108,7 +110,7 @@ impl Dispatcher {
         let (method, version) = (request.method().clone(), request.version());
         let is_etcd = EtcdApi::matches(&request);
         let is_key = fast_path::matches(request.uri());
-        let dry_run = self.check(&request, is_etcd);
+        let dry_run = self.check(&request, is_etcd, is_plain_loopback);
         let responding = if is_etcd && dry_run.is_ok() {
             state.etcd.handle(client, request).map(|it| Ok(it.map(Body::etcd))).left_future()
         } else {
@@ -160,7 +162,19 @@ impl Dispatcher {
     }
 
     /// The checks that precede all routes; returns whether the request is a dry run.
-    fn check(&self, request: &Request<RequestBody>, is_etcd: bool) -> Result<bool, Problem> {
+    fn check(
+        &self,
+        request: &Request<RequestBody>,
+        is_etcd: bool,
+        is_plain_loopback: bool,
+    ) -> Result<bool, Problem> {
+        // No browser speaks HTTP/2 without TLS, and gRPC clients may name any authority.
+        let is_grpc = || {
+            request.version() == Version::HTTP_2 && !EtcdApi::is_gateway_path(request.uri().path())
+        };
+        if is_plain_loopback && !(is_etcd && is_grpc()) && !self.state.service.is_auth_enabled() {
+            self.web_pages.check_host(request)?;
+        }
         self.web_pages.check(request)?;
         let dry_run = query::dry_run(request.method(), request.uri())?;
         if dry_run && is_etcd {

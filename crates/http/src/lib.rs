@@ -70,6 +70,6 @@ pub use port_policy::PortPolicy;
 pub use probe_listener::ProbeListener;
 pub use problem::Problem;
 pub use server::{
-    Server, connection::Connections, http_listener::http_listener, starting::reject_while_starting,
+    Server, connection::Connections, listener_kind::ListenerKind, starting::reject_while_starting,
 };
 pub use state::{AppState, ArchiveAccess, ClientPortState, SharedState};

@@ -8,8 +8,10 @@
 //! - A browser uses the node only under one of its own host names. Otherwise a page could point its
 //!   own name at the node's address (DNS rebinding), and both would be one origin.
 //!
-//! The option `allowed_hosts` lists exceptions. Programs are not affected, whatever name they use
-//! for the node: only requests with headers that browsers add are checked.
+//! The option `allowed_hosts` lists exceptions. Only requests with headers that browsers add are
+//! checked, so programs use any name for the node. But a page can change those headers. So where the
+//! address is all that protects the data, on loopback without TLS and users, the dispatcher has the
+//! host of every request checked.
 
 use std::net::Ipv4Addr;
 
@@ -56,20 +58,27 @@ impl OriginPolicy {
     /// header lookup: browsers add `Origin` to every write, and identify themselves in every read.
     pub(crate) fn check<B>(&self, request: &Request<B>) -> Result<(), Problem> {
         let headers = request.headers();
-        let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("null"));
         let is_read = request.method().is_safe();
-        let origin = if is_read { None } else { text(ORIGIN) };
+        let origin = if is_read { None } else { headers.get(ORIGIN).map(text) };
         if origin.is_none() && !(is_read && is_browser(request.uri().path(), headers)) {
             return Ok(());
         }
-        let address = request.uri().authority().map(http::uri::Authority::as_str);
-        let address = address.or_else(|| text(HOST)).unwrap_or_default();
-        if !self.is_own(address) && !self.allows(address) {
-            return Err(foreign_host(address));
-        }
+        self.check_host(request)?;
         match origin {
-            Some(origin) if !self.is_same_origin(origin, address) => Err(foreign_origin(origin)),
+            Some(origin) if !self.is_same_origin(origin, address(request)) => {
+                Err(foreign_origin(origin))
+            }
             _ => Ok(()),
+        }
+    }
+
+    /// Refuses a request for a foreign host name, whoever has sent it.
+    pub(crate) fn check_host<B>(&self, request: &Request<B>) -> Result<(), Problem> {
+        let address = address(request);
+        if self.is_own(address) || self.allows(address) {
+            Ok(())
+        } else {
+            Err(foreign_host(address))
         }
     }
 
@@ -87,12 +96,11 @@ impl OriginPolicy {
     /// which is not resolved, or has no dot (`localhost`, a container, a service) and so is not in
     /// the public DNS.
     fn is_own(&self, authority: &str) -> bool {
-        let host = host(authority).to_lowercase();
+        let host = host(authority);
         host.starts_with('[')
             || host.parse::<Ipv4Addr>().is_ok()
-            || !host.contains('.')
-            || host.ends_with(".localhost")
-            || self.own.contains(&host)
+            || host.rsplit_once('.').is_none_or(|(_, last)| last.eq_ignore_ascii_case("localhost"))
+            || self.own.iter().any(|own| own.eq_ignore_ascii_case(host))
     }
 
     fn allows(&self, authority: &str) -> bool {
@@ -100,6 +108,16 @@ impl OriginPolicy {
         let host = host(&authority);
         self.allowed.iter().any(|known| *known == authority || known == host || known == "*")
     }
+}
+
+/// The host and port that a request names.
+fn address<B>(request: &Request<B>) -> &str {
+    let authority = request.uri().authority().map(http::uri::Authority::as_str);
+    authority.or_else(|| request.headers().get(HOST).map(text)).unwrap_or_default()
+}
+
+fn text(value: &HeaderValue) -> &str {
+    value.to_str().unwrap_or("null")
 }
 
 /// Whether a read may come from a web page.
@@ -128,8 +146,8 @@ fn host(authority: &str) -> &str {
 
 fn foreign_host(address: &str) -> Problem {
     let detail = format!(
-        "browsers may not use this node as {address:?}, which is none of its names; nothing was \
-         done. If the name is yours, add it to the option allowed_hosts"
+        "{address:?} is none of this node's names, so the request may come from a foreign web page; \
+         nothing was done. If the name is yours, add it to the option allowed_hosts"
     );
     Problem::new(StatusCode::FORBIDDEN, ErrorCode::ForeignHost, "Not a name of this node", detail)
 }

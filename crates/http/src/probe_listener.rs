@@ -109,7 +109,12 @@ impl ProbeListener {
     }
 
     async fn serve_connection(&self, stream: Stream, client: SocketAddr) {
-        let service = service_fn(|request| self.respond(client, request).map(Ok::<_, !>));
+        let service = service_fn(|request| {
+            self.respond(client, request).map(|mut response| {
+                response::forbid_caching_and_sniffing(response.headers_mut());
+                Ok::<_, !>(response)
+            })
+        });
         let connection = Builder::new()
             .auto_date_header(false)
             .keep_alive(false)
@@ -125,7 +130,7 @@ impl ProbeListener {
         match self.node.get() {
             Some(dispatcher) => {
                 request.headers_mut().clear();
-                dispatcher.respond(client, RequestBody::of_http1(request)).await
+                dispatcher.respond(client, false, RequestBody::of_http1(request)).await
             }
             None if is_below(request.uri().path(), &LIVENESS) => {
                 response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
@@ -204,6 +209,7 @@ mod tests {
                         response.starts_with(&format!("HTTP/1.1 {status}")),
                         "{path}: {response}"
                     );
+                    assert!(response.contains("cache-control: no-store"), "{path}: {response}");
                 }
                 assert!(silent[0].read_u8().await.is_err(), "the oldest is closed");
             };

@@ -13,6 +13,7 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use bytes::Bytes;
+use http::StatusCode;
 use http_body_util::BodyExt as _;
 use mainstay_kv::Origin;
 use mainstay_service::{Priority, RequestId};
@@ -104,6 +105,9 @@ impl RecentCommands {
 impl RecentCommand {
     fn has_failed(&self) -> bool {
         let has_ended = self.response.has_changed().is_err();
-        self.response.borrow().as_ref().map_or(has_ended, |done| !done.status().is_success())
+        // A job that has failed or was cancelled did start, and must not start again.
+        let has_run =
+            |status: StatusCode| status.is_success() || status == StatusCode::FAILED_DEPENDENCY;
+        self.response.borrow().as_ref().map_or(has_ended, |done| !has_run(done.status()))
     }
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream::BoxStream};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Response, StatusCode,
-    header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE},
+    header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
 };
 use mainstay_service::{Freshness, ReadResult, WriteResult};
 use serde::Serialize;
@@ -97,10 +97,20 @@ impl IntoResponseParts for Repeated {
     }
 }
 
-/// The headers of a stream of events. The second one keeps nginx from holding events back until its
-/// buffer is full.
-pub(crate) static UNBUFFERED: [(HeaderName, &str); 2] =
-    [(CACHE_CONTROL, "no-store"), (HeaderName::from_static("x-accel-buffering"), "no")];
+/// Adds the headers of every response but those of gRPC.
+///
+/// A cache would answer a linearizable read with an old value. Revalidation is not enough, because
+/// an `ETag` is a revision, which a cluster that is created again reuses. A browser that sniffs
+/// would render a stored value as a page.
+pub(crate) fn forbid_caching_and_sniffing(headers: &mut HeaderMap) {
+    headers.insert(CACHE_CONTROL, const { HeaderValue::from_static("no-store") });
+    headers.insert(X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
+}
+
+/// The header of a stream of events that keeps nginx from holding them back until its buffer is
+/// full.
+pub(crate) static UNBUFFERED: [(HeaderName, &str); 1] =
+    [(HeaderName::from_static("x-accel-buffering"), "no")];
 
 /// A response of server-sent events, in parts that hold whole events.
 pub(crate) struct EventStream(pub(crate) BoxStream<'static, Bytes>);

@@ -8,7 +8,7 @@ mod coalescing_stream;
 pub(crate) mod connection;
 mod http1;
 mod http2;
-pub(crate) mod http_listener;
+pub(crate) mod listener_kind;
 mod metered_stream;
 mod reject;
 mod responder;
@@ -156,16 +156,10 @@ async fn serve(
         Responder::Dispatcher(dispatcher) => Arc::clone(&dispatcher.state.requests.traffic),
         Responder::Rejection(_) => Arc::default(),
     };
-    let (stream, is_http_listener) = http_listener::unmark(stream);
+    let (stream, listener) = listener_kind::unmark(stream);
     let certified = certified_client(&stream);
-    let client = ClientConnection {
-        responder,
-        address,
-        certified,
-        is_http_listener,
-        open,
-        refused: Notify::new(),
-    };
+    let client =
+        ClientConnection { responder, address, certified, listener, open, refused: Notify::new() };
     let stream = MeteredStream::new(stream, Arc::clone(&client.open.state), traffic);
     tokio::select! {
         biased;

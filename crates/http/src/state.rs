@@ -35,6 +35,8 @@ pub struct AppState {
     pub metrics: Metrics,
     /// Whether the metrics are served without a user.
     pub are_metrics_public: bool,
+    /// Whether the node runs in etcd's place, where probes expect etcd's status of `/health`.
+    pub replaces_etcd: bool,
     /// The budgets, alerts and dependencies.
     pub reliability: Arc<Reliability>,
     /// The site and its archive, if this node has one.

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use mainstay_http::{ProbeListener, http_listener};
+use mainstay_http::{ListenerKind, ProbeListener};
 use mainstay_tls::Acceptor;
 use mainstay_world::{Listener, Net, SharedListener, bind_unix_socket, merge_listeners};
 use tracing::info;
@@ -92,7 +92,9 @@ async fn bind_all(
             None => listener,
         };
         let is_http_only = config.listen.client_http.contains(&socket);
-        listeners.push(if is_http_only { http_listener(listener) } else { listener });
+        let is_loopback = socket.unix_path().is_none()
+            && listener.local_addr().is_ok_and(|bound| bound.ip().to_canonical().is_loopback());
+        listeners.push(ListenerKind { is_http_only, is_loopback }.mark(listener));
     }
     Ok(merge_listeners(listeners))
 }

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use http::Method;
+use http::{Method, StatusCode};
 use mainstay_api::{Job, JobList, KeyRestoreRequest};
 use mainstay_world::whole_ms;
 
 use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
+
+/// The status of a job that has not succeeded. Its problem document has the fields of the job, whose
+/// `state` tells the caller.
+const JOB_FAILED: StatusCode = StatusCode::FAILED_DEPENDENCY;
 
 impl Client {
     /// Starts a job that reads the whole archive and compares every state hash.
@@ -14,7 +18,8 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `busy` if the node is running another job.
     pub async fn start_verification(&self) -> Result<Response<Job>, CallError> {
-        self.call_json(&Call::write(Method::POST, "/v1/backup/verify?wait_ms=0".to_owned())).await
+        let call = Call::write(Method::POST, "/v1/backup/verify?wait_ms=0".to_owned());
+        self.call_json(&call.accepting(JOB_FAILED)).await
     }
 
     /// Starts a job that puts keys back as they were, or with `dry_run` only finds the difference.
@@ -27,7 +32,10 @@ impl Client {
         dry_run: bool,
     ) -> Result<Response<Job>, CallError> {
         let path = format!("/v1/backup/restore-keys?wait_ms=0&dry_run={dry_run}");
-        self.call_json(&Call::write(Method::POST, path).json(to_bytes(request))).await
+        self.call_json(
+            &Call::write(Method::POST, path).json(to_bytes(request)).accepting(JOB_FAILED),
+        )
+        .await
     }
 
     /// A job of any member, after waiting up to `wait` for its end.
@@ -36,7 +44,8 @@ impl Client {
     /// [`CallError`]; the code is `job_not_found` if its node has restarted.
     pub async fn job(&self, id: &str, wait: Duration) -> Result<Response<Job>, CallError> {
         let call = Call::read(format!("/v1/jobs/{id}?wait_ms={}", whole_ms(wait)));
-        self.call_json_until(&call.long_polling(wait), self.deadline() + wait).await
+        self.call_json_until(&call.long_polling(wait).accepting(JOB_FAILED), self.deadline() + wait)
+            .await
     }
 
     /// The jobs of all members.

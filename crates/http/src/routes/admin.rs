@@ -9,7 +9,7 @@ mod detector;
 mod doctor;
 mod drills;
 mod integrity;
-mod jobs;
+pub(super) mod jobs;
 mod key_use;
 mod leader;
 mod members;

@@ -113,7 +113,8 @@ async fn health(
     // As in etcd, `serializable` asks for reads without a quorum.
     let without = query.exclude.split(',').chain(query.serializable.then_some("leader"));
     let health = checks(&state).without(without);
-    (status_code(health.serves()), Json(health.report()))
+    let passes = if state.replaces_etcd { health.passes_as_etcd() } else { health.serves() };
+    (status_code(passes), Json(health.report()))
 }
 
 async fn live(_: ProbeQuery) -> TextResponse {

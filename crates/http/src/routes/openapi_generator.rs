@@ -25,6 +25,7 @@ use crate::{
     response::ResponseRevision,
     route_layer::{HeartbeatQuery, RouteRules, TextQuery},
     routes::{
+        admin::jobs::JobResponse,
         health::{OpenApiDocument, ProbeQuery, metrics_page::MetricsPage},
         index::RouteList,
         store::watches::position::Resumption,
@@ -32,7 +33,7 @@ use crate::{
 };
 
 /// The statuses besides 200, with their names in the document and their meaning.
-const STATUSES: [(u16, &str, &str); 14] = [
+const STATUSES: [(u16, &str, &str); 15] = [
     (304, "NotModified", "The reader knows the present revision of the key"),
     (400, "BadRequest", "The request can never work as it is"),
     (401, "Unauthenticated", "The cluster needs a user, or the credentials are not valid"),
@@ -43,6 +44,7 @@ const STATUSES: [(u16, &str, &str); 14] = [
     (412, "Failed", "The condition does not hold"),
     (413, "TooLarge", "The value or body is over the limit"),
     (422, "Reused", "The idempotency key or number belongs to another request"),
+    (424, "JobFailed", "The job has failed or was cancelled; the problem also has its fields"),
     (429, "TooMany", "Too much is waiting"),
     (503, "Unavailable", "Not available right now"),
     (504, "Late", "Not answered in time"),
@@ -153,6 +155,13 @@ impl DescribeResponseInOpenApi for MetricsPage {
 impl DescribeResponseInOpenApi for RouteList {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         <Json<Self> as DescribeResponseInOpenApi>::describe(operation);
+    }
+}
+
+impl DescribeResponseInOpenApi for JobResponse {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
+        <Json<mainstay_api::Job> as DescribeResponseInOpenApi>::describe(operation);
+        operation.statuses.extend([202, 424]);
     }
 }
 
@@ -300,6 +309,7 @@ fn operation(declared: &RouteDeclaration, tag: &str, schemas: &mut SchemaGenerat
     for status in statuses.iter().chain(declared.statuses) {
         let known = STATUSES.iter().find(|(known, ..)| known == status);
         responses[status.to_string()] = match status {
+            202 => json!({"description": "The job is running", "content": content}),
             503 if is_probe => {
                 json!({"description": "Not healthy, or not ready", "content": content})
             }

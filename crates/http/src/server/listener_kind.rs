@@ -1,5 +1,5 @@
-//! Marks the connections of a listener for HTTP only, which is merged with the other listeners for
-//! clients. `port_policy` says what the mark means.
+//! Marks connections with the kind of their listener, which is merged with the other listeners for
+//! clients. `port_policy` and `origin_policy` say what the marks mean.
 
 use std::{
     any::Any,
@@ -12,28 +12,40 @@ use std::{
 use mainstay_world::{Listener, NetFuture, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A listener whose connections get no gRPC. It has to be the outermost layer, around TLS.
-#[must_use]
-pub fn http_listener(listener: Box<dyn Listener>) -> Box<dyn Listener> {
-    Box::new(HttpListener(listener))
+/// What sets a listener for clients apart.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ListenerKind {
+    /// Whether its connections get no gRPC.
+    pub is_http_only: bool,
+    /// Whether it is bound to a loopback address.
+    pub is_loopback: bool,
 }
 
-/// The stream without its mark, and whether it had one.
-pub(super) fn unmark(stream: Stream) -> (Stream, bool) {
+impl ListenerKind {
+    /// Marks the connections of `listener`. This has to be the outermost layer, around TLS.
+    #[must_use]
+    pub fn mark(self, listener: Box<dyn Listener>) -> Box<dyn Listener> {
+        if self == Self::default() { listener } else { Box::new(MarkedListener(listener, self)) }
+    }
+}
+
+/// The stream without its mark, and the kind of its listener.
+pub(super) fn unmark(stream: Stream) -> (Stream, ListenerKind) {
     if !(&*stream as &dyn Any).is::<MarkedStream>() {
-        return (stream, false);
+        return (stream, ListenerKind::default());
     }
     let marked = (stream as Box<dyn Any>).downcast::<MarkedStream>();
-    (marked.expect("its type was checked").0, true)
+    let MarkedStream(stream, kind) = *marked.expect("its type was checked");
+    (stream, kind)
 }
 
-struct HttpListener(Box<dyn Listener>);
+struct MarkedListener(Box<dyn Listener>, ListenerKind);
 
-impl Listener for HttpListener {
+impl Listener for MarkedListener {
     fn accept(&mut self) -> NetFuture<'_, (Stream, SocketAddr)> {
         Box::pin(async move {
             let (stream, from) = self.0.accept().await?;
-            Ok((Box::new(MarkedStream(stream)) as Stream, from))
+            Ok((Box::new(MarkedStream(stream, self.1)) as Stream, from))
         })
     }
 
@@ -42,7 +54,7 @@ impl Listener for HttpListener {
     }
 }
 
-struct MarkedStream(Stream);
+struct MarkedStream(Stream, ListenerKind);
 
 impl AsyncRead for MarkedStream {
     fn poll_read(

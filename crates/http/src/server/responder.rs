@@ -5,14 +5,14 @@ use std::{net::SocketAddr, sync::Arc};
 use futures_util::{FutureExt as _, future::ready};
 use http::{
     HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version,
-    header::{CONNECTION, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS},
+    header::{CONNECTION, CONTENT_TYPE},
 };
 use mainstay_service::CertificateUser;
 use mainstay_tls::CertifiedClient;
 use mainstay_world::BoxFuture;
 use tokio::sync::Notify;
 
-use super::connection::OpenConnection;
+use super::{connection::OpenConnection, listener_kind::ListenerKind};
 use crate::{
     dispatch::{Dispatcher, without_body},
     event_source::{ask_to_reconnect, is_watch_of_event_source},
@@ -27,8 +27,6 @@ use crate::{
 /// The largest head of a request.
 pub(super) const HEAD_BYTES_MAX: u32 = 64 * 1024;
 
-const NOSNIFF: HeaderValue = HeaderValue::from_static("nosniff");
-
 /// The source of the responses on a connection. Both variants share one type, because the generic
 /// code of hyper and h2 is compiled for each type.
 pub(super) enum Responder {
@@ -41,7 +39,7 @@ pub(super) struct ClientConnection {
     pub(super) responder: Responder,
     pub(super) address: SocketAddr,
     pub(super) certified: Option<CertifiedClient>,
-    pub(super) is_http_listener: bool,
+    pub(super) listener: ListenerKind,
     pub(super) open: OpenConnection,
     /// Notified when a request was refused because the site is not the primary.
     pub(super) refused: Notify,
@@ -72,11 +70,12 @@ impl ClientConnection {
             Responder::Rejection(rejection) => refused(rejection.respond(&request)),
             Responder::Dispatcher(dispatcher) => {
                 let has_tls = self.certified.as_ref().is_some_and(CertifiedClient::has_tls);
-                let arrival = Arrival { is_http_listener: self.is_http_listener, has_tls };
+                let arrival = Arrival { is_http_listener: self.listener.is_http_only, has_tls };
+                let is_plain_loopback = self.listener.is_loopback && !has_tls;
                 match dispatcher.ports.admit(&request, arrival) {
                     Ok(Admission::Serve { cors_origin: origin }) => {
                         cors_origin = origin;
-                        dispatcher.respond(self.address, request).right_future()
+                        dispatcher.respond(self.address, is_plain_loopback, request).right_future()
                     }
                     Ok(Admission::Preflight { origin }) => {
                         cors_origin = Some(origin);
@@ -90,9 +89,8 @@ impl ClientConnection {
             }
         };
         responding.map(move |mut response| {
-            // Keeps browsers from sniffing a stored value and rendering it as a page.
             if !is_grpc {
-                response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, NOSNIFF);
+                response::forbid_caching_and_sniffing(response.headers_mut());
             }
             if let Some(origin) = cors_origin {
                 allow_origin(response.headers_mut(), origin);

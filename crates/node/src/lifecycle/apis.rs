@@ -19,7 +19,7 @@ use super::{
     setup::NodeSetup,
 };
 use crate::{
-    config::{Config, MetricsAccess},
+    config::{Config, EtcdData, MetricsAccess},
     run_error::RunError,
     wiring::{archive, drills, sites},
 };
@@ -137,6 +137,7 @@ fn start_service(
         metrics,
         repairs: node.repairs.clone(),
         are_metrics_public: config.security.metrics_access == MetricsAccess::All,
+        replaces_etcd: config.etcd_data == EtcdData::Convert,
         archive: archive::access(config),
         reliability: Arc::clone(reliability),
         examiner: Examiner::new(Arc::clone(&world.net), &cluster.own_record().client_urls),

@@ -30,3 +30,17 @@ fn browsers_are_told_not_to_sniff_the_content_type() {
         node
     });
 }
+
+#[test]
+fn no_response_may_be_cached() {
+    with_node(async |node| {
+        node.put("/v1/kv/a", "1").await;
+        let keys = ["/v1/kv/a", "/v1/kv/none", "/v1/kv?prefix=a", "/v1/locks/job", "/v1/snapshot"];
+        for path in keys.into_iter().chain(["/v1/status", "/readyz/primary", "/metrics", "/none"]) {
+            assert_eq!(node.get(path).await.header("cache-control"), "no-store", "{path}");
+        }
+        let gateway = node.post("/v3/kv/range", r#"{"key":"YQ=="}"#).await;
+        assert_eq!(gateway.header("cache-control"), "no-store");
+        node
+    });
+}

@@ -31,10 +31,17 @@ async fn with_archive(count: usize) -> Cluster {
     cluster
 }
 
+/// The status must be 200, or that of the state of a job.
 async fn ask(client: &Client, method: &str, path: &str, body: &Value) -> Value {
     let request = client.request(method, path);
     let request = if body.is_null() { request } else { request.json(body) };
-    request.response().await.expect_status(200).json()
+    let response = request.response().await;
+    let status = match response.json()["state"].as_str().filter(|_state| method != "DELETE") {
+        Some("running") => 202,
+        Some("failed" | "cancelled") => 424,
+        _ => 200,
+    };
+    response.expect_status(status).json()
 }
 
 /// Writes `count` keys below `app/`.
@@ -206,12 +213,13 @@ async fn a_job_that_waits_for_a_paused_member_is_cancelled_through_another_node(
     let (owner, other) = (cluster[1].client().clone(), cluster[2].client().clone());
     let start = || owner.request("POST", "/v1/cluster/scrub?wait_ms=0");
     let id = start().key("once").response().await.json()["id"].take();
-    assert_eq!(start().key("once").response().await.json()["id"], id);
+    assert_eq!(start().key("once").response().await.expect_status(202).json()["id"], id);
     start().response().await.expect_problem(409, "busy");
     let path = format!("/v1/jobs/{}", id.as_str().expect("has an id"));
     let running = ask(&other, "DELETE", &path, &json!({"dry_run": true})).await;
     assert_eq!(running["progress"]["stage"], "scrubbing the member n1", "{running}");
     assert_eq!(ask(&other, "DELETE", &path, nothing).await["state"], "cancelled");
+    other.request("GET", &path).response().await.expect_problem(424, "job_failed");
 
     cluster[0].kill().await;
     let partial = ask(&owner, "POST", &format!("/v1/cluster/scrub?{WAIT}"), nothing).await;
@@ -293,4 +301,20 @@ async fn a_verification_fails_if_the_newest_segment_is_gone() {
         if is_noticed { Ok(()) } else { Err(job.to_string()) }
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_failed_job_is_an_error_at_every_node_and_its_retry_does_not_start_it_again() {
+    let cluster = with_archive(2).await;
+    let request = json!({"prefixes_text": ["app/"], "time": "3d ago"});
+    let path = format!("/v1/backup/restore-keys?{WAIT}");
+    let start = || cluster[0].client().post(&path, &request).key("once").response();
+    let failed = start().await;
+    assert_eq!(failed.expect_problem(424, "job_failed").took_effect, "no");
+    let job = failed.json();
+    assert_eq!((&job["state"], &start().await.json()["id"]), (&json!("failed"), &job["id"]));
+    let path = format!("/v1/jobs/{}", job["id"].as_str().expect("has an id"));
+    for client in cluster.clients() {
+        assert_eq!(ask(&client, "GET", &path, &Value::Null).await, job);
+    }
 }

@@ -11,8 +11,8 @@ use std::{
 
 use mainstay_client::Endpoint;
 use mainstay_tests::{
-    Cluster, CommandLine, CommandOutput, Process, Signal, cluster_permit, find_program, free_port,
-    or_skip, until,
+    Client, Cluster, CommandLine, CommandOutput, Process, Signal, cluster_permit, find_program,
+    free_port, or_skip, until,
 };
 use mainstay_tls::{
     Files, Protocol, TlsNet, TlsPolicy,
@@ -22,7 +22,10 @@ use mainstay_tls::{
 use mainstay_world::{RealNet, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use crate::{PROGRAM, cluster::cli::refused_starts::assert_refused};
+use crate::{
+    PROGRAM,
+    cluster::{cli::refused_starts::assert_refused, security::users::enable_for_root_and_ann},
+};
 
 const AES_128: &str = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
 const AES_256: &str = "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384";
@@ -309,4 +312,49 @@ async fn mistakes_end_the_start_and_leave_the_files_of_others_alone() {
     }
     assert_eq!(fs::read_to_string(path("file")).expect("is there"), "mine");
     assert!(path("taken").exists());
+}
+
+#[tokio::test]
+async fn only_a_loopback_listener_without_users_refuses_foreign_host_names_of_programs() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    cluster[0].plan.extra.push("--allowed-hosts=own.example".to_owned());
+    cluster.start_all();
+    cluster.serves().await;
+    let client = cluster[0].client();
+    let ask = async |client: &Client, method, path, host| {
+        let request =
+            client.request(method, path).header("host", host).header("user-agent", "app/1");
+        request.until_available().await
+    };
+    for (method, path) in [
+        ("PUT", "/v1/kv/a"),
+        ("GET", "/v1/kv/a"),
+        ("GET", "/v1/snapshot"),
+        ("POST", "/v3/maintenance/status"),
+    ] {
+        ask(client, method, path, "other.example").await.expect_problem(403, "foreign_host");
+        for own in ["own.example", "localhost:1", "127.0.0.1"] {
+            ask(client, method, path, own).await.expect_status(200);
+        }
+    }
+    let as_grpc = client.request("POST", "/etcdserverpb.KV/Range").header("host", "other.example");
+    as_grpc
+        .header("content-type", "application/grpc")
+        .response()
+        .await
+        .expect_problem(403, "foreign_host");
+    enable_for_root_and_ann(client).await;
+    ask(client, "GET", "/v1/kv/a", "other.example").await.expect_problem(401, "no_user");
+
+    let (host, [local, public]) = (Host::new(), [free_port(), free_port()]);
+    let urls = format!("http://127.0.0.1:{local},http://0.0.0.0:{public}");
+    let _node = host
+        .serve(&format!(
+            "--listen-client-urls {urls} --advertise-client-urls http://127.0.0.1:{local}"
+        ))
+        .await;
+    for (port, status) in [(local, 403), (public, 200)] {
+        let client = Client::new(&format!("http://127.0.0.1:{port}"));
+        ask(&client, "GET", "/version", "other.example").await.expect_status(status);
+    }
 }

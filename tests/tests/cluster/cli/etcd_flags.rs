@@ -443,3 +443,32 @@ async fn serve_is_a_single_member_by_default_and_warns_of_the_variables_of_etcd(
     assert!(node.stderr().contains("ignored ETCD_CERT_FILE: "), "{}", node.stderr());
     assert!(!node.stderr().contains("ready to serve client requests"), "{}", node.stderr());
 }
+
+#[tokio::test]
+async fn health_has_etcds_status_with_an_alarm_and_without_a_quorum() {
+    let machine = Machine::new().await;
+    let [mut first, second] = [("a", "@client", "@peer"), ("b", "@other", "@second")].map(|(name, client, peer)| {
+        machine.start(&format!(
+            "./etcd --name={name} --initial-cluster=a=http://127.0.0.1:@peer,b=http://127.0.0.1:@second
+            --listen-client-urls=http://127.0.0.1:{client} --advertise-client-urls=http://127.0.0.1:{client}
+            --listen-peer-urls=http://127.0.0.1:{peer} --initial-advertise-peer-urls=http://127.0.0.1:{peer}"
+        ))
+    });
+    let client = Client::new(&machine.filled(PLAIN));
+    let fails = async |path| {
+        until(path, async || {
+            let response = client.request("GET", path).response().await;
+            (response.status == 503).ok_or(response.text())
+        })
+        .await;
+    };
+    machine.command(&mut first, PLAIN, "put k v").await;
+    machine.probe(&mut first, "@client", "/health").await;
+    let alarm = serde_json::json!({"action": "ACTIVATE", "alarm": "NOSPACE"});
+    client.post("/v3/maintenance/alarm", &alarm).until_available().await.expect_status(200);
+    fails("/health").await;
+    machine.probe(&mut first, "@client", "/health?exclude=NOSPACE").await;
+    drop(second);
+    fails("/health?exclude=NOSPACE").await;
+    machine.probe(&mut first, "@client", "/health?exclude=NOSPACE&serializable=true").await;
+}

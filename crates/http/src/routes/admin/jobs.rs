@@ -2,13 +2,18 @@
 
 use std::time::Duration;
 
-use axum::extract::State;
-use mainstay_api::{Job, JobList, KeyRestoreRequest};
+use axum::{
+    extract::State,
+    response::{IntoResponse, Response},
+};
+use http::StatusCode;
+use mainstay_api::{ErrorCode, Job, JobList, JobState, KeyRestoreRequest, TookEffect};
 use serde::Deserialize;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoBody, Path, Query, query::BoundedNumber},
     jobs::{self, JobRequest, Reach},
+    problem::Problem,
     state::SharedState,
 };
 
@@ -48,14 +53,45 @@ pub(super) struct JobPath {
     id: String,
 }
 
+/// A job with the status of its state, so that a script that checks only the status is not misled.
+pub(crate) struct JobResponse(Job);
+
+type JobResult = Result<JobResponse, Problem>;
+
+impl IntoResponse for JobResponse {
+    fn into_response(self) -> Response {
+        match self.0.state {
+            JobState::Succeeded | JobState::NotStarted => Json(self.0).into_response(),
+            JobState::Running => (StatusCode::ACCEPTED, Json(self.0)).into_response(),
+            _ => failure(&self.0).into_response(),
+        }
+    }
+}
+
+/// The problem of a job that has not succeeded, which also has the fields of the job. No other
+/// problem has its status, and neither clients nor proxies retry at it.
+fn failure(job: &Job) -> Problem {
+    let took_effect = match job.restore.as_ref().filter(|_restore| !job.dry_run) {
+        None => TookEffect::No,
+        // Its first transaction may have had no response.
+        Some(restore) if restore.done == 0 => TookEffect::Unknown,
+        Some(_restore) => TookEffect::Yes,
+    };
+    let why = job.error.as_deref().unwrap_or_default();
+    let detail = format!("the job {} on the node {} has not succeeded: {why}", job.id, job.node);
+    Problem::new(StatusCode::FAILED_DEPENDENCY, ErrorCode::JobFailed, "The job has failed", "")
+        .of_all_steps(took_effect, detail)
+        .with_members(job)
+}
+
 /// `POST /v1/backup/verify`.
 pub(super) async fn verify(
     State(state): State<SharedState>,
     Context(context): Context,
     Query(StartQuery { wait_ms }): Query<StartQuery>,
     _: NoBody,
-) -> JsonResult<Job> {
-    jobs::start(&state, &context, JobRequest::Verify, duration(wait_ms.0)).await.map(Json)
+) -> JobResult {
+    jobs::start(&state, &context, JobRequest::Verify, duration(wait_ms.0)).await.map(JobResponse)
 }
 
 /// `POST /v1/backup/restore-keys`.
@@ -64,10 +100,10 @@ pub(super) async fn restore_keys(
     Context(context): Context,
     Query(StartQuery { wait_ms }): Query<StartQuery>,
     Json(request): Json<KeyRestoreRequest>,
-) -> JsonResult<Job> {
+) -> JobResult {
     jobs::start(&state, &context, JobRequest::RestoreKeys(request), duration(wait_ms.0))
         .await
-        .map(Json)
+        .map(JobResponse)
 }
 
 /// `POST /v1/cluster/scrub`.
@@ -76,8 +112,8 @@ pub(super) async fn scrub(
     Context(context): Context,
     Query(StartQuery { wait_ms }): Query<StartQuery>,
     _: NoBody,
-) -> JsonResult<Job> {
-    jobs::start(&state, &context, JobRequest::Scrub, duration(wait_ms.0)).await.map(Json)
+) -> JobResult {
+    jobs::start(&state, &context, JobRequest::Scrub, duration(wait_ms.0)).await.map(JobResponse)
 }
 
 /// `GET /v1/jobs`.
@@ -95,8 +131,8 @@ pub(super) async fn get(
     Context(context): Context,
     Query(JobQuery { wait_ms, local }): Query<JobQuery>,
     Path(JobPath { id }): Path<JobPath>,
-) -> JsonResult<Job> {
-    jobs::find(&state, &context, (&id, reach(local)), duration(wait_ms.0)).await.map(Json)
+) -> JobResult {
+    jobs::find(&state, &context, (&id, reach(local)), duration(wait_ms.0)).await.map(JobResponse)
 }
 
 /// `DELETE /v1/jobs/{id}`.

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::{
     HeaderName, Method, StatusCode,
-    header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE},
+    header::{CONTENT_DISPOSITION, CONTENT_TYPE},
 };
 use mainstay_api::ErrorCode;
 use mainstay_consensus::{Cluster, Log};
@@ -46,12 +46,11 @@ pub(super) async fn get(
     Context(context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     method: Method,
-) -> Result<(ResponseRevision, [(HeaderName, &'static str); 3], Body), Problem> {
+) -> Result<(ResponseRevision, [(HeaderName, &'static str); 2], Body), Problem> {
     let read = state.service.whole_state(&context, consistency.into()).await?;
     let at = ResponseRevision::new(read.revision, read.freshness);
     let headers = [
         (CONTENT_TYPE, "application/octet-stream"),
-        (CACHE_CONTROL, "no-store"),
         (CONTENT_DISPOSITION, "attachment; filename=\"mainstay.snapshot\""),
     ];
     if method == Method::HEAD {
