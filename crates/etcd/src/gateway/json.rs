@@ -1,15 +1,16 @@
 //! Converts between JSON and protobuf messages, by protobuf's JSON mapping.
 //!
 //! In a request, fields may have the name of the protocol files or its lower camel case form.
-//! Unknown fields, unknown names of enum values, and `null` are ignored. In a response, zero and
-//! empty fields are absent, on which some clients rely: a lease that does not exist has no `TTL`.
+//! `null` is ignored. So are unknown fields and unknown names of enum values, except in a transaction,
+//! where that would drop or invert a condition. In a response, zero and empty fields are absent, on
+//! which some clients rely: a lease that does not exist has no `TTL`.
 
 use bytes::Buf;
 use prost_reflect::{
     DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, SerializeOptions,
 };
+use serde_path_to_error::{Path, Segment};
 
-const READING: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
 const WRITING: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
 
 /// The spellings of line breaks in a string of JSON.
@@ -32,19 +33,41 @@ fn read_strictly(kind: &MessageDescriptor, document: &[u8]) -> Result<DynamicMes
     let mut json = serde_json::Deserializer::from_slice(document);
     let mut track = serde_path_to_error::Track::new();
     let json = serde_path_to_error::Deserializer::new(&mut json, &mut track);
-    DynamicMessage::deserialize_with_options(kind.clone(), json, &READING).map_err(|error| {
+    let options = DeserializeOptions::new().deny_unknown_fields(kind.name() == "TxnRequest");
+    DynamicMessage::deserialize_with_options(kind.clone(), json, &options).map_err(|error| {
         let text = error.to_string();
         if !error.is_data() {
             return text;
         }
         let text = text.rsplit_once(" at line ").map_or(&text[..], |(text, _position)| text);
+        let path = track.path();
+        if text.starts_with("unrecognized ") {
+            return format!(
+                "{path}: {text:.100}; write one of {}",
+                names_at(kind, &path).join(", ")
+            );
+        }
         // A value is quoted before ", expected", or after the colon.
         let why = match text.rfind(", expected ") {
             Some(at) => &text[at + 2..],
             None => text.split(':').next().unwrap_or(text),
         };
-        format!("{}: {why}", track.path())
+        format!("{path}: {why}")
     })
+}
+
+/// The names of the fields or values that are known at `path` in a message of `kind`.
+fn names_at(kind: &MessageDescriptor, path: &Path) -> Vec<String> {
+    let innermost = path.iter().fold(Kind::Message(kind.clone()), |kind, segment| {
+        let (Kind::Message(message), Segment::Map { key }) = (&kind, segment) else { return kind };
+        let field = message.get_field_by_name(key).or_else(|| message.get_field_by_json_name(key));
+        field.map_or(kind, |field| field.kind())
+    });
+    match innermost {
+        Kind::Message(message) => message.fields().map(|it| it.name().to_owned()).collect(),
+        Kind::Enum(values) => values.values().map(|it| it.name().to_owned()).collect(),
+        _ => Vec::new(),
+    }
 }
 
 /// Removes the line breaks from base64, which some clients wrap and etcd accepts. They stay in the

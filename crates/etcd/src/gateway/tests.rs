@@ -139,3 +139,16 @@ proptest! {
         prop_assert!(json::read(kind("PutRequest"), document.as_bytes()).is_err());
     }
 }
+
+#[test]
+fn an_unknown_name_within_a_transaction_is_refused_with_the_known_ones() {
+    for (text, unknown, known) in [
+        (r#"{"compares": []}"#, "'compares'", "one of compare, success, failure"),
+        (r#"{"compare": [{"result": "NOTEQUAL"}]}"#, "'NOTEQUAL'", "NOT_EQUAL"),
+        (r#"{"success": [{"requestPut": {"leese": 7}}]}"#, "'leese'", "key, value, lease"),
+    ] {
+        let error = json::read(kind("TxnRequest"), text.as_bytes()).expect_err(text);
+        assert!(error.contains(unknown) && error.contains(known), "{error}");
+    }
+    assert!(json::read(kind("PutRequest"), br#"{"key": "YQ==", "unknown": 1}"#).is_ok());
+}
