@@ -52,10 +52,6 @@ pub(crate) fn read(
             "authorization" => once(&mut credentials, name, credentials_in(value)?)?,
             "traceparent" => traceparent = Some(value),
             "cache-control" => stale_if_error = stale_if_error_in(value)?.or(stale_if_error),
-            "dry-run" | "dry_run" | "x-dry-run" if !method.is_safe() => {
-                let why = "is not known; for a dry run, write ?dry_run=true in the URL";
-                return Err(Problem::bad_header(name, why));
-            }
             other if other.starts_with("mainstay-") => {
                 return Err(Problem::bad_header(other, "is not known"));
             }
