@@ -46,15 +46,20 @@ impl UserArgument {
         Ok(Credentials::new(&self.name, &self.password("Password of")?))
     }
 
-    /// A password to set. Empty input is refused, because an unset variable or a missing secret
-    /// looks the same; only `NAME:` sets an empty password.
+    /// Whether a password follows the name, even an empty one.
+    pub(crate) const fn has_password(&self) -> bool {
+        self.password.is_some()
+    }
+
+    /// A password to set. An empty one is refused, because that is what an unset variable or a missing
+    /// secret gives.
     pub(crate) fn new_password(&self) -> anyhow::Result<String> {
         let password = self.password("New password of")?;
         ensure!(
-            self.password.is_some() || !password.trim().is_empty(),
+            !password.trim().is_empty(),
             UsageError(format!(
-                "the input has no password for {:?}, so nothing was changed; type one, or give it \
-                 as a line of standard input",
+                "the input has no password for {:?}, so nothing was changed; type one, give it as \
+                 a line of standard input, or write it after the colon",
                 self.name
             ))
         );

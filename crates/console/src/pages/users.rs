@@ -103,7 +103,7 @@ fn user((name, user): &(&str, &User), limit: usize) -> [Markup; 3] {
             @if user.roles().next().is_none() { span.quiet { "none" } }
             (more(user.roles().count(), limit))
         },
-        html! { @if user.password().is_some() { "password or certificate" } @else { "certificate" } },
+        html! { @if user.password().is_some_and(|hash| !hash.is_empty()) { "password or certificate" } @else { "certificate" } },
     ]
 }
 

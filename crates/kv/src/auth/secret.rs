@@ -21,6 +21,12 @@ impl Secret {
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
+
+    /// Whether it has no bytes, or only zeros, which bcrypt does not tell from none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.expose().iter().all(|byte| *byte == 0)
+    }
 }
 
 impl fmt::Debug for Secret {

@@ -140,10 +140,13 @@ impl PasswordChecker {
         }
     }
 
-    /// The bcrypt hash of a new password.
+    /// The bcrypt hash of a new password. That of an empty one is empty, and no password matches it.
     pub(crate) async fn hash(&self, password: Secret, salt: Salt) -> Result<Secret, ServiceError> {
         if password.expose().len() > PASSWORD_LEN_MAX {
             return Err(ServiceError::PasswordTooLong { limit: PASSWORD_LEN_MAX });
+        }
+        if password.is_empty() {
+            return Ok(Secret::default());
         }
         let hash = move || {
             let parts = bcrypt::hash_with_salt(password.expose(), COST, salt);
@@ -151,6 +154,14 @@ impl PasswordChecker {
         };
         let hash = self.worker.run(hash).await.map_err(|_busy| Denied::Busy)?;
         Ok(Secret::new(Bytes::from(hash)))
+    }
+
+    /// Whether `user` has this password; for an administrator, so it does not count as a guess.
+    pub(crate) async fn is_of(&self, user: &User, password: &Secret) -> Result<bool, Denied> {
+        if password.expose().len() > PASSWORD_LEN_MAX {
+            return Ok(false);
+        }
+        self.worker.run(verification(Some(user), password)).await.map_err(|_busy| Denied::Busy)
     }
 
     /// Whether this password was checked before, was right, and may be tried now. If not,
@@ -222,14 +233,17 @@ impl PasswordChecker {
     }
 }
 
-/// The computation that tells whether `password` is that of `user`.
+/// The computation that tells whether `password` is that of `user`. An empty one never is, although
+/// its hash may have been stored or imported.
 fn verification(user: Option<&User>, password: &Secret) -> impl FnOnce() -> bool + use<> {
-    let hash = user.and_then(User::password).cloned();
     // A copy of what bcrypt reads, so that a waiting check does not keep a large request in memory.
     let given: Vec<u8> = password.expose().iter().take(PASSWORD_LEN_MAX).copied().collect();
+    let given = Secret::new(given.into());
+    let hash =
+        user.and_then(User::password).filter(|it| !it.is_empty() && !given.is_empty()).cloned();
     move || {
         let text = hash.as_ref().map_or(Ok(DUMMY_HASH), |hash| str::from_utf8(hash.expose()));
-        bcrypt::verify(given, text.unwrap_or_default()).unwrap_or(false) && hash.is_some()
+        bcrypt::verify(given.expose(), text.unwrap_or_default()).unwrap_or(false) && hash.is_some()
     }
 }
 

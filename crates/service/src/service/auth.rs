@@ -150,7 +150,23 @@ impl Service {
         self.change_auth(context, AuthCommand::AddUser { name, password }).await
     }
 
-    /// Changes the password of a user.
+    /// Whether the user `name` exists with this password, or without one if that is `None`.
+    ///
+    /// # Errors
+    /// As [`Service::auth`].
+    pub async fn has_user(
+        &self,
+        context: &RequestContext,
+        name: &str,
+        password: Option<&Secret>,
+    ) -> Result<bool, ServiceError> {
+        let auth = self.auth(context, Access::Administer).await?;
+        let Some(user) = auth.user(name) else { return Ok(false) };
+        let Some(password) = password else { return Ok(user.password().is_none()) };
+        Ok(self.0.pipeline.authorizer.passwords.is_of(user, password).await?)
+    }
+
+    /// Changes the password of a user. After an empty one, no password logs in.
     ///
     /// # Errors
     /// As [`Service::put`].

@@ -2,16 +2,15 @@
 
 use std::io::Write as _;
 
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use mainstay_client::{AuthChange, Client, Password, User};
 
 use crate::{
     commands::auth::enable::{add_name, change_auth},
-    exit::Exit,
+    exit::{Exit, UsageError},
     flags::credentials::UserArgument,
-    output::{
-        Output, error_report::note, format::legible_line, stdio::BufferedStdout, table::Table,
-    },
+    output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -30,7 +29,7 @@ enum UserCommand {
         /// Add a user that can only log in by certificate
         #[arg(long)]
         no_password: bool,
-        /// Succeed if the user exists, and leave its password as it is
+        /// Succeed if the user exists with another password, and leave that as it is
         #[arg(long, env = "MAINSTAY_IF_MISSING")]
         if_missing: bool,
     },
@@ -82,26 +81,19 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let new_password = |user: &UserArgument| {
-        let password = user.new_password()?;
-        if password.is_empty() {
-            note("the password after the colon is empty: the name alone will log in", output);
-        }
-        anyhow::Ok(Password::new(password))
-    };
+    let new_password = |user: &UserArgument| user.new_password().map(Password::new);
     let change = match arguments.command {
         UserCommand::Add { account, no_password, if_missing } => {
+            ensure!(
+                !(no_password && account.has_password()),
+                UsageError("give either NAME:PASSWORD, or NAME with --no-password".to_owned())
+            );
             let password = if no_password { None } else { Some(new_password(&account)?) };
             let add = AuthChange::AddUser { name: account.name, password };
             return add_name(&add, if_missing, client, output).await;
         }
         UserCommand::Passwd { account } => {
             let password = new_password(&account)?;
-            if client.user(&account.name).await.is_ok_and(|user| !user.value.has_password) {
-                let text = "this user was added without a password, and so cannot log in with \
-                            this one; add another user for that";
-                note(text, output);
-            }
             AuthChange::ChangePassword { name: account.name, password }
         }
         UserCommand::Delete { name } => AuthChange::DeleteUser { name },

@@ -16,7 +16,7 @@ use mainstay_kv::{
     auth::{Permission, Secret, User as StoredUser},
     text,
 };
-use mainstay_service::{Access, RequestContext, Service};
+use mainstay_service::{Access, Freshness, RequestContext, Service};
 use serde::Deserialize;
 
 use crate::{
@@ -118,28 +118,80 @@ pub(super) async fn get_role(
     }
 }
 
-/// Makes a change, and describes it in the response.
+/// Makes a change, and describes it in the response. Adding a user or a role that exists as it is asked
+/// for is no error, so that a script can be run twice.
 async fn apply(service: &Service, context: &RequestContext, change: AuthChange) -> ChangeResult {
     let command = command(change);
+    check_password(service, context, &command).await?;
     let understood = text::auth_change(&command);
     let first_key = match &command {
         AuthCommand::GrantPermission { permission: Permission { range, .. }, .. }
         | AuthCommand::RevokePermission { range, .. } => Some(range.start.clone()),
         _ => None,
     };
-    let written = match command {
-        AuthCommand::Enable { .. } => service.enable_auth(context).await?,
-        AuthCommand::AddUser { name, password } => {
-            service.add_user(context, name, password).await?
-        }
+    let written = match command.clone() {
+        AuthCommand::Enable { .. } => service.enable_auth(context).await,
+        AuthCommand::AddUser { name, password } => service.add_user(context, name, password).await,
         AuthCommand::ChangePassword { name, password } => {
-            service.change_password(context, name, password).await?
+            service.change_password(context, name, password).await
         }
-        other => service.change_auth(context, other).await?,
+        other => service.change_auth(context, other).await,
+    };
+    let written = match (written.map_err(Problem::from), &command) {
+        (Err(problem), AuthCommand::AddRole { name })
+            if problem.code() == ErrorCode::RoleExists =>
+        {
+            return unchanged(service, context, "role", name).await;
+        }
+        (Err(problem), AuthCommand::AddUser { name, password })
+            if problem.code() == ErrorCode::UserExists
+                && service.has_user(context, name, password.as_ref()).await? =>
+        {
+            return unchanged(service, context, "user", name).await;
+        }
+        (written, _command) => written?,
     };
     let changed = AuthChanged { auth_revision: written.outcome };
     let content = Understood::new(changed, Some(understood), first_key.as_deref());
     Ok((ResponseRevision::of_write(&written), Json(content)))
+}
+
+/// The response for a user or role that already is as the request wants it.
+async fn unchanged(
+    service: &Service,
+    context: &RequestContext,
+    kind: &str,
+    name: &str,
+) -> ChangeResult {
+    let (_is_enabled, auth_revision) = service.auth_status(context).await?;
+    let understood = format!("keep the {kind} {}, which exists", text::quoted(name.as_bytes()));
+    let content = Understood::new(AuthChanged { auth_revision }, Some(understood), None);
+    Ok((ResponseRevision::new(service.revision(), Freshness::Linearizable), Json(content)))
+}
+
+/// Rejects a new password with which nobody could log in.
+async fn check_password(
+    service: &Service,
+    context: &RequestContext,
+    command: &AuthCommand,
+) -> Result<(), Problem> {
+    let why = match command {
+        AuthCommand::AddUser { password: Some(password), .. }
+        | AuthCommand::ChangePassword { password, .. }
+            if password.is_empty() =>
+        {
+            "the password is empty; give one, or leave \"password\" out for a new user who logs in \
+             only by certificate"
+        }
+        AuthCommand::ChangePassword { name, .. }
+            if service.has_user(context, name, None).await? =>
+        {
+            "the user was added without a password and cannot get one; add another user, or delete \
+             this one and add it again"
+        }
+        _ => return Ok(()),
+    };
+    Err(Problem::bad_request(ErrorCode::BadRequest, format!("{why}; nothing was done")))
 }
 
 /// The command for `change`, in which the service still has to hash a password or draw the token key.
@@ -175,7 +227,7 @@ fn user(name: &str, stored: &StoredUser) -> User {
     User {
         name: name.to_owned(),
         roles: stored.roles().map(str::to_owned).collect(),
-        has_password: stored.password().is_some(),
+        has_password: stored.password().is_some_and(|hash| !hash.is_empty()),
     }
 }
 

@@ -134,7 +134,8 @@ async fn with_if_missing_an_existing_user_or_role_is_no_error_and_stays_as_it_is
         ("--user root:top user add bob:second", 1),
         ("--user root:top role add jobs --if-missing", 0),
         ("--user root:top role add jobs --if-missing", 0),
-        ("--user root:top role add jobs", 1),
+        ("--user root:top role add jobs", 0),
+        ("--user root:top user add bob:first", 0),
         ("--user bob:first user get bob", 0),
         // Other refusals remain errors.
         ("--user bob:first role add jobs --if-missing", 1),

@@ -6,9 +6,9 @@ use mainstay_kv::{KeyRange, Origin};
 use mainstay_service::Access;
 use serde::Deserialize;
 
-use super::{ChangeResult, NamePath, apply};
+use super::{ChangeResult, NamePath, apply, secret, unchanged};
 use crate::{
-    extract::{Context, Json, NoBody, NoQuery, Path},
+    extract::{Context, Json, NoQuery, Path},
     state::SharedState,
 };
 
@@ -26,7 +26,7 @@ pub(crate) struct UserRolePath {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct UserRequest {
-    /// Without one, a new user can log in only by certificate.
+    /// It is not empty. Without one, a new user can log in only by certificate.
     password: Option<Password>,
 }
 
@@ -48,6 +48,10 @@ pub(crate) async fn put_user(
     Path(NamePath { name }): Path<NamePath>,
     Json(UserRequest { password }): Json<UserRequest>,
 ) -> ChangeResult {
+    // Setting the same password again would end the tokens and watches of the user.
+    if state.service.has_user(&context, &name, password.clone().map(secret).as_ref()).await? {
+        return unchanged(&state.service, &context, "user", &name).await;
+    }
     let exists = state.service.auth(&context, Access::Administer).await?.user(&name).is_some();
     let change = match password {
         Some(password) if exists => AuthChange::ChangePassword { name, password },
@@ -64,7 +68,6 @@ pub(crate) async fn delete_user(
     Context(context): Context,
     _: NoQuery,
     Path(NamePath { name }): Path<NamePath>,
-    _: NoBody,
 ) -> ChangeResult {
     apply(&state.service, &context, AuthChange::DeleteUser { name }).await
 }
@@ -75,7 +78,6 @@ pub(crate) async fn grant_role(
     Context(context): Context,
     _: NoQuery,
     Path(UserRolePath { name, role }): Path<UserRolePath>,
-    _: NoBody,
 ) -> ChangeResult {
     apply(&state.service, &context, AuthChange::GrantRole { user: name, role }).await
 }
@@ -86,7 +88,6 @@ pub(crate) async fn revoke_role(
     Context(context): Context,
     _: NoQuery,
     Path(UserRolePath { name, role }): Path<UserRolePath>,
-    _: NoBody,
 ) -> ChangeResult {
     apply(&state.service, &context, AuthChange::RevokeRole { user: name, role }).await
 }
@@ -97,7 +98,6 @@ pub(crate) async fn add_role(
     Context(context): Context,
     _: NoQuery,
     Path(NamePath { name }): Path<NamePath>,
-    _: NoBody,
 ) -> ChangeResult {
     apply(&state.service, &context, AuthChange::AddRole { name }).await
 }
@@ -108,7 +108,6 @@ pub(crate) async fn delete_role(
     Context(context): Context,
     _: NoQuery,
     Path(NamePath { name }): Path<NamePath>,
-    _: NoBody,
 ) -> ChangeResult {
     apply(&state.service, &context, AuthChange::DeleteRole { name }).await
 }
@@ -140,7 +139,6 @@ pub(crate) async fn enable(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    _: NoBody,
 ) -> ChangeResult {
     apply(&state.service, &context, AuthChange::Enable {}).await
 }
@@ -150,7 +148,6 @@ pub(crate) async fn disable(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    _: NoBody,
 ) -> ChangeResult {
     apply(&state.service, &context, AuthChange::Disable {}).await
 }
