@@ -10,7 +10,7 @@ use mainstay_kv::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    encoding::{As, Base64, Decimal, encoding_of_remote},
+    encoding::{As, Base64 as KeyEncoding, Decimal, encoding_of_remote},
     store::text_fields::{MalformedTxn, object_with_range},
 };
 
@@ -86,7 +86,7 @@ pub enum AuthChange {
     Enable {},
     /// Disables authentication: everybody may do everything.
     Disable {},
-    /// Adds a user.
+    /// Adds a user. It is no error if the user exists with the same password.
     AddUser {
         /// Its name.
         name: String,
@@ -120,7 +120,7 @@ pub enum AuthChange {
         /// The role.
         role: String,
     },
-    /// Adds a role.
+    /// Adds a role, unless it exists.
     AddRole {
         /// Its name.
         name: String,

@@ -118,6 +118,20 @@ impl Encoding<Bytes> for Base64 {
     }
 }
 
+/// A key of a request as [`Base64`], in a spelling that is never taken for plain text.
+#[derive(Debug)]
+pub(crate) struct KeyBase64;
+
+impl Encoding<Bytes> for KeyBase64 {
+    fn encode<S: Serializer>(key: &Bytes, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&lenient_base64::encode_key(key))
+    }
+
+    fn decode<'de, D: Deserializer<'de>>(from: D) -> Result<Bytes, D::Error> {
+        Base64::decode(from)
+    }
+}
+
 /// Bytes that may be null, which stands for none.
 impl Encoding<Bytes> for Option<Base64> {
     fn encode<S: Serializer>(bytes: &Bytes, to: S) -> Result<S::Ok, S::Error> {
@@ -186,7 +200,7 @@ mod schema {
 
     use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 
-    use super::{As, Base64, Decimal};
+    use super::{As, Base64, Decimal, KeyBase64};
 
     impl<E: JsonSchema> JsonSchema for As<E> {
         fn inline_schema() -> bool {
@@ -217,6 +231,16 @@ mod schema {
                 "type": "string",
                 "pattern": "^[0-9]+$",
             })
+        }
+    }
+
+    impl JsonSchema for KeyBase64 {
+        fn schema_name() -> Cow<'static, str> {
+            Base64::schema_name()
+        }
+
+        fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+            Base64::json_schema(generator)
         }
     }
 

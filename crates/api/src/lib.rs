@@ -62,7 +62,7 @@ pub use disaster_recovery::{
 pub use doctor::{Diagnosis, Finding};
 pub use encoding::{
     As, Base64, Decimal, Encoding,
-    lenient_base64::{FOR_URLS, decode as decode_base64},
+    lenient_base64::{FOR_URLS, decode as decode_base64, encode_key, may_be_plain_text},
 };
 pub use jobs::{Job, JobList, JobProgress, JobState};
 pub use node::{

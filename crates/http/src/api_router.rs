@@ -184,6 +184,12 @@ impl RouteOperation {
         self
     }
 
+    /// Adds the parameter `force`, which allows an empty prefix in its body.
+    pub(crate) const fn with_force(mut self) -> Self {
+        self.declaration.rules.has_force = true;
+        self
+    }
+
     /// Documents further statuses.
     pub(crate) const fn or(mut self, statuses: &'static [u16]) -> Self {
         self.declaration.statuses = statuses;

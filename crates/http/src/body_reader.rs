@@ -1,12 +1,11 @@
 //! Reads the bodies of requests, within limits for their size, their time and their total memory.
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream;
 use http::StatusCode;
-use http_body::{Body, Frame};
-use http_body_util::{BodyExt as _, StreamBody};
+use http_body::Body;
+use http_body_util::BodyExt as _;
 use mainstay_api::ErrorCode;
 use mainstay_service::request_limits::{BodyBudget, JsonLimitScanner, ListLimitError, ListLimits};
 
@@ -38,22 +37,6 @@ impl BodyReader {
         limit: usize,
     ) -> Result<Bytes, Problem> {
         self.read_checked(body, limit, |_part| Ok(())).await
-    }
-
-    /// Reads the first part of a body that the route does not need, so that none is too large.
-    pub(crate) async fn read_start(
-        &self,
-        body: impl Body<Data = Bytes> + Unpin,
-    ) -> Result<Bytes, Problem> {
-        // One byte more, so that a route that wants an empty body finds this one too large.
-        const LIMIT: usize = SMALL_BODY_BYTES_MAX + 1;
-        let parts = stream::unfold((body, LIMIT), async |(mut body, left)| {
-            let next = if left == 0 { None } else { next_data(&mut body).await.transpose() };
-            let part = next?.map(|data| data.slice(..data.len().min(left)));
-            let left = left - part.as_ref().map_or(left, Bytes::len);
-            Some((part.map(Frame::data), (body, left)))
-        });
-        self.read(StreamBody::new(pin!(parts)), LIMIT).await
     }
 
     /// As [`Self::read`], for JSON with lists. The first item over their limits ends the

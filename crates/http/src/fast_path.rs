@@ -6,7 +6,7 @@
 
 mod conditional_requests;
 
-use std::{fmt::Write as _, future::ready};
+use std::{fmt::Write as _, future::ready, sync::LazyLock};
 
 use bytes::{Bytes, BytesMut};
 use http::{
@@ -34,17 +34,21 @@ use crate::{
         query::{self, Base64Bytes},
     },
     misplaced_input,
+    named_keys::NamedKeys,
     problem::Problem,
     request_body::RequestBody,
     response,
     response_body::Body,
-    route_table,
+    route_table::{self, Route},
     state::AppState,
 };
 
 /// The route, and how its paths begin.
 pub(crate) const PATH: &str = "/v1/kv/{key}";
 const PREFIX: &str = "/v1/kv/";
+
+/// The route whose parameters include those of a deletion.
+static PUT_KEY: LazyLock<&Route> = LazyLock::new(|| route_table::find("putKey"));
 
 const ALLOW: HeaderValue = HeaderValue::from_static("GET, HEAD, PUT, DELETE, OPTIONS");
 
@@ -120,11 +124,14 @@ pub(crate) fn respond<'a>(
     let (priority, IfLock(guard)) = if head.method.is_safe() {
         (Priority::Read, IfLock(None))
     } else {
+        misplaced_input::check_change(*PUT_KEY, &head.uri, &head.headers)?;
         (Priority::Write, IfLock::take(&mut head.headers)?)
     };
     let context = arrival.context(priority, &head)?;
     let raw_key = head.uri.path().strip_prefix(PREFIX).unwrap_or_default();
-    Ok(match head.method {
+    let ambiguous = raw_key.is_empty().then(|| NamedKeys::in_query(&head.uri));
+    let ambiguous = ambiguous.filter(NamedKeys::is_ambiguous).map(|keys| (keys, context.clone()));
+    let responding: BoxFuture<'a, HandlerResult> = match head.method {
         Method::PUT => {
             let PutQuery { key_base64, lease } = query::parse(&head)?;
             let key = key(raw_key, key_base64)?;
@@ -143,7 +150,12 @@ pub(crate) fn respond<'a>(
         }
         Method::OPTIONS => Box::pin(ready(Ok(response::options(state.port.headers.now(), ALLOW)))),
         ref other => return Err(Problem::method_not_allowed(other, ALLOW)),
-    })
+    };
+    let Some((keys, context)) = ambiguous else { return Ok(responding) };
+    Ok(Box::pin(async move {
+        keys.check_is_base64(&state.service, &context, priority == Priority::Write).await?;
+        responding.await
+    }))
 }
 
 /// Responds to a request whose body is no value, and so may hold parameters.
@@ -155,7 +167,7 @@ fn respond_despite_body(
 ) -> BoxFuture<'_, HandlerResult> {
     Box::pin(async move {
         let route = route_table::find(if head.method.is_safe() { "getKey" } else { "deleteKey" });
-        let body = state.port.bodies.read_start(body).await?;
+        let body = state.port.bodies.read(body, SMALL_BODY_BYTES_MAX).await?;
         misplaced_input::take_from_body(route, &mut head.uri, &head.headers, body)?;
         arrival.dry_run = query::dry_run(&head.method, &head.uri)?;
         let request = Request::from_parts(head, RequestBody::empty());

@@ -12,6 +12,7 @@ use axum::{
     body::Body,
     extract::{FromRequest, Request},
 };
+use bytes::Bytes;
 use http::{HeaderMap, Uri};
 use mainstay_service::{
     RequestContext,
@@ -39,6 +40,13 @@ pub(crate) struct LargeBody {
     pub(crate) dry_run: Arc<AtomicBool>,
 }
 
+/// A body as it was sent, apart from its switches.
+pub(crate) struct SentJson {
+    pub(crate) body: Bytes,
+    /// Whether the query or the body has `force`.
+    pub(crate) is_forced: bool,
+}
+
 impl<T, S: Sync> FromRequest<S> for LargeJson<T> {
     type Rejection = Problem;
 
@@ -57,15 +65,17 @@ impl<T: DeserializeOwned> LargeJson<T> {
         context: &mut RequestContext,
         limits: (usize, ListLimits),
         refusal: fn(ListLimitError) -> Problem,
-    ) -> Result<T, Problem> {
+    ) -> Result<(T, SentJson), Problem> {
         let Self(body, LargeBody { route, mut uri, dry_run }, _type) = self;
-        let body = state.port.bodies.read_json(body, limits, refusal).await?;
+        let mut body = state.port.bodies.read_json(body, limits, refusal).await?;
         // A parameter in the body is an unknown field, so only a body that fails is searched for one.
-        json::parse(&body).or_else(|_malformed| {
-            let rest = misplaced_input::take_from_body(route, &mut uri, &HeaderMap::new(), body)?;
+        let parsed = json::parse(&body).or_else(|_malformed| {
+            body =
+                misplaced_input::take_from_body(route, &mut uri, &HeaderMap::new(), body.clone())?;
             context.dry_run = query::switch(&uri, "dry_run")?;
             dry_run.store(context.dry_run, Ordering::Relaxed);
-            json::parse(&rest)
-        })
+            json::parse(&body)
+        })?;
+        Ok((parsed, SentJson { body, is_forced: query::switch(&uri, "force")? }))
     }
 }

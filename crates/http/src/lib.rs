@@ -13,7 +13,8 @@
 //! its JSON is defined in `mainstay_api`.
 //!
 //! `route_layer` surrounds every handler: `misplaced_input` finds parameters in the wrong place, with
-//! the help of `route_table`, and `key_text` and `heartbeat` change the form of a response on request.
+//! the help of `route_table`, `named_keys` finds keys that are not the intended ones, and `key_text` and
+//! `heartbeat` change the form of a response on request.
 //! `jobs` has the administrative work that takes long, and `members` asks the other members.
 //!
 //! `server` has the listener and the connections, `probe_listener` the separate port for probes.
@@ -44,6 +45,7 @@ mod key_text;
 mod large_json;
 mod members;
 mod misplaced_input;
+mod named_keys;
 mod origin_policy;
 mod port_policy;
 mod probe_listener;

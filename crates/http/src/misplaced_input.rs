@@ -2,9 +2,9 @@
 //!
 //! - `dry_run` and `force` are moved from a body to the query, where the route reads them.
 //! - Any other parameter in a body is rejected, unless the query says the same.
-//! - A field of the JSON body in the query is rejected with its correct spelling.
-//!
-//! Anything else in a body that the route does not read is ignored.
+//! - A field of the JSON body in the query, and either of them as a header, is rejected with its
+//!   correct spelling.
+//! - A route that reads no body rejects whatever else a body contains.
 
 mod body_fields;
 
@@ -12,7 +12,7 @@ use mainstay_world::decode_text;
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use http::{HeaderMap, Uri};
+use http::{HeaderMap, HeaderName, Uri};
 use mainstay_api::ErrorCode;
 
 use self::body_fields::{BodyField, BodyFields, Syntax};
@@ -24,6 +24,39 @@ use crate::{
 
 /// The parameters that mean the same in the query and in the body.
 const SWITCHES: [&str; 2] = ["dry_run", "force"];
+
+/// The parameters that decide what a change does. They need a value after `=`, because an unset
+/// variable leaves none.
+const DECISIVE: [&str; 4] = ["force", "to", "hold", "limit"];
+
+/// Rejects a change that has a parameter or a field as a header, or a decisive parameter without its
+/// value.
+pub(crate) fn check_change(route: &Route, uri: &Uri, headers: &HeaderMap) -> Result<(), Problem> {
+    let mut empty =
+        uri.query().unwrap_or_default().split('&').filter_map(|it| it.strip_suffix('='));
+    if let Some(name) = empty.find(|name| DECISIVE.contains(name)) {
+        let why = "has no value, and nothing was done; give one, or leave the parameter out";
+        return Err(Problem::bad_parameter(name, why));
+    }
+    for header in headers.keys().map(HeaderName::as_str) {
+        let is_named = |name: &&String| {
+            let spelt = name.bytes().map(|byte| if byte == b'_' { b'-' } else { byte });
+            name.len() == header.len() && (*name == header || spelt.eq(header.bytes()))
+        };
+        let why = if let Some(name) = route.query.iter().find(is_named) {
+            if query::parameters(uri).any(|(in_query, _value)| in_query == name) {
+                continue;
+            }
+            format!("is a query parameter; write {}", in_query(name))
+        } else if let Some(name) = route.body_fields().iter().find(is_named) {
+            format!("belongs in the JSON body, as {}", in_json(route, name))
+        } else {
+            continue;
+        };
+        return Err(Problem::bad_header(header, &format!("{why}; nothing was done")));
+    }
+    Ok(())
+}
 
 /// Rejects a query that names a field of the route's JSON body.
 pub(crate) fn check_query(route: &Route, uri: &Uri) -> Result<(), Problem> {
@@ -48,14 +81,15 @@ pub(crate) fn take_from_body(
     let body = match decode_text(&body) {
         Ok(Cow::Borrowed(text)) => body.slice_ref(text.as_bytes()),
         Ok(Cow::Owned(text)) => text.into(),
-        // It is searched for guards all the same.
         Err(_not_text) => body.clone(),
     };
+    if matches!(route.body, BodyUse::Unread) && body.trim_ascii() == b"null" {
+        return Ok(Bytes::new());
+    }
     let fields = BodyFields::of(&body);
     let mut switches: Vec<&BodyField> = Vec::new();
     for field in &fields.all {
-        let is_switch = SWITCHES.contains(&field.name.as_str()) && route.takes(&field.name);
-        if is_switch && fields.syntax != Syntax::Unknown {
+        if SWITCHES.contains(&field.name.as_str()) && route.takes(&field.name) {
             if switches.iter().any(|earlier| earlier.name == field.name) {
                 return Err(rejected(&field.name, "is given twice"));
             }
@@ -65,18 +99,17 @@ pub(crate) fn take_from_body(
             check_field(route, (uri, headers), field, fields.syntax)?;
         }
     }
-    let rest = fields.without(&switches, body);
-    // As in a nested object, or in the parts of `curl -F`.
-    if matches!(route.body, BodyUse::Unread) && route.takes("dry_run") && mentions_dry_run(&rest) {
-        return Err(rejected("dry_run", "cannot be read there; write ?dry_run=true in the URL"));
+    let is_unread = matches!(route.body, BodyUse::Unread) && fields.syntax == Syntax::Unknown;
+    if is_unread && !body.trim_ascii().is_empty() {
+        return Err(unread(route, "the body is not understood"));
     }
-    Ok(rest)
+    Ok(fields.without(&switches, body))
 }
 
 /// A switch is on if the query or the body says so.
 fn move_to_query(field: &BodyField, uri: &mut Uri) -> Result<(), Problem> {
     let name = field.name.as_str();
-    let in_body = field.value.as_deref().and_then(query::parse_switch);
+    let in_body = field.value.as_deref().filter(|it| !it.is_empty()).and_then(query::parse_switch);
     let in_body = in_body.ok_or_else(|| rejected(name, "is neither true nor false"))?;
     let is_on = query::switch(uri, name)? || in_body;
     let others = uri.query().unwrap_or_default().split('&');
@@ -86,7 +119,8 @@ fn move_to_query(field: &BodyField, uri: &mut Uri) -> Result<(), Problem> {
     Ok(())
 }
 
-/// Rejects a field that is a parameter of the route, unless the request also has it in the right place.
+/// Rejects a field that is a parameter of the route, unless the request also has it in the right place,
+/// and an unknown field that no handler is going to see.
 fn check_field(
     route: &Route,
     (uri, headers): (&Uri, &HeaderMap),
@@ -108,24 +142,40 @@ fn check_field(
         let is_repeated = query::parameters(uri).any(|(in_query, raw)| {
             in_query == parameter && percent_decode(raw).is_some_and(|it| it == value.as_bytes())
         });
-        if !is_repeated {
-            let example = if SWITCHES.contains(&parameter.as_str()) { "true" } else { "VALUE" };
-            let why = format!("is a query parameter; write ?{parameter}={example} in the URL");
-            return Err(rejected(parameter, &why));
+        if is_repeated {
+            return Ok(());
         }
-    }
-    // A misspelt request for a dry run must not become the real thing.
-    let letters: Vec<u8> = letters_of(name.as_bytes()).collect();
-    if route.takes("dry_run") && letters.starts_with(b"dry") && letters != b"dryrun" {
-        return Err(rejected(name, "is not known; for a dry run, write ?dry_run=true in the URL"));
+        let why = format!("is a query parameter; write {}", in_query(parameter));
+        return Err(rejected(parameter, &why));
     }
     match route.headers.iter().find(is_named) {
         // Some frameworks copy the trace into every message.
         Some(header) if !headers.contains_key(header) && header != "traceparent" => {
             Err(rejected(header, &format!("is a header; with curl, write -H '{header}: VALUE'")))
         }
+        None if matches!(route.body, BodyUse::Unread) => {
+            Err(unread(route, &format!("\"{name:.64}\" in the body is not known")))
+        }
         _ => Ok(()),
     }
+}
+
+/// The error for content in the body of a route that reads none.
+fn unread(route: &Route, what: &str) -> Problem {
+    let list = |names: &[String]| if names.is_empty() { "none".into() } else { names.join(", ") };
+    let detail = format!(
+        "{what}: this route reads no body. Its query parameters are {}, and its headers {}; nothing \
+         was done",
+        list(&route.query),
+        list(&route.headers)
+    );
+    Problem::bad_request(ErrorCode::MalformedJson, detail)
+}
+
+/// How the parameter `name` is written in a query.
+fn in_query(name: &str) -> String {
+    let example = if SWITCHES.contains(&name) { "true" } else { "VALUE" };
+    format!("?{name}={example} in the URL")
 }
 
 /// How the field `name` is written in a body; as plain text, if the route has that form.
@@ -138,10 +188,6 @@ fn in_json(route: &Route, name: &str) -> String {
 /// The letters and digits of a name in lower case, by which `dry-run` and `dryRun` are recognised.
 fn letters_of(text: &[u8]) -> impl Iterator<Item = u8> {
     text.iter().copied().filter(u8::is_ascii_alphanumeric).map(|byte| byte.to_ascii_lowercase())
-}
-
-fn mentions_dry_run(body: &[u8]) -> bool {
-    letters_of(body).collect::<Vec<_>>().windows(6).any(|letters| letters == b"dryrun")
 }
 
 fn rejected(name: &str, why: &str) -> Problem {
@@ -225,17 +271,19 @@ mod tests {
 
     #[test]
     fn a_body_that_changes_nothing_is_still_accepted() {
-        for body in [
-            "{}",
-            "null",
-            "done",
-            "token=7",
-            r#"{"token": 7, "name": "a", "force": true}"#,
-            r#"{"reason": "the token has expired", "name_base64": null}"#,
-        ] {
-            assert_eq!(sorted("releaseLock", "token=7", body), Ok(("token=7".into(), body.into())));
+        for body in ["{}", "null", " \n", "token=7", r#"{"token": 7, "name_base64": null}"#] {
+            assert_eq!(sorted("releaseLock", "token=7", body).expect(body).0, "token=7");
         }
         assert!(sorted("releaseLock", "token=7", "token=8").is_err());
+    }
+
+    #[test]
+    fn a_route_that_reads_no_body_rejects_all_other_content() {
+        for body in ["done", "prevValue=x", "[1]", r#"{"mod_revision": 1}"#, r#"{"dyr_run": true}"#]
+        {
+            let detail = sorted("deleteKey", "", body).expect_err(body);
+            assert!(detail.contains("dry_run") && detail.contains("If-Match"), "{detail}");
+        }
     }
 
     proptest! {

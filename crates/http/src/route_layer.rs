@@ -18,6 +18,7 @@ use axum::{
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
+use mainstay_service::Priority;
 use serde::Deserialize;
 
 use crate::{
@@ -26,12 +27,14 @@ use crate::{
     dry_run,
     extract::{
         RequestInfo,
+        lock::IfLock,
         query::{self, BoundedNumber, CommonParameters},
     },
     heartbeat,
     key_text::{self, ByteFields},
     large_json::LargeBody,
     misplaced_input,
+    named_keys::NamedKeys,
     problem::Problem,
     recent_commands,
     route_table::{BodyUse, Route},
@@ -53,6 +56,8 @@ pub(crate) struct RouteRules {
     pub(crate) byte_fields: ByteFields,
     /// Whether it takes `?progress_ms`.
     pub(crate) has_heartbeat: bool,
+    /// Whether it takes `?force`, to allow an empty prefix in its body.
+    pub(crate) has_force: bool,
 }
 
 /// The parameter of routes whose responses have keys or values.
@@ -63,6 +68,15 @@ pub(crate) struct TextQuery {
     /// Writes each key or value that is UTF-8 as plain text, in a field whose name ends in _text, in
     /// place of the field in base64.
     pub(crate) text: bool,
+}
+
+/// The parameter of routes whose body names keys to change, or to grant.
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub(crate) struct AllKeysQuery {
+    /// Allows an empty prefix, which stands for all keys. It may also be given in the body.
+    pub(crate) force: bool,
 }
 
 /// The parameter of routes that wait.
@@ -84,6 +98,7 @@ impl RouteRules {
         has_large_body: false,
         byte_fields: &[],
         has_heartbeat: false,
+        has_force: false,
     };
 
     /// Checks a request to `route`, passes it to its handler, and completes the response.
@@ -98,30 +113,44 @@ impl RouteRules {
             return Ok(handler.run(request).await);
         }
         misplaced_input::check_query(route, request.uri())?;
+        if !request.method().is_safe() {
+            misplaced_input::check_change(route, request.uri(), request.headers())?;
+        }
+        let mut keys = NamedKeys::in_query(request.uri());
         let dry_run_in_body = Arc::new(AtomicBool::new(false));
         if self.has_large_body {
             let (uri, dry_run) = (request.uri().clone(), Arc::clone(&dry_run_in_body));
             request.extensions_mut().insert(LargeBody { route, uri, dry_run });
         } else if !request.body().is_end_stream() && !matches!(route.body, BodyUse::Value) {
-            request = Box::pin(read_small_body(route, request)).await?;
+            request = Box::pin(read_small_body(route, request, &mut keys)).await?;
             let dry_run = RequestInfo::of(request.extensions()).dry_run;
             dry_run_in_body.store(dry_run, Ordering::Relaxed);
         }
-        let response = self.respond(request, handler).await.into_response();
+        let response = self.respond(request, keys, handler).await.into_response();
         if dry_run_in_body.load(Ordering::Relaxed) {
             return Ok(dry_run::mark(response).await.map(Body::from));
         }
         Ok(response)
     }
 
-    async fn respond(self, mut request: Request, handler: Next) -> Result<Response, Problem> {
+    async fn respond(
+        self,
+        mut request: Request,
+        keys: NamedKeys,
+        handler: Next,
+    ) -> Result<Response, Problem> {
+        let Self { has_heartbeat, has_force, .. } = self;
+        if !(has_force && query::only::<AllKeysQuery>(request.uri(), "force")?.force) {
+            keys.check_not_empty()?;
+        }
+        if keys.is_ambiguous() {
+            request = Box::pin(check_is_base64(&keys, request)).await?;
+        }
         let has_text = !self.byte_fields.is_empty();
-        request
-            .extensions_mut()
-            .insert(CommonParameters { has_text, has_heartbeat: self.has_heartbeat });
+        request.extensions_mut().insert(CommonParameters { has_text, has_heartbeat, has_force });
         let wants_text = has_text && query::only::<TextQuery>(request.uri(), "text")?.text;
         let mut interval = None;
-        if self.has_heartbeat {
+        if has_heartbeat {
             interval = query::only::<HeartbeatQuery>(request.uri(), "progress_ms")?.progress_ms;
         }
         // A dry run never waits.
@@ -145,18 +174,30 @@ impl RouteRules {
     }
 }
 
-/// Reads the body of `request`, and moves its switches to the query.
-async fn read_small_body(route: &Route, request: Request) -> Result<Request, Problem> {
+/// Passes `request` on, unless it has plain text where `keys` should be in base64.
+async fn check_is_base64(keys: &NamedKeys, request: Request) -> Result<Request, Problem> {
+    let (head, body) = request.into_parts();
+    let mut unguarded = head.clone();
+    IfLock::take(&mut unguarded.headers)?;
+    let context = RequestInfo::of(&head.extensions).context(Priority::Read, &unguarded)?;
+    let state: &SharedState =
+        head.extensions.get().expect("the dispatcher adds it to every request");
+    keys.check_is_base64(&state.service, &context, !head.method.is_safe()).await?;
+    Ok(Request::from_parts(head, body))
+}
+
+/// Reads the body of `request`, moves its switches to the query, and adds its keys to `keys`.
+async fn read_small_body(
+    route: &Route,
+    request: Request,
+    keys: &mut NamedKeys,
+) -> Result<Request, Problem> {
     let (mut head, body) = request.into_parts();
     let state: &SharedState =
         head.extensions.get().expect("the dispatcher adds it to every request");
-    let body = match route.body {
-        BodyUse::Unread => state.port.bodies.read_start(body).await?,
-        BodyUse::Value | BodyUse::Json(_) => {
-            state.port.bodies.read(body, SMALL_BODY_BYTES_MAX).await?
-        }
-    };
+    let body = state.port.bodies.read(body, SMALL_BODY_BYTES_MAX).await?;
     let rest = misplaced_input::take_from_body(route, &mut head.uri, &head.headers, body)?;
+    keys.add_body(&rest);
     let dry_run = query::dry_run(&head.method, &head.uri)?;
     let arrival = RequestInfo { dry_run, ..RequestInfo::of(&head.extensions).clone() };
     head.extensions.insert(arrival);

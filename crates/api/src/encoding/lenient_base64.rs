@@ -3,7 +3,7 @@
 use base64::{
     Engine as _,
     alphabet::{STANDARD, URL_SAFE},
-    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig, general_purpose},
 };
 
 const ANY_PADDING: GeneralPurposeConfig = GeneralPurposeConfig::new()
@@ -29,9 +29,34 @@ pub fn decode(text: &[u8]) -> Option<Vec<u8>> {
     })
 }
 
+/// Whether `key` may be the result of decoding plain text as base64: it is not text itself.
+#[must_use]
+pub fn may_be_plain_text(key: &[u8]) -> bool {
+    str::from_utf8(key).ok().is_none_or(|text| text.contains(char::is_control))
+}
+
+/// A key in base64 for a request. A node never takes it for plain text: where that could happen, it
+/// ends with padding or a line end.
+#[must_use]
+pub fn encode_key(key: &[u8]) -> String {
+    let mut encoded = general_purpose::STANDARD.encode(key);
+    if !encoded.ends_with('=') && may_be_plain_text(key) {
+        encoded.push('\n');
+    }
+    encoded
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_that_is_not_text_ends_with_padding_or_a_line_end() {
+        for (key, encoded) in [(&b"abc"[..], "YWJj"), (b"\xff", "/w=="), (b"j\x9a\x7f", "app/\n")] {
+            assert_eq!(encode_key(key), encoded);
+            assert_eq!(decode(encoded.as_bytes()).as_deref(), Some(key));
+        }
+    }
 
     #[test]
     fn base64_comes_in_either_alphabet_with_or_without_padding_and_line_ends() {

@@ -12,7 +12,7 @@ use crate::encoding::{As, Base64, Decimal};
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct KeyRestoreRequest {
-    /// What the keys start with, in base64; an empty prefix stands for all keys.
+    /// What the keys start with, in base64; an empty prefix stands for all keys, and needs `force`.
     #[serde(with = "As::<Vec<Base64>>")]
     pub prefixes: Vec<Bytes>,
     /// The same as plain text.

@@ -27,7 +27,8 @@ macro_rules! base64_or_text {
 }
 pub(crate) use base64_or_text;
 
-/// Declares a JSON object that has the fields of a range before its own.
+/// Declares a JSON object that has the fields of a range before its own. They are written in the
+/// `KeyEncoding` that is in scope.
 ///
 /// `#[serde(flatten)]` would be simpler, but cannot be combined with `deny_unknown_fields`.
 macro_rules! object_with_range {
@@ -38,17 +39,17 @@ macro_rules! object_with_range {
         $(#[$meta])*
         #[serde(deny_unknown_fields)]
         $visibility struct $name {
-            #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
+            #[serde(default, with = "As::<Option<KeyEncoding>>", skip_serializing_if = "Option::is_none")]
             key: Option<Bytes>,
             /// The key as plain text.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             key_text: Option<String>,
-            #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
+            #[serde(default, with = "As::<Option<KeyEncoding>>", skip_serializing_if = "Option::is_none")]
             range_end: Option<Bytes>,
             /// The exclusive end of the range as plain text.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             range_end_text: Option<String>,
-            #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
+            #[serde(default, with = "As::<Option<KeyEncoding>>", skip_serializing_if = "Option::is_none")]
             prefix: Option<Bytes>,
             /// The prefix as plain text.
             #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -104,6 +105,9 @@ pub(crate) fn range(
     match (prefix, range_end, from_key) {
         (Some(prefix), None, false) if key.is_none() => Ok(KeyRange::prefix(prefix)),
         (None, None, true) => start_to(key, RangeEnd::Unbounded),
+        (None, Some(end), false) if end.is_empty() => {
+            Err(MalformedTxn("the end of a range is empty; for no end, write \"from_key\": true"))
+        }
         (None, Some(end), false) => start_to(key, RangeEnd::Before(end)),
         (None, None, false) => start_to(key, RangeEnd::Single),
         _ => Err(MalformedTxn(

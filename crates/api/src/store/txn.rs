@@ -13,7 +13,7 @@ use serde::{
 use serde_json::Value;
 
 use crate::{
-    encoding::{As, Base64, Decimal, lenient_base64},
+    encoding::{As, Base64, Decimal, KeyBase64 as KeyEncoding, lenient_base64},
     store::text_fields::{MalformedTxn, base64_or_text, object_with_range},
 };
 
@@ -169,7 +169,7 @@ const ONE_OPERATION: &str = "an object with one of put, delete, range, txn";
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "PutOperation"))]
 #[serde(deny_unknown_fields)]
 struct PutJson {
-    #[serde(default, with = "As::<Option<Base64>>", skip_serializing_if = "Option::is_none")]
+    #[serde(default, with = "As::<Option<KeyEncoding>>", skip_serializing_if = "Option::is_none")]
     key: Option<Bytes>,
     /// The key as plain text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -352,13 +352,6 @@ impl TryFrom<OperationJson> for Operation {
     fn try_from(form: OperationJson) -> Result<Self, MalformedTxn> {
         Ok(match form {
             OperationJson::Put(form) => Self::Put(Put::try_from(form)?),
-            // In a shell, that is what an unset variable gives.
-            OperationJson::Delete(form) if form.prefix_text.as_deref() == Some("") => {
-                return Err(MalformedTxn(
-                    "an empty \"prefix_text\" would delete all keys; if you mean that, write \
-                     \"prefix\": \"\"",
-                ));
-            }
             OperationJson::Delete(mut form) => Self::Delete(Delete {
                 range: form.take_range()?,
                 want_previous: form.want_previous,

@@ -28,17 +28,19 @@ const STRAY_PERCENT: &str = "has a % that is not followed by two hex digits";
 pub(crate) struct CommonParameters {
     pub(crate) has_text: bool,
     pub(crate) has_heartbeat: bool,
+    pub(crate) has_force: bool,
 }
 
 /// Parses the query of a request, apart from the parameters that are common to many routes.
 pub(crate) fn parse<'de, T: Deserialize<'de>>(head: &'de Parts) -> Result<T, Problem> {
     // Most requests have no query, and need not look at their extensions.
     let common = head.uri.query().and_then(|_query| head.extensions.get().copied());
-    let CommonParameters { has_text, has_heartbeat } = common.unwrap_or_default();
+    let CommonParameters { has_text, has_heartbeat, has_force } = common.unwrap_or_default();
     let common = [
         (!head.method.is_safe()).then_some(DRY_RUN),
         has_text.then_some("text"),
         has_heartbeat.then_some("progress_ms"),
+        has_force.then_some("force"),
     ];
     deserialize(&head.uri, &common, |name| !common.contains(&Some(name)))
 }
@@ -128,6 +130,11 @@ pub(crate) struct RawBytes {
 }
 
 impl RawBytes {
+    /// Whether it was sent with an unencoded `+`.
+    pub(crate) const fn has_plus(&self) -> bool {
+        self.with_blanks.is_some()
+    }
+
     /// Both readings of the parameter `name`, if it has a `+`; `range` gives the keys of each.
     pub(crate) fn plus(
         &self,

@@ -84,7 +84,7 @@ impl KeyRestore {
         };
         let authorized = service.authorize(context, "restore_keys", Access::Administer).await?;
         authorized.replica().primary_epoch().map_err(ServiceError::from)?;
-        let keys = KeySelection::of(service, context, request).await?;
+        let keys = KeySelection::of(request)?;
         service.catch_up(context).await?;
         let (oldest, revision) = authorized.store(|it| (it.compact_revision(), it.revision()));
         let is_in_history = matches!(at, PastPoint::Revision(wanted) if wanted >= oldest);

@@ -1,4 +1,4 @@
-//! Finds the names and values in a body, whether it is a JSON object, a form or other text.
+//! Finds the names and values in a body, whether it is a JSON object or a form.
 
 use std::{fmt, ops::Range};
 
@@ -25,13 +25,13 @@ pub(super) enum Syntax {
     Json,
     /// `NAME=VALUE&NAME`, as `curl -d` is often used.
     Form,
-    /// Every word counts as a name.
+    /// It has no fields.
     Unknown,
 }
 
 pub(super) struct BodyField {
     pub(super) name: String,
-    /// Without quotes and escapes; `None` for null.
+    /// Without quotes and escapes; `None` for null. A name alone in a form is `true`.
     pub(super) value: Option<String>,
     /// The position of name and value in the body.
     span: Range<usize>,
@@ -50,7 +50,7 @@ impl BodyFields {
         } else if let Some(all) = form_fields(text, span_of) {
             Self { syntax: Syntax::Form, all }
         } else {
-            Self { syntax: Syntax::Unknown, all: words(body) }
+            Self { syntax: Syntax::Unknown, all: Vec::new() }
         }
     }
 
@@ -96,27 +96,12 @@ fn json_fields(text: &str, span_of: impl Fn(&str) -> Range<usize>) -> Option<Vec
 
 fn form_fields(text: &str, span_of: impl Fn(&str) -> Range<usize>) -> Option<Vec<BodyField>> {
     let field = |part: &str| {
-        let (name, value) = part.split_once('=').unwrap_or((part, ""));
+        let (name, value) = part.split_once('=').unwrap_or((part, "true"));
         let is_name = !name.is_empty() && name.bytes().all(is_of_name);
         let value = String::from_utf8(percent_decode(value).filter(|_value| is_name)?).ok();
         Some(BodyField { name: name.to_owned(), value: Some(value?), span: span_of(part) })
     };
     (text.len() <= SMALL_BODY_BYTES_MAX).then(|| text.split('&').map(field).collect())?
-}
-
-/// The words at the start of `body`.
-fn words(body: &[u8]) -> Vec<BodyField> {
-    // Zero bytes must not hide a guard, as they would in UTF-16 that has no byte-order mark or is
-    // cut off.
-    let start = body.iter().copied().take(SMALL_BODY_BYTES_MAX).filter(|byte| *byte != 0);
-    let start: Vec<u8> = start.collect();
-    let words = start.split(|byte| !is_of_name(*byte)).filter(|word| !word.is_empty());
-    let field = |word: &[u8]| BodyField {
-        name: String::from_utf8_lossy(word).into_owned(),
-        value: Some(String::new()),
-        span: 0..0,
-    };
-    words.take(FIELDS_MAX).map(field).collect()
 }
 
 const fn is_of_name(byte: u8) -> bool {

@@ -146,6 +146,7 @@ fn auth_routes() -> ApiRouter {
     let auth = [
         get(auth::status, "authStatus", "Says whether authentication is enabled"),
         post(auth::change, "changeAuth", "Changes users, roles or permissions")
+            .with_force()
             .honours(Repetition)
             .or(&[404]),
     ];
@@ -163,7 +164,7 @@ fn auth_routes() -> ApiRouter {
     ];
     let role = [
         get(auth::get_role, "getRole", "Describes a role").with_text(OF_KEYS),
-        put(resources::add_role, "addRole", "Adds a role").honours(Repetition),
+        put(resources::add_role, "addRole", "Adds a role, unless it exists").honours(Repetition),
         delete(resources::delete_role, "deleteRole", "Deletes a role").honours(Repetition),
     ];
     let permissions = [
@@ -187,7 +188,7 @@ fn auth_routes() -> ApiRouter {
         .route("/users/{name}/roles/{role}", role_of_user.map(repeatable))
         .route("/roles", [get(auth::roles, "listRoles", "Lists all roles").with_text(OF_KEYS)])
         .route("/roles/{name}", role)
-        .route("/roles/{name}/permissions", permissions.map(repeatable))
+        .route("/roles/{name}/permissions", permissions.map(|it| repeatable(it.with_force())))
 }
 
 fn backup_routes() -> ApiRouter {
@@ -212,7 +213,7 @@ fn backup_routes() -> ApiRouter {
         .route("/bases", [bases.or(&[409])])
         .route("/lost-writes", [lost.or(&[409])])
         .route("/verify", [verify])
-        .route("/restore-keys", [restore.priority(Priority::Scan)])
+        .route("/restore-keys", [restore.with_force().priority(Priority::Scan)])
         .route("/drills", drills)
 }
 

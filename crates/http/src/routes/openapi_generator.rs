@@ -23,7 +23,7 @@ use crate::{
     extract::{Context, Json, Query},
     fast_path::{self, DeleteQuery, GetQuery, PutQuery},
     response::ResponseRevision,
-    route_layer::{HeartbeatQuery, RouteRules, TextQuery},
+    route_layer::{AllKeysQuery, HeartbeatQuery, RouteRules, TextQuery},
     routes::{
         admin::jobs::JobResponse,
         health::{OpenApiDocument, ProbeQuery, metrics_page::MetricsPage},
@@ -287,6 +287,12 @@ fn operation(declared: &RouteDeclaration, tag: &str, schemas: &mut SchemaGenerat
     (declared.describe)(&mut described);
     if !declared.rules.byte_fields.is_empty() {
         described.fields::<TextQuery>("query");
+    }
+    if !declared.method.is_safe() {
+        described.statuses.extend([400, 413]);
+    }
+    if declared.rules.has_force {
+        described.fields::<AllKeysQuery>("query");
     }
     if declared.rules.has_heartbeat {
         described.fields::<HeartbeatQuery>("query");

@@ -44,9 +44,12 @@ pub(super) fn routes() -> ApiRouter {
     ];
     ApiRouter::default()
         .route("/kv", keys)
-        .route("/txn", [txn.or(&[404, 410, 412])])
+        .route("/txn", [txn.with_force().or(&[404, 410, 412])])
         .route("/compact", [compact.honours(Repetition).or(&[410])])
-        .route("/restore-keys", [restore.priority(Scan).with_text(OF_KEYS).or(&[410, 429])])
+        .route(
+            "/restore-keys",
+            [restore.with_force().priority(Scan).with_text(OF_KEYS).or(&[410, 429])],
+        )
         .route("/watch", [watch.priority(Scan).with_text(OF_PAIRS)])
         .nest("/leases", lease_routes())
         .merge(lock_routes())

@@ -119,7 +119,7 @@ fn more_keys_than_a_node_holds_in_memory_are_restored_only_by_a_job() {
             node.put(&format!("/v1/kv/{number}"), vec![0; 1024 * 1024]).await;
         }
         node.delete("/v1/kv?prefix=&force").await;
-        let request = r#"{"prefixes":[""],"revision":34}"#;
+        let request = r#"{"prefixes":[""],"revision":34,"force":true}"#;
         assert_eq!(node.post("/v1/restore-keys", request).await.code(), "answer_too_large");
         assert_eq!(node.get("/v1/kv?count_only").await.json()["count"], "0");
 

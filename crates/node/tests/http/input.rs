@@ -1,5 +1,6 @@
 //! No route ignores input that is in the wrong place, and keys can be written as plain text.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
 use crate::{
@@ -35,8 +36,9 @@ fn on_every_route_a_parameter_in_the_body_is_honoured_or_rejected_with_its_spell
                     let in_body =
                         node.send(method, &format!("{path}?{also}"), &[], body.clone()).await;
                     if is_switch {
+                        let rest = if body.starts_with('{') { "{}" } else { "" };
                         let in_query =
-                            node.send(method, &format!("{path}?{name}&{also}"), &[], "").await;
+                            node.send(method, &format!("{path}?{name}&{also}"), &[], rest).await;
                         assert_eq!(outcome(&in_body), outcome(&in_query), "{id} {body}");
                         assert_eq!(in_body.json()["dry_run"], true, "{id} {body}");
                     } else {
@@ -53,7 +55,7 @@ fn on_every_route_a_parameter_in_the_body_is_honoured_or_rejected_with_its_spell
 }
 
 #[test]
-fn a_dry_run_in_the_body_of_a_deletion_deletes_nothing_and_other_bodies_still_do() {
+fn a_dry_run_in_the_body_of_a_deletion_deletes_nothing_and_neither_does_any_other_content() {
     with_node(async |node| {
         node.post("/v1/leases", r#"{"id": 7, "ttl_ms": 600000}"#).await;
         node.put("/v1/kv/a?lease=7", "dry_run=true").await;
@@ -66,7 +68,11 @@ fn a_dry_run_in_the_body_of_a_deletion_deletes_nothing_and_other_bodies_still_do
                 ["dry_run=true", "{'dry_run': true}", "If-Match=1&dry-run", "dry_rn=1", &large]
             {
                 let response = node.send("DELETE", path, &[], body.to_owned()).await;
-                assert!(response.status == 400 || response.json()["dry_run"] == true, "{path}");
+                let wanted = if body == large { 413 } else { 400 };
+                assert!(response.status == wanted || response.json()["dry_run"] == true, "{path}");
+            }
+            for body in [r#"{"mod_revision": 1}"#, r#"{"preview": true}"#, "prevValue=x", "now!"] {
+                assert_eq!(node.send("DELETE", path, &[], body).await.code(), "malformed_json");
             }
             let in_header = node.send("DELETE", path, &[("Dry-Run", "true")], "").await;
             assert_eq!(in_header.code(), "bad_header", "{path}");
@@ -81,7 +87,7 @@ fn a_dry_run_in_the_body_of_a_deletion_deletes_nothing_and_other_bodies_still_do
 
         let misplaced = node.send("DELETE", "/v1/kv/a", &[], r#"{"if_match": "1"}"#).await;
         assert!(detail(&misplaced).contains("-H 'If-Match: VALUE'"), "{}", detail(&misplaced));
-        let deleted = node.send("DELETE", "/v1/kv/a", &[], "x".repeat(100_000)).await;
+        let deleted = node.send("DELETE", "/v1/kv/a", &[], "{}").await;
         assert_eq!(deleted.json()["deleted"], "1");
         node
     });
@@ -104,6 +110,7 @@ fn a_field_in_the_query_in_a_form_or_in_both_spellings_is_rejected_with_the_righ
                 r#"or "prefixes_text" as plain text, not both"#,
             ),
             ("/v1/txn", r#"{"success": [{"delete": {"prefix_text": ""}}]}"#.into(), "all keys"),
+            ("/v1/txn", String::new(), "the body is empty"),
             ("/v1/txn", put(r#""key": "YQ==", "key_text": "a", "value": """#), r#""key_text""#),
             (
                 "/v1/txn",
@@ -144,10 +151,10 @@ fn plain_text_in_a_field_for_base64_is_rejected_or_shown_as_it_was_understood() 
         let revision = node.put("/v1/kv/other", "1").await.json()["revision"].take();
         node.put("/v1/kv/app/new", "1").await;
         let mistaken = json!({"prefixes": [""], "exclude": ["app/"], "revision": revision});
-        let refused = node.post("/v1/restore-keys", mistaken.to_string()).await;
+        let refused = node.post("/v1/restore-keys?force", mistaken.to_string()).await;
         assert!(detail(&refused).contains(r#""exclude_text": ["app/"]"#), "{}", detail(&refused));
         let meant = json!({"prefixes_text": [""], "exclude_text": ["app/"], "revision": revision});
-        let restored = node.post("/v1/restore-keys", meant.to_string()).await.json();
+        let restored = node.post("/v1/restore-keys?force", meant.to_string()).await.json();
         let understood = "restore all keys to revision 2, but not the keys with the prefix 'app/'";
         assert_eq!(
             (&restored["understood"], &restored["warning"]),
@@ -155,14 +162,14 @@ fn plain_text_in_a_field_for_base64_is_rejected_or_shown_as_it_was_understood() 
         );
 
         node.put("/v1/auth/roles/r", "").await;
-        let grant = r#"{"keys": {"prefix": "app/"}, "access": "read"}"#;
+        let grant = r#"{"keys": {"prefix": "new/"}, "access": "read"}"#;
         for response in [
             node.post("/v1/auth/roles/r/permissions", grant).await,
-            node.post("/v1/txn", r#"{"success": [{"delete": {"prefix": "app/"}}]}"#).await,
+            node.post("/v1/txn", r#"{"success": [{"delete": {"prefix": "new/"}}]}"#).await,
         ] {
             let understood = response.json()["understood"].take();
             assert!(
-                understood.as_str().is_some_and(|it| it.ends_with(r"prefix 'j\x9a\x7f'")),
+                understood.as_str().is_some_and(|it| it.ends_with(r"prefix '\x9d\xec?'")),
                 "{understood}"
             );
             assert!(response.json()["warning"].is_string());
@@ -228,6 +235,225 @@ fn a_password_in_a_url_reaches_neither_the_response_nor_the_list_of_refusals() {
         seen.extend(node.get("/v1/refusals").await.body);
         let seen = String::from_utf8(seen).expect("is text");
         assert!(seen.contains("***@127.0.0.1:1") && !seen.contains("secret"), "{seen}");
+        node
+    });
+}
+
+/// Requests that name the key `lock`, the prefix `app/` or the lock `jobs` in base64, with `END` after it.
+const IN_BASE64: [(&str, &str, &str); 15] = [
+    ("GET", "/v1/kv/?key_base64=lockEND", ""),
+    ("GET", "/v1/kv?prefix_base64=app/END", ""),
+    ("GET", "/v1/key-use?key_base64=lockEND", ""),
+    ("GET", "/v1/watch?prefix_base64=app/END&initial&once", ""),
+    ("GET", "/v1/locks?prefix_base64=jobsEND", ""),
+    ("DELETE", "/v1/kv?prefix_base64=app/END", ""),
+    ("POST", "/v1/txn", r#"{"success": [{"range": {"prefix": "app/END"}}]}"#),
+    ("POST", "/v1/txn", r#"{"failure": [{"txn": {"success": [{"delete": {"key": "lockEND"}}]}}]}"#),
+    (
+        "POST",
+        "/v1/txn",
+        r#"{"success": [{"range": {"key_text": "app/", "range_end": "app0END"}}]}"#,
+    ),
+    (
+        "POST",
+        "/v1/txn",
+        r#"{"compares": [{"key": "lockEND", "target": "version", "relation": "equal", "operand": 0}],
+            "success": [{"put": {"key_text": "created", "value_text": ""}}]}"#,
+    ),
+    (
+        "POST",
+        "/v1/auth/roles/r/permissions",
+        r#"{"keys": {"key": "app/END", "from_key": true}, "access": "read"}"#,
+    ),
+    ("POST", "/v1/restore-keys", r#"{"prefixes": ["app/END"], "revision": 1}"#),
+    (
+        "POST",
+        "/v1/backup/restore-keys",
+        r#"{"prefixes": ["YQ=="], "exclude": ["app/END"], "revision": 4}"#,
+    ),
+    ("PUT", "/v1/locks/?name_base64=jobsEND&ttl_ms=60000", ""),
+    ("PUT", "/v1/kv/?key_base64=lockEND", "1"),
+];
+
+#[test]
+fn plain_text_that_names_existing_keys_is_rejected_in_every_field_for_base64() {
+    with_node(async |node| {
+        for path in
+            ["/v1/kv/lock", "/v1/kv/app/a", "/v1/locks/jobs?ttl_ms=600000", "/v1/auth/roles/r"]
+        {
+            assert_eq!(node.put(path, "").await.status, 200);
+        }
+        let before = keys(&node).await;
+        for (method, path, body) in IN_BASE64 {
+            let response =
+                node.send(method, &path.replace("END", ""), &[], body.replace("END", "")).await;
+            assert!(detail(&response).contains("For plain text write"), "{path} {body}");
+            assert_eq!(response.status, 400);
+        }
+        assert_eq!(keys(&node).await, before);
+
+        // A line end says that the bytes are meant.
+        for (method, path, body) in IN_BASE64 {
+            let (path, body) = (path.replace("END", "%0A"), body.replace("END", r"\n"));
+            assert_ne!(node.send(method, &path, &[], body).await.status, 400, "{path}");
+        }
+        node
+    });
+}
+
+#[test]
+fn binary_keys_are_not_taken_for_text_that_they_resemble() {
+    with_node(async |node| {
+        for key in ["/web", "YWJj", "lock", "%96%87%24"] {
+            node.put(&format!("/v1/kv/{key}"), key).await;
+        }
+        // With padding; text after decoding; and bytes that are a key.
+        for (prefix, count) in [("/w==", "0"), ("YWJj", "0"), ("lock", "1")] {
+            assert_eq!(
+                node.get(&format!("/v1/kv?prefix_base64={prefix}")).await.json()["count"],
+                count
+            );
+        }
+        node
+    });
+}
+
+#[test]
+fn an_empty_prefix_in_a_change_needs_force() {
+    with_node(async |node| {
+        node.put("/v1/kv/a", "1").await;
+        node.put("/v1/auth/roles/r", "").await;
+        for keys in [
+            json!({"prefix": ""}),
+            json!({"prefix_text": ""}),
+            json!({"key": "", "from_key": true}),
+        ] {
+            let mut compare = json!({"target": "version", "relation": "equal", "operand": 0});
+            compare
+                .as_object_mut()
+                .expect("is one")
+                .extend(keys.as_object().cloned().expect("is one"));
+            let put = json!({"put": {"key_text": "a", "value_text": "1"}});
+            let permission = json!({"keys": keys, "access": "read"});
+            for (method, path, body) in [
+                ("POST", "/v1/txn", json!({"success": [{"delete": keys}]})),
+                ("POST", "/v1/txn", json!({"compares": [compare], "success": [put]})),
+                (
+                    "POST",
+                    "/v1/auth",
+                    json!({"grant_permission": {"role": "r", "permission": permission}}),
+                ),
+                ("POST", "/v1/auth/roles/r/permissions", permission),
+                ("DELETE", "/v1/auth/roles/r/permissions", json!({"keys": keys})),
+                ("POST", "/v1/restore-keys", json!({"prefixes": ["YQ==", ""], "revision": 2})),
+                ("POST", "/v1/backup/restore-keys", json!({"prefixes_text": [""], "revision": 2})),
+            ] {
+                let send = async |query: &str| {
+                    node.send(method, &format!("{path}?{query}"), &[], body.to_string()).await
+                };
+                assert!(detail(&send("").await).contains("?force=true"), "{path} {body}");
+                assert_eq!(send("force=").await.status, 400, "{path} {body}");
+                assert!(send("force").await.status.is_success(), "{path} {body}");
+            }
+            let read = json!({"success": [put, {"range": keys}]});
+            assert_eq!(node.post("/v1/txn", read.to_string()).await.status, 200);
+        }
+        node
+    });
+}
+
+#[test]
+fn no_change_ignores_a_header_that_would_alter_its_meaning() {
+    with_node(async |node| {
+        let changes = Operation::all().into_iter().filter(|it| it.method != "GET");
+        let changes = changes.map(|it| (it.path(), it.method));
+        for (path, method) in changes.chain([("/v3/kv/put".to_owned(), "POST".to_owned())]) {
+            for header in [
+                ("Content-Range", "bytes 0-0/9"),
+                ("Content-Encoding", "gzip"),
+                ("X-HTTP-Method-Override", "GET"),
+                ("If-Modified-Since", "Thu, 01 Jan 1970 00:00:00 GMT"),
+                ("If_Match", "\"1\""),
+                ("X-Idempotency-Key", "k"),
+            ] {
+                let response = node.send(&method, &path, &[header], "{}").await;
+                assert_eq!(response.code(), "bad_header", "{method} {path} {header:?}");
+            }
+        }
+        let harmless = [("Content-Encoding", "identity"), ("X-Request-Id", "1")];
+        assert_eq!(node.send("PUT", "/v1/kv/a", &harmless, "1").await.json()["revision"], "2");
+        node
+    });
+}
+
+/// Adds `root` with the password `top`, and enables authentication, as a provisioning script does.
+async fn provision(node: &Node) {
+    for (method, path, body) in [
+        ("PUT", "/v1/auth/users/root", r#"{"password": "top"}"#),
+        ("POST", "/v1/auth", r#"{"add_user": {"name": "root", "password": "top"}}"#),
+        ("PUT", "/v1/auth/users/root/roles/root", ""),
+        ("PUT", "/v1/auth/users/certified", ""),
+        ("PUT", "/v1/auth/roles/r", ""),
+        (
+            "POST",
+            "/v1/auth/roles/r/permissions",
+            r#"{"keys": {"key_text": "a"}, "access": "read"}"#,
+        ),
+        ("POST", "/v1/auth/enable", ""),
+    ] {
+        assert_eq!(node.send(method, path, AS_ROOT, body).await.status, 200, "{path}");
+    }
+}
+
+const AS_ROOT: &[(&str, &str)] = &[("Authorization", "Basic cm9vdDp0b3A=")];
+
+async fn log_in(node: &Node, name: &str, password: &str) -> TestResponse {
+    node.post("/v1/auth/login", json!({"name": name, "password": password}).to_string()).await
+}
+
+#[test]
+fn provisioning_a_second_time_succeeds_and_keeps_tokens() {
+    with_node(async |node| {
+        provision(&node).await;
+        let token = log_in(&node, "root", "top").await.json()["token"].take();
+        let bearer = format!("Bearer {}", token.as_str().expect("is text"));
+        provision(&node).await;
+        let role = node.send("GET", "/v1/auth/roles/r", &[("Authorization", &bearer)], "").await;
+        assert_eq!(role.json()["permissions"].as_array().map(Vec::len), Some(1));
+        node
+    });
+}
+
+#[test]
+fn a_password_that_could_not_log_in_is_not_set_and_an_empty_one_never_logs_in() {
+    with_node(async |node| {
+        provision(&node).await;
+        for (name, password) in [("root", ""), ("new", ""), ("root", "\0"), ("certified", "a")] {
+            let (path, body) = (format!("/v1/auth/users/{name}"), json!({"password": password}));
+            assert_eq!(
+                node.send("PUT", &path, AS_ROOT, body.to_string()).await.code(),
+                "bad_request"
+            );
+        }
+        let token = log_in(&node, "root", "top").await.json()["token"].take();
+        let through_etcd = async |call: &str, body: Value| {
+            let headers = [("Authorization", token.as_str().expect("is text"))];
+            let path = format!("/v3/auth/user/{call}");
+            assert_eq!(node.send("POST", &path, &headers, body.to_string()).await.status, 200);
+        };
+        // The hash of the empty password, as an earlier version or etcd has stored it.
+        let hash = STANDARD.encode("$2a$06$DCq7YPn5Rq63x1Lad4cll.TV4S6ytwfsfvkgY8jIucDrjc8deX1s.");
+        through_etcd("add", json!({"name": "stored", "hashedPassword": hash})).await;
+        through_etcd("add", json!({"name": "added", "password": ""})).await;
+        through_etcd("add", json!({"name": "changed", "password": "a"})).await;
+        through_etcd("changepw", json!({"name": "changed", "password": ""})).await;
+        for name in ["stored", "added", "changed"] {
+            for password in ["", "\0", "a"] {
+                assert_eq!(log_in(&node, name, password).await.code(), "wrong_password", "{name}");
+            }
+            through_etcd("changepw", json!({"name": name, "password": "b"})).await;
+            assert_eq!(log_in(&node, name, "b").await.status, 200, "{name}");
+        }
         node
     });
 }

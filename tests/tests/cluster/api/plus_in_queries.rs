@@ -34,6 +34,10 @@ async fn a_plus_is_refused_only_if_it_finds_nothing_and_a_blank_would() {
         assert_eq!(count(query).await, "0", "{query}");
     }
 
+    // A watch is for keys that may not exist yet.
+    get("/v1/watch?key=x+y").await.expect_problem(400, "bad_parameter");
+    get("/v1/watch?prefix=x+y&from_revision=1").await.expect_problem(400, "bad_parameter");
+
     client.put("a+b/key", "2").response().await.expect_status(200);
     assert_eq!(count("prefix=a+b/").await, "1");
     get("/v1/locks?prefix=a+b").await.expect_status(200);

@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use crate::{
     archive_listing,
-    extract::{Context, Json, JsonResult, NoBody, NoQuery, Query},
+    extract::{Context, Json, JsonResult, NoQuery, Query},
     problem::Problem,
     state::SharedState,
 };
@@ -37,7 +37,6 @@ pub(super) async fn archive_base(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    _: NoBody,
 ) -> JsonResult<BackupPoint> {
     let authorized = state.service.authorize(&context, "backup", Access::Administer).await?;
     let archiver = state.archiver().ok_or_else(Problem::no_archive)?;

@@ -6,7 +6,7 @@ use mainstay_monitoring::report::cluster_status;
 use mainstay_service::Access;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, NoQuery},
+    extract::{Context, Json, JsonResult, NoQuery},
     state::SharedState,
 };
 
@@ -25,7 +25,6 @@ pub(super) async fn take_snapshot(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    _: NoBody,
 ) -> JsonResult<SnapshotTaken> {
     let index = state.service.snapshot(&context).await?;
     Ok(Json(SnapshotTaken { index }))

@@ -7,7 +7,7 @@ use mainstay_service::Access;
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, NoQuery, Query, query::BoundedNumber},
+    extract::{Context, Json, JsonResult, NoQuery, Query, query::BoundedNumber},
     members::{self, MemberCall},
     problem::Problem,
     state::SharedState,
@@ -49,7 +49,6 @@ pub(super) async fn start(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    _: NoBody,
 ) -> JsonResult<DrillStarted> {
     let entry =
         state.service.administer(&context, "backup", "start a restore drill".to_owned()).await?;

@@ -7,7 +7,7 @@ use mainstay_monitoring::integrity_status;
 use mainstay_service::{Access, ServiceError};
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, NoQuery},
+    extract::{Context, Json, JsonResult, NoQuery},
     state::SharedState,
 };
 
@@ -26,7 +26,6 @@ pub(super) async fn scrub(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    _: NoBody,
 ) -> JsonResult<Scrubbed> {
     let entry = state.service.administer(&context, "scrub", "this node".to_owned()).await?;
     let replica = state.service.authorize(&context, "scrub", Access::Administer).await?.replica();

@@ -15,7 +15,7 @@ use mainstay_world::whole_ms;
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, NoQuery, Path, Query},
+    extract::{Context, Json, JsonResult, NoQuery, Path, Query},
     problem::Problem,
     state::{AppState, SharedState},
 };
@@ -96,7 +96,6 @@ pub(super) async fn promote(
     Context(context): Context,
     Query(query): Query<MemberChangeQuery>,
     Path(MemberPath { id }): Path<MemberPath>,
-    _: NoBody,
 ) -> JsonResult<mainstay_api::MemberChange> {
     let wish = |names: &_| Ok(MemberOperation::Promote { id: member(&id, names)? });
     change(&state, &context, query, wish).await
@@ -108,7 +107,6 @@ pub(super) async fn remove(
     Context(context): Context,
     Query(query): Query<MemberChangeQuery>,
     Path(MemberPath { id }): Path<MemberPath>,
-    _: NoBody,
 ) -> JsonResult<mainstay_api::MemberChange> {
     let wish = |names: &_| Ok(MemberOperation::Remove { id: member(&id, names)? });
     change(&state, &context, query, wish).await

@@ -8,7 +8,7 @@ use mainstay_service::Access;
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, NoQuery, Path, Query},
+    extract::{Context, Json, JsonResult, NoQuery, Path, Query},
     problem::Problem,
     state::SharedState,
 };
@@ -52,7 +52,6 @@ pub(super) async fn reset(
     Context(context): Context,
     Query(BreakerResetQuery { hold }): Query<BreakerResetQuery>,
     Path(BreakerPath { name }): Path<BreakerPath>,
-    _: NoBody,
 ) -> JsonResult<CircuitBreaker> {
     state.service.authorize(&context, "reset_breaker", Access::Administer).await?;
     let Some(dependency) = state.reliability.dependencies().find(|it| it.name() == name) else {

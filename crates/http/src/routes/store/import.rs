@@ -50,7 +50,7 @@ pub(super) async fn post(
     body: LargeJson<ImportRequest>,
 ) -> StoreResult<ImportProgress> {
     state.service.authorize(&context, "import", Access::Administer).await?;
-    let ImportRequest(step) =
+    let (ImportRequest(step), _sent) =
         body.read(&state, &mut context, (BODY_BYTES_MAX, LISTS), too_large).await?;
     let written = state.service.import(&context, step).await?;
     let (keys, leases) = written.outcome;

@@ -9,9 +9,7 @@ use mainstay_kv::LeaseView;
 use serde::Deserialize;
 
 use crate::{
-    extract::{
-        Context, Json, JsonResult, NoBody, NoQuery, Path, Query, StoreResult, query::ReadQuery,
-    },
+    extract::{Context, Json, JsonResult, NoQuery, Path, Query, StoreResult, query::ReadQuery},
     problem::Problem,
     response::ResponseRevision,
     state::SharedState,
@@ -88,7 +86,6 @@ pub(super) async fn keep_alive(
     Context(context): Context,
     _: NoQuery,
     Path(LeasePath { id }): Path<LeasePath>,
-    _: NoBody,
 ) -> StoreResult<LeaseGranted> {
     let written = state.service.lease_keep_alive(context, id).await?;
     let content = LeaseGranted { id, ttl_ms: written.outcome };
@@ -100,7 +97,6 @@ pub(super) async fn open_session(
     State(state): State<SharedState>,
     Context(context): Context,
     _: NoQuery,
-    _: NoBody,
 ) -> StoreResult<SessionOpened> {
     let written = state.service.session_open(&context).await?;
     let ttl_ms = state.service.settings().session_ttl_ms;

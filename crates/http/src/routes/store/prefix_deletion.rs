@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     extract::{
-        Context, Json, NoBody, Query, StoreResult,
+        Context, Json, Query, StoreResult,
         lock::IfLock,
         query::{Base64Bytes, RawBytes},
     },
@@ -49,7 +49,6 @@ pub(super) async fn delete(
     IfLock(guard): IfLock,
     Context(context): Context,
     Query(query): Query<DeleteKeysQuery>,
-    _: NoBody,
 ) -> StoreResult<KeysDeleted> {
     let plus = query.prefix.plus("prefix", KeyRange::prefix);
     let Some(prefix) = query.prefix.or(query.prefix_base64, "prefix")? else {

@@ -37,7 +37,7 @@ pub(super) async fn post(
         let detail = "give a \"revision\" of at least 1; nothing was done";
         return Err(Problem::bad_request(ErrorCode::BadRequest, detail));
     };
-    let keys = KeySelection::of(service, context, &request).await?;
+    let keys = KeySelection::of(&request)?;
     let compared_revision = request.compared_revision.unwrap_or_default();
     let difference = whole_difference(service, context, &keys, [revision, compared_revision]).await;
     let difference = difference.map_err(|problem| match problem.code() {

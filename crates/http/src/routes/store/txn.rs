@@ -2,16 +2,18 @@
 
 use axum::extract::State;
 use bytes::Bytes;
-use mainstay_api::{ErrorCode, TxnForm, TxnResponse, Understood};
-use mainstay_kv::{ENVELOPE_BYTES_MAX, KeyRange, Operation, Txn, text};
+use mainstay_api::{ErrorCode, TxnForm, TxnResponse, Understood, may_be_plain_text};
+use mainstay_kv::{ENVELOPE_BYTES_MAX, KeyRange, Operation, RangeEnd, Txn, text};
 use mainstay_service::{
     Access, Consistency, LockGuard, RequestContext, Service, TxnResult,
     request_limits::{ListLimitError, ListLimits},
 };
+use mainstay_world::decode_text;
 
 use crate::{
     extract::{Context, Json, Query, StoreResult, lock::IfLock, query::ReadQuery},
-    large_json::LargeJson,
+    large_json::{LargeJson, SentJson},
+    named_keys::NamedKeys,
     problem::Problem,
     response::ResponseRevision,
     state::SharedState,
@@ -31,8 +33,13 @@ pub(super) async fn post(
     // Every user has this access; the permissions for the keys are checked when they are known.
     state.service.authorize(&context, "txn", Access::Status).await?;
     let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&state.service.settings()));
-    let txn = Txn::try_from(body.read(&state, &mut context, limits, too_large).await?)
+    let (form, sent) = body.read(&state, &mut context, limits, too_large).await?;
+    let txn = Txn::try_from(form)
         .map_err(|malformed| Problem::bad_request(ErrorCode::BadRequest, malformed.to_string()))?;
+    // Only these few transactions are parsed a second time.
+    if txn.success.is_empty() || has_doubtful_key(&txn) {
+        Box::pin(check_as_sent(&state.service, &context, sent, !txn.is_read_only())).await?;
+    }
     if let Some(key) = txn.changed_twice() {
         return Err(changed_twice(key));
     }
@@ -42,6 +49,42 @@ pub(super) async fn post(
     let response = TxnResponse { revision: done.revision, outcome: done.outcome };
     let keys = deleted.iter().map(|range| &range.start).chain(&written).map(|key| &key[..]);
     Ok((at, Json(Understood::new(response, describe_deletions(&deleted), keys))))
+}
+
+/// Whether `txn` names a key that is empty, or that may have been decoded from plain text.
+fn has_doubtful_key(txn: &Txn) -> bool {
+    let is_doubtful = |KeyRange { start, end }: &KeyRange| {
+        start.is_empty()
+            || may_be_plain_text(start)
+            || matches!(end, RangeEnd::Before(end) if may_be_plain_text(end))
+    };
+    txn.compares.iter().any(|compare| is_doubtful(&compare.range))
+        || txn.success.iter().chain(&txn.failure).any(|operation| match operation {
+            Operation::Put(put) => may_be_plain_text(&put.key),
+            Operation::Delete(delete) => is_doubtful(&delete.range),
+            Operation::Range(query) => is_doubtful(&query.range),
+            Operation::Txn(nested) => has_doubtful_key(nested),
+        })
+}
+
+/// Rejects the mistakes that show only in the text of a transaction.
+async fn check_as_sent(
+    service: &Service,
+    context: &RequestContext,
+    sent: SentJson,
+    is_write: bool,
+) -> Result<(), Problem> {
+    let text = decode_text(&sent.body).unwrap_or_default();
+    if text.is_empty() {
+        let detail = r#"the body is empty, and nothing was done; send the transaction as JSON, as in -d '{"success": [OPERATION]}'"#;
+        return Err(Problem::bad_request(ErrorCode::MalformedJson, detail));
+    }
+    let mut keys = NamedKeys::default();
+    keys.add_body(text.as_bytes());
+    if is_write && !sent.is_forced {
+        keys.check_not_empty()?;
+    }
+    keys.check_is_base64(service, context, is_write).await
 }
 
 /// Runs a transaction, if there is no `guard` or that holds its lock.

@@ -89,9 +89,6 @@ pub(super) async fn get(
     // A watch from a future revision reports no progress.
     let silence = 2 * Duration::from_millis(query.progress_ms.0.into());
     let once = query.once.then(|| Instant::now() + silence);
-    let of_key =
-        query.key.plus("key", KeyRange::key).filter(|_| query.range_end_base64.0.is_none());
-    let plus = of_key.or_else(|| query.prefix.plus("prefix", KeyRange::prefix));
     let mut wanted = watch_request(query, last)?;
     // Authorized here, because a password check may have to be awaited and `watch` is synchronous.
     let service = &state.service;
@@ -102,10 +99,6 @@ pub(super) async fn get(
         return Err(Problem::unavailable(ErrorCode::NoLeader, detail));
     }
     let (from_now, previous) = (wanted.from_revision == 0, wanted.previous);
-    // A watch that resumes may find changes of keys that are gone.
-    if let Some(plus) = plus.filter(|_plus| from_now) {
-        plus.check(service, &context, consistency, 0).await?;
-    }
     let history = HistorySource::of(&authorized);
     // After a restore the old revisions are compacted, which the watch reports by itself.
     let is_replaced = !has_initial
@@ -149,6 +142,15 @@ pub(super) async fn get(
 }
 
 fn watch_request(query: WatchQuery, last_event: Option<u64>) -> Result<WatchRequest, Problem> {
+    // The keys may not exist yet, so nothing tells which of the two readings is meant.
+    if query.key.has_plus() || query.prefix.has_plus() {
+        let why = "has a +, which many libraries send for a blank; write %20 for a blank, or %2B for \
+                   a plus";
+        return Err(Problem::bad_parameter(
+            if query.key.has_plus() { "key" } else { "prefix" },
+            why,
+        ));
+    }
     let key = query.key.or(query.key_base64, "key")?;
     let prefix = query.prefix.or(query.prefix_base64, "prefix")?;
     let range = match (key, prefix, query.range_end_base64.0) {
