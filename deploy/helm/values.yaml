@@ -54,7 +54,7 @@ auth:
     # Each user gets a role of its name. Without existingSecret, it logs in by certificate.
     #   - name: apisix
     #     existingSecret: apisix-store   # with the key `password`
-    #     permissions: [{prefix: /apisix, access: readwrite}]
+    #     permissions: [{prefix: /apisix, access: readwrite}]   # all keys: prefix: "", force: true
     users: []
 
 # Restores the cluster from its archive: docs/runbook/restored-cluster.md#on-kubernetes.

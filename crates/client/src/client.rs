@@ -17,6 +17,8 @@ pub struct Client {
     pub(crate) shared: Arc<ClientState>,
     /// The header `Mainstay-If-Lock` of its writes.
     pub(crate) if_lock: Option<http::HeaderValue>,
+    /// Whether its changes may have an empty prefix.
+    pub(crate) is_forced: bool,
 }
 
 /// The state shared by the clones of a client.
@@ -73,6 +75,7 @@ impl Client {
                 options,
             }),
             if_lock: None,
+            is_forced: false,
         }
     }
 
@@ -127,10 +130,29 @@ impl Client {
         self.with(self.options().clone(), credentials)
     }
 
+    /// The same client, in whose transactions, grants and restores of keys an empty prefix stands for
+    /// all keys. Otherwise a node rejects such a change, because the prefix may be empty by mistake.
+    #[must_use]
+    pub fn forced(&self) -> Self {
+        Self { is_forced: true, ..self.clone() }
+    }
+
+    /// `path` with the parameter `force`, if this client is [forced](Self::forced).
+    pub(crate) fn with_force(&self, mut path: String) -> String {
+        if self.is_forced {
+            path += if path.contains('?') { "&force=true" } else { "?force=true" };
+        }
+        path
+    }
+
     /// Another client on the same network, whose writes have the same guard.
     fn with(&self, options: ClientOptions, credentials: Option<Credentials>) -> Self {
         let (net, buggify) = (Arc::clone(&self.shared.net), self.shared.buggify.clone());
-        Self { if_lock: self.if_lock.clone(), ..Self::of(net, options, credentials, buggify) }
+        Self {
+            if_lock: self.if_lock.clone(),
+            is_forced: self.is_forced,
+            ..Self::of(net, options, credentials, buggify)
+        }
     }
 }
 

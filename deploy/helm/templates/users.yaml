@@ -31,7 +31,11 @@ data:
 {{- end }}
 {{- $steps = append $steps (dict "args" (list "role" "add" "--if-missing" .name)) }}
 {{- range .permissions }}
-{{- $steps = append $steps (dict "args" (list "role" "grant-permission" "--prefix" "--" $user.name .access (replace "$" "$$" .prefix))) }}
+{{- if not (or .prefix .force) }}
+{{- fail (printf "the user %s has an empty prefix, which stands for all keys; if you mean that, add force: true to the permission" $user.name) }}
+{{- end }}
+{{- $flags := ternary (list "--prefix" "--force") (list "--prefix") (empty .prefix) }}
+{{- $steps = append $steps (dict "args" (concat (list "role" "grant-permission") $flags (list "--" $user.name .access (replace "$" "$$" .prefix)))) }}
 {{- end }}
 {{- $steps = append $steps (dict "args" (list "user" "grant-role" .name .name)) }}
 {{- end }}

@@ -171,7 +171,7 @@ def _check_two_sites(server: ApiServer) -> None:
             "existingSecret": "app",
             "permissions": [{"prefix": "app/", "access": "readwrite"}],
         },
-        {"name": "reader", "permissions": [{"prefix": "", "access": "read"}]},
+        {"name": "reader", "permissions": [{"prefix": "", "force": True, "access": "read"}]},
     ]
     pair = {"witness": ["http://witness.default.svc:2379"], "failover": False}
     shared = {

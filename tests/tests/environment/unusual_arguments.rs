@@ -88,3 +88,28 @@ async fn a_value_that_would_be_misinterpreted_is_refused_with_the_correct_form()
         }
     }
 }
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_file_with_plain_text_for_base64_or_with_an_empty_prefix_is_rejected_unless_it_is_meant()
+{
+    let cluster = Cluster::one(PROGRAM).await;
+    let (commands, url) = (CommandLine::new(PROGRAM), cluster[0].plan.url());
+    let file = commands.directory().join("transaction.json");
+    for (prefix, flags, exit) in [
+        ("app/", "", 1),
+        ("app/", "--force", 1),
+        ("", "", 1),
+        (r"app/\n", "", 0),
+        ("", "--force", 0),
+    ] {
+        cluster[0].client().put("app/a", "1").response().await.expect_status(200);
+        let text = format!(r#"{{"success": [{{"delete": {{"prefix": "{prefix}"}}}}]}}"#);
+        fs::write(&file, text).expect("the directory is ours");
+        let words = ["txn", file.to_str().expect("a plain name"), "--endpoints", &url];
+        let words: Vec<_> = words.into_iter().chain(flags.split_whitespace()).collect();
+        commands.run(&words).await.expect_exit(exit);
+        let is_deleted = prefix.is_empty() && exit == 0;
+        assert_eq!(cluster[0].client().pairs("").await.is_empty(), is_deleted, "{prefix} {flags}");
+    }
+}

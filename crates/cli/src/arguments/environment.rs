@@ -4,11 +4,15 @@
 //! would be an empty value; an invalid one would cause an error although the flag on the command
 //! line overrides it; and one could conflict with a flag that was given. This module therefore
 //! removes such variables from the parser's definition before parsing: a variable applies only if
-//! it is not empty and the command line neither sets nor excludes its flag.
+//! it is not empty and the command line neither sets nor excludes its flag. The exceptions are
+//! the [guards of a write](GUARDS), whose empty value is an error.
 
 use clap::{Arg, ArgAction, Command, Id, builder::BoolishValueParser};
 
 use super::FOREIGN_FLAGS;
+
+/// The variables whose empty value would make a write unconditional.
+const GUARDS: [&str; 3] = ["MAINSTAY_IF", "MAINSTAY_IF_MATCH", "MAINSTAY_IF_LOCK"];
 
 /// Removes from `all` the variables that do not apply. `words` is the command line, beginning with
 /// the program's name.
@@ -69,9 +73,10 @@ fn of_command(command: Command, words: &[String], foreign: &[&str]) -> Command {
         .mut_subcommands(|inner| of_command(inner, words, foreign))
 }
 
-/// Whether the variable of `argument` is set, but empty.
+/// Whether the variable of `argument` is set, but empty, and so counts as not set.
 fn is_blank(argument: &Arg) -> bool {
-    let value = argument.get_env().and_then(std::env::var_os);
+    let variable = argument.get_env().filter(|name| !GUARDS.iter().any(|guard| name == guard));
+    let value = variable.and_then(std::env::var_os);
     value.is_some_and(|value| value.to_string_lossy().trim().is_empty())
 }
 

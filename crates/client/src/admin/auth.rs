@@ -31,7 +31,8 @@ impl Client {
         &self,
         change: &AuthChange,
     ) -> Result<Response<AuthChanged>, CallError> {
-        let call = Call::write(Method::POST, "/v1/auth".to_owned()).json(to_bytes(change));
+        let path = self.with_force("/v1/auth".to_owned());
+        let call = Call::write(Method::POST, path).json(to_bytes(change));
         self.call_json(&call.origin(&fresh_key())?).await
     }
 

@@ -31,7 +31,7 @@ impl Client {
         request: &KeyRestoreRequest,
         dry_run: bool,
     ) -> Result<Response<Job>, CallError> {
-        let path = format!("/v1/backup/restore-keys?wait_ms=0&dry_run={dry_run}");
+        let path = self.with_force(format!("/v1/backup/restore-keys?wait_ms=0&dry_run={dry_run}"));
         self.call_json(
             &Call::write(Method::POST, path).json(to_bytes(request)).accepting(JOB_FAILED),
         )

@@ -2,7 +2,6 @@
 
 use std::{fmt::Write as _, time::Duration};
 
-use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use http::{
     HeaderValue, Method, StatusCode,
@@ -361,7 +360,7 @@ impl<'a> QueryBuilder<'a> {
     }
 
     pub(crate) fn base64(&mut self, name: &str, value: &[u8]) {
-        self.bytes(name, STANDARD.encode(value).as_bytes());
+        self.bytes(name, mainstay_api::encode_key(value).as_bytes());
     }
 
     pub(crate) fn number(&mut self, name: &str, value: u64) {

@@ -42,16 +42,30 @@ impl Client {
     /// Runs a transaction. Conditions that do not hold are not an error.
     ///
     /// # Errors
-    /// [`CallError`].
+    /// [`CallError`]; a change with an empty prefix is rejected unless the client is
+    /// [forced](Self::forced).
     pub async fn txn(&self, request: TxnRequest) -> Result<Response<TxnResponse>, CallError> {
         let Some(json) = TxnForm::new(&request.txn) else {
             return Err(unsendable(
                 "a read inside a transaction can be neither sorted nor filtered by revision",
             ));
         };
-        let mut path = String::from("/v1/txn");
+        self.txn_as_written(request, to_bytes(&json)).await
+    }
+
+    /// As [`Self::txn`] for a transaction that was [read from `json`](crate::txn_from_json). That text
+    /// is sent, so that the node can reject plain text in a field for base64.
+    ///
+    /// # Errors
+    /// As [`Self::txn`].
+    pub async fn txn_as_written(
+        &self,
+        request: TxnRequest,
+        json: Vec<u8>,
+    ) -> Result<Response<TxnResponse>, CallError> {
+        let mut path = self.with_force("/v1/txn".to_owned());
         QueryBuilder::new(&mut path).consistency(request.consistency);
-        let call = self.guard(Call::write(Method::POST, path)).json(to_bytes(&json));
+        let call = self.guard(Call::write(Method::POST, path)).json(json);
         if reads_only(&request.txn) {
             self.call_json(&call.reads_only()).await
         } else {

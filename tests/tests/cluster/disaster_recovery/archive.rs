@@ -158,7 +158,7 @@ async fn an_s3_bucket_is_an_archive() {
     assert_eq!(state["archive"], "s3://backups/mainstay");
     let script = format!(
         "{variables} MAINSTAY_ENDPOINTS={}; \"$0\" backup verify && \
-         \"$0\" backup list && \"$0\" restore-keys --prefix '' --time '1ms ago' --dry-run",
+         \"$0\" backup list && \"$0\" restore-keys --prefix '' --force --time '1ms ago' --dry-run",
         cluster.endpoints()
     );
     CommandLine::new("/bin/sh").run(&["-c", &script, PROGRAM]).await.expect_exit(0);

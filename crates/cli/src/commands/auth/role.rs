@@ -11,7 +11,7 @@ use mainstay_client::{
 
 use crate::{
     commands::auth::enable::{add_name, change_auth},
-    exit::Exit,
+    exit::{Exit, UsageError},
     output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
 };
 
@@ -23,7 +23,7 @@ pub(crate) struct RoleArguments {
 
 #[derive(Debug, Subcommand)]
 enum RoleCommand {
-    /// Add a role
+    /// Add a role, unless it exists
     Add {
         /// The new role
         name: String,
@@ -84,13 +84,22 @@ struct KeysArguments {
     /// Mean all keys from this one on
     #[arg(long, conflicts_with = "range_end")]
     from_key: bool,
+    /// Allow an empty KEY, which with --prefix stands for all keys
+    #[arg(long)]
+    force: bool,
 }
 
 impl KeysArguments {
-    fn range(self) -> KeyRange {
+    fn range(self) -> Result<KeyRange, UsageError> {
         let key = Bytes::from(self.key);
+        let is_range = self.prefix || self.from_key || self.range_end.is_some();
+        if key.is_empty() && !(is_range && self.force) {
+            let why =
+                "the key is empty, so nothing was changed; for all keys, write '' --prefix --force";
+            return Err(UsageError(why.to_owned()));
+        }
         if self.prefix && !key.is_empty() {
-            return KeyRange::prefix(key);
+            return Ok(KeyRange::prefix(key));
         }
         // The smallest key stands for the empty prefix.
         let start = if key.is_empty() { Bytes::from_static(b"\0") } else { key };
@@ -99,7 +108,7 @@ impl KeysArguments {
             Some(end) => RangeEnd::Before(end.into()),
             None => RangeEnd::Single,
         };
-        KeyRange { start, end }
+        Ok(KeyRange { start, end })
     }
 }
 
@@ -126,11 +135,11 @@ pub(crate) async fn run(
                 AccessArgument::Write => KeyAccess::Write,
                 AccessArgument::Readwrite => KeyAccess::ReadWrite,
             };
-            let permission = Permission { range: keys.range(), access };
+            let permission = Permission { range: keys.range()?, access };
             AuthChange::GrantPermission { role, permission }
         }
         RoleCommand::RevokePermission { role, keys } => {
-            AuthChange::RevokePermission { role, keys: keys.range() }
+            AuthChange::RevokePermission { role, keys: keys.range()? }
         }
         RoleCommand::Get { name } => return show(&[client.role(&name).await?.value], output),
         RoleCommand::List => return show(&client.roles().await?.value, output),
@@ -187,7 +196,9 @@ mod tests {
     fn keys_are_a_key_a_range_a_prefix_or_all() {
         let describe = |key: &str, range_end: Option<&str>, prefix, from_key| {
             let (key, range_end) = (key.to_owned(), range_end.map(str::to_owned));
-            let range = KeysArguments { key, range_end, prefix, from_key }.range();
+            let range = KeysArguments { key, range_end, prefix, from_key, force: true }
+                .range()
+                .expect("is forced");
             described(&Permission { range, access: KeyAccess::Read })
         };
         assert_eq!(describe("a", None, false, false), "read a");

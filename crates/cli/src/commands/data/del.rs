@@ -51,7 +51,9 @@ pub(crate) async fn run(
     }
     let origin = arguments.write.origin();
     let deleted = if is_range {
-        let range = if arguments.all { KeyRange::all() } else { KeyRange::prefix(key) };
+        // From the smallest key on; an empty prefix would need `force`, which older nodes reject.
+        let all = KeyRange { start: Bytes::from_static(b"\0"), ..KeyRange::all() };
+        let range = if arguments.all { all } else { KeyRange::prefix(key) };
         let txn = Txn {
             compares: Vec::new(),
             success: vec![Operation::Delete(Delete { range, want_previous: false })],

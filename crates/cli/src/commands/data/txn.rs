@@ -20,6 +20,7 @@ use mainstay_client::{
     outcome::{OperationOutcome, TxnOutcome},
     txn_from_json, txn_outcome_json,
 };
+use mainstay_world::decode_text;
 
 use self::parser::Parsed;
 use crate::{
@@ -57,6 +58,9 @@ pub(crate) struct TxnArguments {
     /// Consistency of a transaction that only reads
     #[arg(long, env = "MAINSTAY_CONSISTENCY", value_enum, default_value_t, value_name = "KIND")]
     consistency: ConsistencyArgument,
+    /// Allow an empty prefix in FILE, which stands for all keys
+    #[arg(long)]
+    force: bool,
     #[command(flatten)]
     write: WriteArguments,
 }
@@ -68,8 +72,10 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let client = &arguments.write.client(client);
-    let txn = match &arguments.file {
-        Some(file) => read(file)?,
+    let client = if arguments.force { &client.forced() } else { client };
+    let (txn, json) = arguments.file.as_ref().map(read).transpose()?.unzip();
+    let txn = match txn {
+        Some(txn) => txn,
         None => Txn {
             compares: checked(arguments.conditions, client, output).await?,
             success: checked(arguments.success, client, output).await?,
@@ -81,7 +87,10 @@ pub(crate) async fn run(
         consistency: arguments.consistency.into(),
         origin: arguments.write.origin(),
     };
-    let response = client.txn(request).await?.value;
+    let response = match json {
+        Some(json) => client.txn_as_written(request, json).await?.value,
+        None => client.txn(request).await?.value,
+    };
     let mut screen = BufferedStdout::new();
     match output {
         Output::Simple | Output::Table => {
@@ -111,7 +120,8 @@ async fn checked<T>(
     Ok(parsed.into_iter().map(|it| it.part).collect())
 }
 
-fn read(file: &PathBuf) -> anyhow::Result<Txn> {
+/// The transaction in a file, and its text in UTF-8.
+fn read(file: &PathBuf) -> anyhow::Result<(Txn, Vec<u8>)> {
     let name = if file.as_os_str() == "-" { "standard input" } else { &file.display().to_string() };
     let text = if file.as_os_str() == "-" {
         read_input(io::stdin().lock(), name)?
@@ -120,7 +130,7 @@ fn read(file: &PathBuf) -> anyhow::Result<Txn> {
         read_input(File::open(file).map_err(unreadable)?, name)?
     };
     match txn_from_json(&text) {
-        Ok(txn) => Ok(txn),
+        Ok(txn) => Ok((txn, decode_text(&text)?.into_owned().into_bytes())),
         Err(error) => bail!(UsageError(format!("{name} is not a transaction: {error}"))),
     }
 }

@@ -47,7 +47,7 @@ use crate::{
     else from its archive.\nIf this machine cannot read the archive, a node of the cluster does."
 )]
 pub(crate) struct RestoreKeysArguments {
-    /// What the keys start with; '' for all. Can be repeated
+    /// What the keys start with; '' with --force for all. Can be repeated
     #[arg(long, value_name = "PREFIX", required = true)]
     prefix: Vec<String>,
     /// Leave the keys that start with this as they are. Can be repeated
@@ -74,12 +74,27 @@ pub(crate) struct RestoreKeysArguments {
     /// Do not ask
     #[arg(long, conflicts_with = "dry_run")]
     yes: bool,
+    /// Allow an empty prefix, which stands for all keys
+    #[arg(long)]
+    force: bool,
 }
 
 impl RestoreKeysArguments {
     /// Whether the command may change the cluster.
     pub(crate) const fn changes_something(&self) -> bool {
         !self.dry_run
+    }
+
+    /// Refuses the empty prefixes that unset variables give.
+    fn check(&self) -> Result<(), UsageError> {
+        let why = if self.exclude.iter().any(String::is_empty) {
+            "an empty --exclude would exclude all keys; nothing was done"
+        } else if !self.force && self.prefix.iter().any(String::is_empty) {
+            "an empty --prefix stands for all keys, and nothing was done; if you mean that, add --force"
+        } else {
+            return Ok(());
+        };
+        Err(UsageError(why.to_owned()))
     }
 
     /// The ranges to read.
@@ -118,6 +133,7 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
+    arguments.check()?;
     if output == Output::Json && !arguments.yes && !arguments.dry_run {
         let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
         return Err(UsageError(why.to_owned()).into());
@@ -176,6 +192,7 @@ async fn at_node(
     let time = arguments.time.filter(|_time| request.revision.is_none());
     let time = time.and_then(|wall_ms| Timestamp::from_millisecond(wall_ms.cast_signed()).ok());
     request.time = time.map(|time| time.to_string());
+    let client = if arguments.force { &client.forced() } else { client };
     let started = client.start_key_restore(&request, shown.is_none()).await?.value;
     let job = node_job::follow(client, started).await?;
     let result = job.restore.clone().filter(|_result| job.state == JobState::Succeeded);
