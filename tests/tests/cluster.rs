@@ -18,6 +18,7 @@ mod fake_server;
 mod http_receiver;
 mod manual;
 mod membership;
+mod mistakes;
 mod monitoring;
 mod released;
 mod runbook;
