@@ -7,6 +7,8 @@
 //! Both rules go by the names of fields and parameters, so they hold for every route. This module
 //! never serves the other reading in place of the one that was sent.
 
+mod without_values;
+
 use bytes::Bytes;
 use http::Uri;
 use mainstay_api::{ErrorCode, decode_base64, may_be_plain_text};
@@ -14,6 +16,7 @@ use mainstay_kv::{KeyRange, RangeEnd, RangeQuery, Store, text};
 use mainstay_service::{Access, RequestContext, Service};
 use serde_json::{Map, Value};
 
+use self::without_values::WithoutValues;
 use crate::{
     extract::query::{self, percent_decode},
     problem::Problem,
@@ -79,7 +82,9 @@ impl NamedKeys {
 
     /// Adds the keys in a JSON body. Malformed JSON is left to the route, which reports it.
     pub(crate) fn add_body(&mut self, body: &[u8]) {
-        self.add_json("", &serde_json::from_slice(body).unwrap_or_default());
+        if let Ok(WithoutValues(json)) = serde_json::from_slice(body) {
+            self.add_json("", &json);
+        }
     }
 
     /// Adds the keys in `value`, which is the content of the field `name`.
@@ -198,7 +203,9 @@ impl NamedKeys {
 fn has_key(store: &Store, range: &KeyRange, revision: u64) -> bool {
     let query = RangeQuery { limit: 1, keys_only: true, ..RangeQuery::new(range.clone()) };
     let has_at = |revision| {
-        store.page(&RangeQuery { revision, ..query.clone() }).is_ok_and(|it| !it.pairs.is_empty())
+        store
+            .stored_page(&RangeQuery { revision, ..query.clone() })
+            .is_ok_and(|it| !it.pairs.is_empty())
     };
     has_at(0) || (revision != 0 && has_at(revision))
 }

@@ -36,8 +36,8 @@ pub(super) async fn post(
     let (form, sent) = body.read(&state, &mut context, limits, too_large).await?;
     let txn = Txn::try_from(form)
         .map_err(|malformed| Problem::bad_request(ErrorCode::BadRequest, malformed.to_string()))?;
-    // Only these few transactions are parsed a second time.
-    if txn.success.is_empty() || has_doubtful_key(&txn) {
+    // Only these few transactions are parsed a second time; the others free their text here.
+    if let Some(sent) = (txn.success.is_empty() || has_doubtful_key(&txn)).then_some(sent) {
         Box::pin(check_as_sent(&state.service, &context, sent, !txn.is_read_only())).await?;
     }
     if let Some(key) = txn.changed_twice() {
