@@ -4,8 +4,9 @@
 use std::{assert_matches, sync::Arc, time::Duration};
 
 use mainstay_client::{
-    Client, ClientOptions, Condition, DeleteRequest, Endpoint, ErrorCode, LockRequest, PutRequest,
-    QueueError,
+    Client, ClientOptions, Condition, DeleteRequest, Endpoint, ErrorCode, LockRequest, PageRequest,
+    PutRequest, QueueError, TxnRequest,
+    command::{Delete, KeyRange, Operation, Txn},
 };
 use mainstay_tests::{Cluster, WAIT_TIMEOUT, until};
 use mainstay_world::RealNet;
@@ -197,4 +198,28 @@ async fn a_lock_is_kept_across_leader_changes_and_lost_with_its_lease() {
     last.expect("it was given back").release().await.expect("released");
     let value = client.get("work").await.expect("read").value.expect("there").value;
     assert_eq!(value, "3");
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn binary_keys_are_never_taken_for_text_and_all_keys_need_a_forced_client() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = client(endpoints(&cluster));
+    client.put(PutRequest::new("app/a", "1")).await.expect("writes");
+    let delete = |prefix: &'static [u8]| {
+        let delete = Delete { range: KeyRange::prefix(prefix.into()), want_previous: false };
+        let success = vec![Operation::Delete(delete)];
+        TxnRequest::new(Txn { compares: Vec::new(), success, failure: Vec::new() })
+    };
+    // In base64, these bytes are `app/`.
+    let binary = b"j\x9a\x7f";
+    client.txn(delete(binary)).await.expect("is not taken for text");
+    let page = PageRequest { prefix: binary[..].into(), ..PageRequest::default() };
+    client.page(&page).await.expect("is not taken for text");
+
+    let refused = client.txn(delete(b"")).await.expect_err("is not forced");
+    assert!(refused.has_code(ErrorCode::BadRequest), "{refused}");
+    assert_eq!(cluster[0].client().pairs("").await.len(), 1);
+    client.forced().txn(delete(b"")).await.expect("is forced");
+    assert!(cluster[0].client().pairs("").await.is_empty());
 }

@@ -97,6 +97,6 @@ async fn a_leaked_token_ends_and_root_gets_access_again_without_its_certificate(
     runner.run("mainstay user list").await.expect_exit(1);
     fs::write(runner.file("admin.password"), "new\n").expect("is written");
     runner.follow(&page("lost-root-password.md")).await;
-    let ignored = runner.run("mainstay --user admin:new user passwd root < admin.password").await;
-    assert!(ignored.expect_exit(0).stderr.contains("added without a password"), "{ignored:?}");
+    let refused = runner.run("mainstay --user admin:new user passwd root < admin.password").await;
+    assert!(refused.expect_exit(1).stderr.contains("added without a password"), "{refused:?}");
 }
