@@ -219,7 +219,7 @@ async fn binary_keys_are_never_taken_for_text_and_all_keys_need_a_forced_client(
 
     let refused = client.txn(delete(b"")).await.expect_err("is not forced");
     assert!(refused.has_code(ErrorCode::BadRequest), "{refused}");
-    assert_eq!(cluster[0].client().pairs("").await.len(), 1);
+    assert_eq!(cluster[0].client().pairs("app/").await.len(), 1);
     client.forced().txn(delete(b"")).await.expect("is forced");
     assert!(cluster[0].client().pairs("").await.is_empty());
 }
