@@ -9,7 +9,7 @@ option_group! {
     /// The options from one source. `None` means that the source does not set the option.
     #[command(next_help_heading = "Security")]
     pub struct SecurityOptions {
-        /// Further names under which browsers may use this node, and whose pages may write to it
+        /// Further names under which this node may be used, and whose pages may write to it
         ///
         /// Each with a port or without; `*` for all. See docs/guides/security.md#web-pages.
         #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
