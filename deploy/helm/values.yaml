@@ -44,8 +44,8 @@ auth:
   peer:
     secureTransport: false
     existingSecret: ""
-  # Users. After each installation and upgrade, a Job adds what is missing and enables
-  # authentication. It changes no password and removes nothing.
+  # Users, which the nodes require from their first request. After each installation and upgrade, a
+  # Job adds what is missing. It changes no password and removes nothing.
   rbac:
     create: false
     # Either the password, or a Secret whose key `root-user` is root:PASSWORD.

@@ -72,7 +72,7 @@ pub(crate) fn unread_variables(environment: &[(OsString, OsString)]) -> Option<S
     let names: Vec<_> = known.map(|(name, _flag, _value)| name).collect();
     (!names.is_empty()).then(|| {
         format!(
-            "ignored {}: `mainstay serve` does not read etcd's variables, not even those for TLS; \
+            "ignored {}: `mainstay serve` does not read etcd's variables; \
              `mainstay etcd` does",
             names.join(", ")
         )

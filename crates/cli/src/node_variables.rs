@@ -55,6 +55,25 @@ pub(crate) fn check(
     Ok(())
 }
 
+/// Refuses a node without TLS for clients if etcd's variables ask for it; `serve` does not read those.
+pub(crate) fn check_tls_of_etcd(
+    config: &Config,
+    environment: &[(OsString, OsString)],
+) -> Result<(), ConfigError> {
+    let mut set = environment.iter().filter(|(_name, value)| !value.is_empty());
+    let asking =
+        set.find(|(name, _value)| name == "ETCD_CERT_FILE" || name == "ETCD_TRUSTED_CA_FILE");
+    let Some((name, _value)) = asking.filter(|_variable| config.security.client.is_none()) else {
+        return Ok(());
+    };
+    let why = "is read only by `mainstay etcd`, so this node would have no TLS; use that command, set the \
+               option cert_file, or unset the variable";
+    Err(ConfigError::Variable {
+        variable: name.to_string_lossy().into_owned(),
+        why: why.to_owned(),
+    })
+}
+
 /// What follows for `config` from the lack of the option in `variable`, if that removes a protection.
 fn lost_protection(config: &Config, variable: &str) -> Option<&'static str> {
     let (client, peer) = (config.security.client.as_ref(), config.security.peer.as_ref());
@@ -155,6 +174,15 @@ mod tests {
         }
         let warnings = start_with(&[("MAINSTAY_HOME", "/opt")]).expect("starts");
         assert_eq!(warnings, ["ignored MAINSTAY_HOME: there is no such option"]);
+    }
+
+    #[test]
+    fn a_node_does_not_serve_plain_text_while_a_variable_of_etcd_asks_for_tls() {
+        let of_etcd = ("ETCD_CERT_FILE", "a");
+        assert!(start_with(&[of_etcd]).expect_err("is refused").contains("would have no TLS"));
+        assert!(
+            start_with(&[of_etcd, ("MAINSTAY_CERT_FILE", "a"), ("MAINSTAY_KEY_FILE", "b")]).is_ok()
+        );
     }
 
     #[test]

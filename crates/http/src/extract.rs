@@ -105,7 +105,7 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
-/// A query or an object without any members.
+/// A query without any parameters.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -113,9 +113,6 @@ pub(crate) struct NoFields {}
 
 /// Refuses query parameters.
 pub(crate) type NoQuery = Query<NoFields>;
-
-/// Accepts only an empty body or an empty object.
-pub(crate) type NoBody = Json<NoFields>;
 
 /// A small request body, or a response. The content type of a request is ignored, because `curl -d`
 /// calls everything a form.

@@ -61,7 +61,7 @@ pub use error::ConfigError;
 pub use listen::{ListenConfig, ListenOptions, ListenUrl};
 pub use options::Options;
 pub use reliability::ReliabilityOptions;
-pub(crate) use security::SitesUser;
+pub(crate) use security::FirstUsers;
 pub use security::{Security, SecurityOptions, TlsOptions};
 pub use sites::SitesConfig;
 pub use sources::OptionFlags;
@@ -242,12 +242,14 @@ impl Config {
         let advertise_peer_addr = advertised_peer(&name, founders, given, &peer, &mut warnings)?;
         let own = if advertise_peer_addr.is_empty() { &peer.address } else { &advertise_peer_addr };
         let mode = reservation::bootstrap_mode(mode, options.join_peers.unwrap_or_default(), own)?;
-        let advertise_client_urls = options.advertise_client_urls.unwrap_or_default();
-        let advertise_client_urls = advertise_client_urls
-            .iter()
-            .map(|url| advertised_url(url))
-            .collect::<Result<Vec<_>, _>>()?;
-        let security = Security::resolve(options.security, dials_by_url, &mut warnings)?;
+        let urls = options.advertise_client_urls.iter().flatten().map(|url| advertised_url(url));
+        let advertise_client_urls = urls.collect::<Result<Vec<_>, _>>()?;
+        let security = Security::resolve(
+            options.security,
+            options.join_user_file.as_deref(),
+            dials_by_url,
+            &mut warnings,
+        )?;
         if listen.client.is_empty() {
             security.check_advertised(&advertise_client_urls, &client.address)?;
         }
@@ -263,7 +265,7 @@ impl Config {
         let data_dir =
             options.data_dir.unwrap_or_else(|| PathBuf::from(format!("{name}.mainstay")));
         check_path("data_dir", &data_dir)?;
-        let mut config = Self {
+        Self {
             data_dir,
             etcd_data: options.etcd_data.unwrap_or_default(),
             etcd_wal_dir: optional_path("etcd_wal_dir", options.etcd_wal_dir)?,
@@ -315,11 +317,16 @@ impl Config {
             )?,
             versions: Versions::default(),
             name,
-        };
-        config.listen.check(&config)?;
-        config.check_joining()?;
-        config.warnings.extend(config.security.unlisted_host(&config.advertise_client_urls));
-        Ok(config)
+        }
+        .checked()
+    }
+
+    /// Checks the options against each other.
+    fn checked(mut self) -> Result<Self, ConfigError> {
+        self.listen.check(&self)?;
+        self.check_joining()?;
+        self.warnings.extend(self.security.unlisted_host(&self.advertise_client_urls));
+        Ok(self)
     }
 
     /// A node that joins by its certificate finds the peer ports of the members in `bootstrap`.

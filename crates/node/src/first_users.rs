@@ -12,13 +12,13 @@ use std::{
 use mainstay_consensus::{LocalNode, Role};
 use mainstay_kv::{
     AuthCommand, KeyRange,
-    auth::{KeyAccess, Permission, ROOT, Secret},
+    auth::{KeyAccess, Permission, ROOT},
 };
 use mainstay_service::{Access, Identity, Priority, RequestContext, Service, ServiceError};
 use mainstay_world::{Instant, sleep};
 use tracing::{debug, info};
 
-use crate::config::{Config, SitesUser};
+use crate::config::{Config, FirstUsers};
 
 const INTERVAL: Duration = Duration::from_millis(100);
 const ATTEMPT_MAX: Duration = Duration::from_secs(10);
@@ -26,12 +26,12 @@ const ATTEMPT_MAX: Duration = Duration::from_secs(10);
 /// Runs until it is dropped.
 pub(crate) async fn run(service: &Service, node: &LocalNode, config: &Config) -> ! {
     let mut auth_revision = node.replica.auth_changes();
-    while config.security.requires_users
+    while let Some(users) = &config.security.first_users
         && auth_revision.wait_for(|revision| *revision == 0).await.is_ok()
     {
         let status = node.cluster.status();
         if status.role == Role::Leader && status.read_only.is_none() {
-            match enable(service, config.security.sites_user.as_ref()).await {
+            match enable(service, users).await {
                 Ok(()) => info!("authentication is enabled, because of require_users"),
                 Err(error) => debug!(%error, "authentication is not enabled yet"),
             }
@@ -41,7 +41,7 @@ pub(crate) async fn run(service: &Service, node: &LocalNode, config: &Config) ->
     std::future::pending().await
 }
 
-async fn enable(service: &Service, sites_user: Option<&SitesUser>) -> Result<(), ServiceError> {
+async fn enable(service: &Service, users: &FirstUsers) -> Result<(), ServiceError> {
     let root = &RequestContext::new(
         Identity::Certificate(ROOT.into()),
         SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
@@ -52,10 +52,10 @@ async fn enable(service: &Service, sites_user: Option<&SitesUser>) -> Result<(),
     let grant =
         |name: &str| AuthCommand::GrantRole { user: name.to_owned(), role: name.to_owned() };
     if auth.user(ROOT).is_none() {
-        service.add_user(root, ROOT.to_owned(), None).await?;
+        service.add_user(root, ROOT.to_owned(), users.root_password.clone()).await?;
     }
     service.change_auth(root, grant(ROOT)).await?;
-    if let Some(SitesUser { name, password }) = sites_user {
+    if let Some((name, password)) = &users.sites {
         if auth.role(name).is_none() {
             service.change_auth(root, AuthCommand::AddRole { name: name.clone() }).await?;
         }
@@ -66,7 +66,7 @@ async fn enable(service: &Service, sites_user: Option<&SitesUser>) -> Result<(),
             .change_auth(root, AuthCommand::GrantPermission { role: name.clone(), permission })
             .await?;
         if auth.user(name).is_none() {
-            service.add_user(root, name.clone(), Some(Secret::clone(password))).await?;
+            service.add_user(root, name.clone(), Some(password.clone())).await?;
         }
         service.change_auth(root, grant(name)).await?;
     }

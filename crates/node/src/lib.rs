@@ -64,3 +64,4 @@ pub use mainstay_repair::{RepairMode, ScrubOptions};
 pub use mainstay_service::{AUDIT_TARGET, FIXED_MEMORY_PERCENT, Protection};
 pub use mainstay_storage::{LogPosition, StorageOptions, ValueOptions};
 pub use run_error::RunError;
+pub use sole_member::is_loopback;

@@ -71,7 +71,9 @@ async fn is_new(disk: &Arc<dyn Disk>) -> bool {
     }
 }
 
-fn is_loopback(address: &str) -> bool {
+/// Whether `address`, which is `host:port`, is on this machine for certain.
+#[must_use]
+pub fn is_loopback(address: &str) -> bool {
     address.starts_with("localhost:")
         || address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
 }

@@ -140,7 +140,7 @@ pub enum Denied {
     CutOff,
     /// This node requires users, and has none yet: its cluster is new, or it is still joining.
     #[error(
-        "this node does not have the cluster's users yet; nothing was done: retry, or ask another node"
+        "this node does not have the cluster's users yet; nothing was done: retry, or ask another node; its log says what it waits for"
     )]
     UsersUnknown,
 }

@@ -46,6 +46,9 @@ object {options, secrets}.
 {{- end }}
 {{- $_ := set $secrets "root" (include "mainstay.rootSecret" $) }}
 {{- $_ := set $options "join_user_file" "/etc/mainstay/root/root-user" }}
+{{- if not (hasKey $.Values.config "require_users") }}
+{{- $_ := set $options "require_users" true }}
+{{- end }}
 {{- else if or .rootPassword .existingSecret .users }}
 {{- fail "auth.rbac has no effect without auth.rbac.create" }}
 {{- end }}

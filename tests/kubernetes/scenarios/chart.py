@@ -238,6 +238,7 @@ def _check_two_sites(server: ApiServer) -> None:
             *arguments,
         )
 
+    expect_refusal(lambda: mainstay("primary-1", "put", "before/the/job", "x"), "needs a user")
     hook = server.run("helm", "get", "hooks", "primary")
     job = json.loads(server.run("kubectl", "create", "--filename=-", "--output=json", stdin=hook))
     kubelet.run_job(job)

@@ -36,7 +36,6 @@ async fn an_empty_variable_counts_as_one_that_is_not_set_and_a_flag_wins_over_al
         "MAINSTAY_ENDPOINTS=",
         "MAINSTAY_ENDPOINTS=https://elsewhere:1",
         "MAINSTAY_TIMEOUT=",
-        "MAINSTAY_LEASE=",
         "MAINSTAY_OUTPUT=",
     ] {
         let words = [variable, PROGRAM, "put", "k", variable, "--endpoints", &url];

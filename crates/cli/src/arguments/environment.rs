@@ -11,8 +11,15 @@ use clap::{Arg, ArgAction, Command, Id, builder::BoolishValueParser};
 
 use super::FOREIGN_FLAGS;
 
-/// The variables whose empty value would make a write unconditional.
-const GUARDS: [&str; 3] = ["MAINSTAY_IF", "MAINSTAY_IF_MATCH", "MAINSTAY_IF_LOCK"];
+/// The variables whose empty value would make a write unconditional or permanent, or send it to another
+/// cluster.
+const GUARDS: [&str; 5] = [
+    "MAINSTAY_IF",
+    "MAINSTAY_IF_MATCH",
+    "MAINSTAY_IF_LOCK",
+    "MAINSTAY_LEASE",
+    "MAINSTAY_ENDPOINTS",
+];
 
 /// Removes from `all` the variables that do not apply. `words` is the command line, beginning with
 /// the program's name.

@@ -108,6 +108,7 @@ pub(crate) fn configuration(
     let mut config = Config::resolve(flags, environment, file)?;
     config.check_certificates_are_demanded()?;
     node_variables::check(&mut config, &variables)?;
+    node_variables::check_tls_of_etcd(&config, &variables)?;
     Ok(config)
 }
 

@@ -100,8 +100,7 @@ pub(super) fn add_variables(
         let Some(flag) = flag else {
             foreign.push(match table::suggestion(&name[PREFIX.len()..]) {
                 Some(nearest) if name != VERSION_VARIABLE => {
-                    let nearest = nearest.to_ascii_uppercase().replace('-', "_");
-                    format!("{name} (did you mean {PREFIX}{nearest}?)")
+                    format!("{name} (did you mean {}?)", variable_of(nearest))
                 }
                 _ => name.to_owned(),
             });
@@ -117,8 +116,35 @@ pub(super) fn add_variables(
         }
         settings.insert(setting);
     }
+    refuse_near_misses(settings, environment)?;
     if !foreign.is_empty() {
         warnings.push(format!("ignored {}: etcd has no such variable", foreign.join(", ")));
     }
     Ok(())
+}
+
+/// Refuses a variable that is one edit away from a flag that is not set. Launchers keep variables of their
+/// own that are further away, or that they pass on as flags.
+fn refuse_near_misses(
+    settings: &Settings,
+    environment: &[(OsString, OsString)],
+) -> Result<(), UsageError> {
+    for (name, ..) in
+        variables(environment).filter(|(name, flag, _)| flag.is_none() && *name != VERSION_VARIABLE)
+    {
+        let unset =
+            table::suggestion(&name[PREFIX.len()..]).filter(|flag| settings.get(flag).is_none());
+        let meant =
+            unset.map(variable_of).filter(|meant| strsim::damerau_levenshtein(name, meant) == 1);
+        if let Some(meant) = meant {
+            return Err(UsageError(format!(
+                "{name} is no variable of etcd; write {meant}, or unset it"
+            )));
+        }
+    }
+    Ok(())
+}
+
+fn variable_of(flag: &str) -> String {
+    format!("{PREFIX}{}", flag.to_ascii_uppercase().replace('-', "_"))
 }

@@ -270,14 +270,16 @@ fn foreign_variables_are_named_in_a_warning_without_their_values() {
         ("ETCD_PORT", "tcp://10.96.0.7:2379"),
         ("ETCD_ROOT_PASSWORD", "hunter2"),
         ("ETCD_VERSION", "3.5.21"),
-        ("ETCD_CERT_FIEL", "c"),
+        ("ETCD_CRT_FIEL", "c"),
         ("ETCDCTL_API", "3"),
     ];
     let warnings = config("", &variables).warnings.concat();
-    let expected = "ignored ETCD_ON_K8S, ETCD_PORT, ETCD_ROOT_PASSWORD, ETCD_VERSION, ETCD_CERT_FIEL \
+    let expected = "ignored ETCD_ON_K8S, ETCD_PORT, ETCD_ROOT_PASSWORD, ETCD_VERSION, ETCD_CRT_FIEL \
                     (did you mean ETCD_CERT_FILE?): etcd has no such variable";
     assert_eq!(warnings, expected);
     assert_eq!(unread_variables(&environment(&variables)), None);
+    assert!(refusal("", &[("ETCD_CERT_FIEL", "c")]).contains("write ETCD_CERT_FILE,"));
+    assert_eq!(config("--name a", &[("ETCD_NAMES", "a,b")]).name, "a");
     assert!(!refusal("--discovery-password hunter2", &[]).contains("hunter2"));
 }
 

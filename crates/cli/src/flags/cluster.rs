@@ -2,12 +2,15 @@
 
 use std::{str::FromStr, sync::Arc, time::Duration};
 
+use anyhow::bail;
 use clap::Args;
 use mainstay_client::{Client, ClientOptions, Credentials, Endpoint, EndpointError};
+use mainstay_node::is_loopback;
 use mainstay_tls::Protocol;
 use mainstay_world::Net;
 
 use crate::{
+    exit::UsageError,
     flags::{credentials::UserArgument, tls::CertificateArguments},
     output::{Output, format::parse_duration},
 };
@@ -59,6 +62,18 @@ impl ClusterArguments {
 
     /// A client of the cluster that ignores `--user`.
     pub(crate) fn client_without_user(&self) -> anyhow::Result<Client> {
+        let is_exposed = |endpoint: &Endpoint| {
+            !endpoint.is_secured() && !endpoint.is_unix_socket() && !is_loopback(endpoint.address())
+        };
+        if self.user.is_some()
+            && self.certificates.are_given()
+            && let Some(endpoint) = self.endpoints().into_iter().find(is_exposed)
+        {
+            bail!(UsageError(format!(
+                "certificates are given, but {endpoint} would get the password in plain text, so nothing \
+                 was sent; write https://, or leave the certificates out"
+            )));
+        }
         let options =
             ClientOptions { timeout: self.timeout, ..ClientOptions::new(self.endpoints()) };
         Ok(Client::new(self.net()?, options))

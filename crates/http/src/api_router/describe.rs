@@ -13,7 +13,7 @@ use super::ApiHandler;
 use crate::{
     boxed_handler::ResponseFuture,
     extract::{
-        Context, Json, NoFields, Path, Query,
+        Context, Json, Path, Query,
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
     large_json::LargeJson,
@@ -133,11 +133,9 @@ impl<'a> OpenApiOperation<'a> {
 
     fn json_request<T: JsonSchema + DeserializeOwned>(&mut self) {
         self.statuses.extend([400, 413]);
-        if T::schema_id() != NoFields::schema_id() {
-            let content = content("application/json", self.schemas.requests.subschema_for::<T>());
-            let required = serde_json::from_str::<T>("{}").is_err();
-            self.request = Some(json!({"required": required, "content": content}));
-        }
+        let content = content("application/json", self.schemas.requests.subschema_for::<T>());
+        let required = serde_json::from_str::<T>("{}").is_err();
+        self.request = Some(json!({"required": required, "content": content}));
     }
 }
 

@@ -1,20 +1,21 @@
 //! Validates the options for TLS, tokens and browsers.
 
 mod auth_token;
+mod first_users;
 mod options;
 mod tls_policy;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use mainstay_kv::auth::{ROOT, Secret};
 use mainstay_tls::{AllowedNames, Certificates, Files, Mode, ServerOptions, TlsPolicy};
 
 use self::auth_token::AuthToken;
+pub(crate) use self::first_users::FirstUsers;
 pub(super) use self::options::PeerTlsFlags;
 pub use self::options::{SecurityOptions, TlsOptions};
 use super::{
     CertAuth, ConfigError, MetricsAccess, TlsMode, addresses::host_and_port, choices::normalize,
-    user_file::read_name_and_password, validation::check_path,
+    validation::check_path,
 };
 
 /// The validated options for TLS and browsers.
@@ -35,10 +36,8 @@ pub struct Security {
     /// Whether the console carries out administrative commands.
     pub(crate) console_administers: bool,
     pub(crate) auth_token: AuthToken,
-    /// See [`SecurityOptions::require_users`].
-    pub(crate) requires_users: bool,
-    /// The user in [`SecurityOptions::sites_user_file`].
-    pub(crate) sites_user: Option<SitesUser>,
+    /// `None` without [`SecurityOptions::require_users`].
+    pub(crate) first_users: Option<FirstUsers>,
     /// How clients are served; `None` for plain text.
     pub client: Option<ServerOptions>,
     /// How peers are served; `None` for plain text.
@@ -57,6 +56,7 @@ pub struct Security {
 impl Security {
     pub(super) fn resolve(
         options: SecurityOptions,
+        join_user_file: Option<&Path>,
         dials_by_url: bool,
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
@@ -105,14 +105,13 @@ impl Security {
         }
         let reports_name = options.client_cert_login.unwrap_or(true);
         let client = server(options.client, &CLIENT, &tls_policy)?;
-        let requires_users = options.require_users.unwrap_or_default();
         let asks = |client: &ServerOptions| client.certificates != Certificates::NotAsked;
-        if requires_users && !(reports_name && client.as_ref().is_some_and(asks)) {
-            let why = "root could not log in by certificate; set cert_file, key_file and \
-                       trusted_ca_file, and do not turn off client_cert_auth or client_cert_login";
-            return Err(ConfigError::Unusable { option: "require_users", why });
-        }
-        let sites_user = sites_user(options.sites_user_file, requires_users)?;
+        let first_users = FirstUsers::resolve(
+            options.require_users.unwrap_or_default(),
+            reports_name && client.as_ref().is_some_and(asks),
+            join_user_file,
+            options.sites_user_file.as_deref(),
+        )?;
         let cors_origins = options.cors_origins.unwrap_or_default();
         let host_whitelist = options.host_whitelist.unwrap_or_default();
         let mut allowed_hosts = options.allowed_hosts.unwrap_or_default();
@@ -133,8 +132,7 @@ impl Security {
             is_member_list_public,
             console_administers,
             auth_token: AuthToken::resolve(&options.auth_token.unwrap_or_default())?,
-            requires_users,
-            sites_user,
+            first_users,
             client: client.map(|client| ServerOptions { reports_name, ..client }),
             peer,
             of_dialled_peers,
@@ -207,33 +205,6 @@ impl Security {
 
 pub(super) fn demands_certificates(listener: &ServerOptions) -> bool {
     listener.mode == Mode::Require && listener.certificates == Certificates::Required
-}
-
-/// The user with which the sites log in to a witness.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SitesUser {
-    pub(crate) name: String,
-    pub(crate) password: Secret,
-}
-
-fn sites_user(
-    file: Option<PathBuf>,
-    requires_users: bool,
-) -> Result<Option<SitesUser>, ConfigError> {
-    const OPTION: &str = "sites_user_file";
-    let Some(path) = file else { return Ok(None) };
-    if !requires_users {
-        return Err(ConfigError::Unusable { option: OPTION, why: "it needs require_users" });
-    }
-    let (name, password) = read_name_and_password(&path).map_err(|why| ConfigError::File {
-        option: OPTION,
-        path,
-        why: why.to_string(),
-    })?;
-    if name == ROOT {
-        return Err(ConfigError::Unusable { option: OPTION, why: "its user must not be root" });
-    }
-    Ok(Some(SitesUser { name, password: Secret::new(password.into()) }))
 }
 
 /// The host and port of one of `cors_origins`.
@@ -394,7 +365,7 @@ mod tests {
         let variables =
             options.iter().map(|(name, text)| (format!("MAINSTAY_{name}"), (*text).to_owned()));
         let all = Options::from_environment(variables).expect("parses").security;
-        Security::resolve(all, false, &mut Vec::new()).map_err(|error| error.to_string())
+        Security::resolve(all, None, false, &mut Vec::new()).map_err(|error| error.to_string())
     }
 
     const PEER_TLS: [(&str, &str); 3] =
@@ -455,6 +426,7 @@ mod tests {
             let client = TlsOptions { mode: Some(mode), cert_file, key_file, ..Default::default() };
             let security = Security::resolve(
                 SecurityOptions { client, ..Default::default() },
+                None,
                 false,
                 &mut Vec::new(),
             );

@@ -436,11 +436,11 @@ async fn bad_input_is_named_and_leaves_no_data_directory() {
 async fn serve_is_a_single_member_by_default_and_warns_of_the_variables_of_etcd() {
     let machine = Machine::new().await;
     let mut node = machine.start(&format!(
-        "ETCD_CERT_FILE=tls/n1.crt ETCD_PORT=1 {PROGRAM} serve
+        "ETCD_DATA_DIR=elsewhere ETCD_PORT=1 {PROGRAM} serve
         --client-addr 127.0.0.1:@client --peer-addr 127.0.0.1:0"
     ));
     machine.command(&mut node, PLAIN, "put k v").await;
-    assert!(node.stderr().contains("ignored ETCD_CERT_FILE: "), "{}", node.stderr());
+    assert!(node.stderr().contains("ignored ETCD_DATA_DIR: "), "{}", node.stderr());
     assert!(!node.stderr().contains("ready to serve client requests"), "{}", node.stderr());
 }
 

@@ -11,7 +11,7 @@ use mainstay_api::{ErrorCode, Job, JobList, JobState, KeyRestoreRequest, TookEff
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoBody, Path, Query, query::BoundedNumber},
+    extract::{Context, Json, JsonResult, Path, Query, query::BoundedNumber},
     jobs::{self, JobRequest, Reach},
     problem::Problem,
     state::SharedState,
@@ -89,7 +89,6 @@ pub(super) async fn verify(
     State(state): State<SharedState>,
     Context(context): Context,
     Query(StartQuery { wait_ms }): Query<StartQuery>,
-    _: NoBody,
 ) -> JobResult {
     jobs::start(&state, &context, JobRequest::Verify, duration(wait_ms.0)).await.map(JobResponse)
 }
@@ -111,7 +110,6 @@ pub(super) async fn scrub(
     State(state): State<SharedState>,
     Context(context): Context,
     Query(StartQuery { wait_ms }): Query<StartQuery>,
-    _: NoBody,
 ) -> JobResult {
     jobs::start(&state, &context, JobRequest::Scrub, duration(wait_ms.0)).await.map(JobResponse)
 }

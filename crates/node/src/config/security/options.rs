@@ -49,10 +49,9 @@ option_group! {
         /// See docs/guides/security.md#tokens.
         #[arg(long, value_name = "KIND,...")]
         pub auth_token: Option<String>,
-        /// Serve nobody without a user, and enable authentication with `root` as a user who logs in by
-        /// certificate [default: false]
+        /// Serve nobody without a user, and enable authentication with the user `root` [default: false]
         ///
-        /// It needs `trusted_ca_file`. See docs/reference/permissions.md#users-from-the-first-request.
+        /// See docs/reference/permissions.md#users-from-the-first-request.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub require_users: Option<bool>,
         /// On a witness with `require_users`: the sites' `witness_user_file`, whose user is added with
