@@ -91,6 +91,11 @@ async fn bind_all(
             Some(acceptor) => acceptor.wrap(listener),
             None => listener,
         };
+        // Only the server for clients takes the mark off again.
+        if !config.client_sockets().contains(&socket) {
+            listeners.push(listener);
+            continue;
+        }
         let is_http_only = config.listen.client_http.contains(&socket);
         let is_loopback = socket.unix_path().is_none()
             && listener.local_addr().is_ok_and(|bound| bound.ip().to_canonical().is_loopback());

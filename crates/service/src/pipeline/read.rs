@@ -114,7 +114,8 @@ impl Pipeline {
         let in_force = self.replica.auth_revision_if_enabled();
         Ok(match (&permit.caller, access) {
             (Some(Caller::User(rights)), Access::Read(_)) => rights.auth_revision == in_force,
-            _ => in_force == 0,
+            (Some(Caller::Anybody), _) => in_force == 0,
+            _ => false,
         })
     }
 

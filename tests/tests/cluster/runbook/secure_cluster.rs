@@ -59,6 +59,32 @@ async fn a_founder_serves_nobody_but_root_before_its_cluster_exists() {
 
 #[tokio::test]
 #[ignore = "second tier"]
+async fn a_node_that_requires_users_serves_no_anonymous_read_while_authentication_is_disabled() {
+    let Some(_curl) = or_skip(find_curl()) else { return };
+    let Some(mut runner) = or_skip(RunbookRunner::with_empty_machines(PROGRAM).await) else {
+        return;
+    };
+    let mut guide = guide("production.md");
+    guide.steps.truncate(2);
+    let start = guide.steps.split_off(1);
+    runner.follow(&guide).await;
+    // Only a leader enables authentication, so it stays disabled while n3 alone has the option.
+    runner.succeeds("sed -i /require_users/d n1/n1.toml n2/n2.toml").await;
+    guide.steps = start;
+    runner.follow(&guide).await;
+    runner
+        .succeeds(". admin/env; mainstay put shop/stock 9; mainstay auth status | grep disabled")
+        .await;
+    has_status(&runner, "10.0.0.1", "", 200).await;
+    let root = "--cert admin/tls/client.crt --key admin/tls/client.key";
+    has_status(&runner, "10.0.0.3", root, 200).await;
+    for query in ["", "-G -d consistency=stale"] {
+        assert_eq!(runner.run(&request("10.0.0.3", query)).await.stdout, "401");
+    }
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
 async fn a_node_joins_under_the_name_in_its_peer_certificate_and_nobody_else_does() {
     let Some((mut runner, history)) = production().await else { return };
     has_status(&runner, "10.0.0.1", "", 401).await;
