@@ -6,6 +6,7 @@
 mod default_output;
 mod environment;
 mod help;
+pub(crate) mod near_misses;
 
 use std::{any::TypeId, path::PathBuf};
 
@@ -201,7 +202,7 @@ pub(crate) fn command_line() -> clap::Command {
 }
 
 /// The parser with all commands. Help and completion omit the flags that a command refuses.
-pub(crate) fn all_arguments() -> clap::Command {
+fn all_arguments() -> clap::Command {
     let mut all = help::with_groups_and_examples(with_checked_paths(Arguments::command()));
     for (name, flags) in FOREIGN_FLAGS {
         let hidden: Vec<_> = all

@@ -160,7 +160,7 @@ fn resolve(
     let own = Options::from_environment(variables)?;
     let (quota_bytes, request_bytes_max) = (given.quota_bytes, given.store.request_bytes_max);
     let mut config = Config::resolve(given, own.over(own_file), defaults)?;
-    node_variables::check(&mut config, environment)?;
+    node_variables::check_empty(&config, environment)?;
     // etcd's operators raise the quota by changing the flag and restarting.
     config.enforced_settings.quota_bytes = quota_bytes;
     // The setting limits each value; etcd's flag limits the whole request.

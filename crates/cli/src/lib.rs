@@ -34,7 +34,7 @@ use clap::{
 };
 
 use crate::{
-    arguments::Arguments,
+    arguments::{Arguments, near_misses},
     exit::{Exit, ResultNotPrinted},
     output::{Output, error_report, stdio},
 };
@@ -46,9 +46,13 @@ pub fn main() -> ExitCode {
         return exit;
     }
     if let Some(words) = commands::etcd::words_of_process() {
-        return finish(commands::etcd::run(&words, arguments::VERSION), Output::Simple, false);
+        let checked = near_misses::check(&clap::Command::default(), &["etcd"], std::env::vars_os());
+        let run = || commands::etcd::run(&words, arguments::VERSION);
+        return finish(checked.map_err(Into::into).and_then(|()| run()), Output::Simple, false);
     }
-    let matches = arguments::command_line().try_get_matches().unwrap_or_else(|error| refuse(error));
+    let mut parser = arguments::command_line();
+    let matches =
+        parser.try_get_matches_from_mut(std::env::args_os()).unwrap_or_else(|error| refuse(error));
     let parsed = Arguments::from_arg_matches(&matches);
     let mut arguments = parsed.unwrap_or_else(|error| refuse(error));
     if let Some(error) =
@@ -62,6 +66,11 @@ pub fn main() -> ExitCode {
         arguments.cluster.output = output;
     }
     let output = arguments.cluster.output;
+    if let Err(error) =
+        near_misses::check(&parser, &near_misses::command_path(&matches), std::env::vars_os())
+    {
+        return finish(Err(error.into()), output, false);
+    }
     let changes = arguments.command.changes_something();
     finish(dispatch::run(arguments), output, changes)
 }

@@ -72,7 +72,7 @@ pub enum JoinError {
     },
     /// No attempt succeeded within the time limit.
     #[error(
-        "nothing came of it within {} s, at last: {why}; its data directory may stay as it is",
+        "no attempt succeeded within {} s; the last error: {why}; its data directory may stay as it is",
         waited.as_secs_f64()
     )]
     TimedOut {

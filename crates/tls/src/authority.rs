@@ -60,7 +60,8 @@ pub enum AuthorityError {
     },
     /// `ca.crt` and `ca.key` do not belong together, or another program made them.
     #[error(
-        "{} has no authority that was made by this program; name another directory",
+        "{} has no authority that was made by this program, or ca.crt or ca.key is damaged; put them \
+         back, or name another directory",
         directory.display()
     )]
     Foreign {
@@ -259,7 +260,7 @@ impl Authority {
                 && found.not_after > renewal
                 && !revoked.contains(&found.serial)
         };
-        if files.key.exists()
+        if fs::read_to_string(&files.key).is_ok_and(|key| KeyPair::from_pem(&key).is_ok())
             && read_certificates(&files.certificate)?.first().is_some_and(is_current)
         {
             return Ok(files);

@@ -105,9 +105,9 @@ pub(crate) fn configuration(
     };
     let variables: Vec<_> = variables.collect();
     let environment = Options::from_environment(variables.iter().cloned().filter_map(text))?;
-    let mut config = Config::resolve(flags, environment, file)?;
+    let config = Config::resolve(flags, environment, file)?;
     config.check_certificates_are_demanded()?;
-    node_variables::check(&mut config, &variables)?;
+    node_variables::check_empty(&config, &variables)?;
     node_variables::check_tls_of_etcd(&config, &variables)?;
     Ok(config)
 }

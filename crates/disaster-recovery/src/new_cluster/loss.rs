@@ -64,7 +64,7 @@ pub enum Loss {
     /// The old cluster required users, and the chosen state does not.
     #[error(
         "the old cluster has authentication enabled and this state does not, so the new cluster is \
-         open to everybody until you run mainstay auth enable"
+         open to everybody until you run mainstay auth enable, unless its nodes have require_users"
     )]
     Authentication,
     /// Users were deleted, got another password or lost a right after the chosen state.

@@ -47,7 +47,10 @@ async fn the_revocations_of_a_replaced_authority_stay_in_the_list() {
     let work = Workstation::new();
     work.succeeds(&format!("mainstay tls init --client alice,bob; {KEEP_FIRST}")).await;
     work.succeeds("mainstay tls revoke --name alice; mainstay tls init --dir new").await;
-    work.succeeds("cat new/ca.crt >> tls/ca.crt; cp new/ca.key tls; mainstay tls revoke").await;
+    work.succeeds(
+        "cat new/ca.crt >> tls/ca.crt; cp new/ca.key tls; mainstay tls revoke new/node.crt",
+    )
+    .await;
     assert!(!is_accepted(&work, "first") && is_accepted(&work, "tls/bob"));
 }
 
@@ -85,5 +88,7 @@ async fn only_init_creates_an_authority_and_only_its_own_certificates_are_revoke
     work.succeeds("mainstay tls init --dir other").await;
     work.refuses("mainstay tls revoke tls/node.crt other/client.crt", "is no certificate that")
         .await;
+    work.succeeds("mainstay tls revoke").await;
+    work.refuses("mainstay tls revoke", "nothing was revoked").await;
     work.refuses("mainstay tls revoke --name root,alcie", "no certificate for \"alcie\"").await;
 }

@@ -46,6 +46,10 @@ async fn a_revocation_reaches_the_folders_of_the_nodes() {
     let said = work.succeeds("mainstay tls revoke --dir admin/tls --name alice").await;
     assert!(said.contains("n3  changed: install it at 10.0.0.3\n"), "{said}");
     assert_eq!(work.text("n3/revoked.pem"), work.text("admin/tls/revoked.pem"));
+    let said = work.succeeds("mainstay tls revoke --dir admin/tls --name n2").await;
+    assert!(said.contains("n2  has new certificates"), "{said}");
+    work.succeeds("mainstay tls list --dir admin/peers-a | grep 'n2.revoked'").await;
+    assert_eq!(work.text("n1/peers-a-revoked.pem"), work.text("admin/peers-a/revoked.pem"));
     work.succeeds("mainstay config init --remove n3").await;
     assert!(!work.text("n1/n1.toml").contains("n3"));
     work.succeeds("mainstay tls list --dir admin/peers-a | grep 'n3.revoked'").await;
@@ -55,18 +59,24 @@ async fn a_revocation_reaches_the_folders_of_the_nodes() {
 async fn a_mistake_is_refused_and_changes_no_file() {
     let work = deployment().await;
     for (arguments, words) in [
-        ("--dir elsewhere n4=10.0.0.4", "has no deployment"),
+        ("--dir elsewhere n4=10.0.0.4", "no elsewhere/admin/deployment.toml"),
         ("n4=10.0.0.1", "same port"),
         ("n4=", "write n4=HOST"),
         ("n4=10.0.0.4 n4=10.0.0.5", "twice"),
         ("--standby n1=10.0.2.1", "cluster a already"),
         ("--archive ''", "absolute path"),
-        ("--archive ftp://x/y", "archive"),
+        ("--dir new --archive ftp://x/y n1=10.0.0.1", "archive"),
+        ("--archive /archive", "/mnt/archive so far"),
+        ("--data-root /mainstay", "/var/lib/mainstay so far"),
         ("--remove n9", "no node"),
         ("--remove n1,n2,n3", "name the nodes"),
     ] {
         work.refuses(&format!("mainstay config init {arguments}"), words).await;
     }
+    work.succeeds("mv n2/n2.toml n2.toml; touch n2/n2.toml").await;
+    work.refuses(FIRST_RUN, "does not have the name n2").await;
+    work.succeeds("mv n2.toml n2; echo damaged > admin/archive.keys").await;
+    work.refuses(FIRST_RUN, "archive.keys").await;
     work.succeeds("mv admin/archive.keys lost.keys").await;
     work.refuses(FIRST_RUN, "archive.keys is missing").await;
     work.succeeds("mv admin lost").await;

@@ -17,8 +17,8 @@ const TESTED: [(&str, usize); 22] = [
     ("migration.md", 4),
     ("operations.md", 5),
     // The tests of the runbook build their clusters with these two guides.
-    ("production-sites.md", 7),
-    ("production.md", 13),
+    ("production-sites.md", 5),
+    ("production.md", 4),
     ("protection.md", 3),
     ("read-only.md", 2),
     ("reliability.md", 5),

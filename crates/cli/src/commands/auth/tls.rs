@@ -4,8 +4,9 @@ mod node_hosts;
 
 use std::{fmt::Write as _, io::Write as _, path::PathBuf};
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
+use mainstay_client::diagnosis::text::count;
 use mainstay_tls::authority::{Authority, RecordedCertificate, ValidityDays};
 use mainstay_world::whole_ms;
 use serde_json::json;
@@ -64,8 +65,8 @@ enum TlsCommand {
 
 #[derive(Debug, Clone, Args)]
 struct Identities {
-    /// Users to make client certificates for. The files have the user's name; those of a single user
-    /// are called client, if that name is free
+    /// Users to make client certificates for. The files have the user's name; those of a new
+    /// authority's only user are called client
     #[arg(long, env = "MAINSTAY_CLIENT", value_name = "USER,...", value_parser = user_name)]
     #[arg(hide_env_values = true, value_delimiter = ',')]
     client: Vec<String>,
@@ -90,12 +91,12 @@ pub(crate) fn run(
             let identities = identities.clone().with_defaults();
             identities.check_names()?;
             let authority = Authority::open_or_create(dir)?;
-            issue(&authority, "created", &identities)? + &usage(&authority, &identities)
+            issue(&authority, true, &identities)? + &usage(&authority, &identities)
         }
         TlsCommand::Init(identities) | TlsCommand::Issue(identities) => {
             let authority = Authority::open(dir)?;
             identities.check_names()?;
-            let text = issue(&authority, "exists already", identities)?;
+            let text = issue(&authority, false, identities)?;
             if identities.client.is_empty() && identities.nodes.is_empty() {
                 text + "\nNo certificate was issued. Name nodes, or users with --client."
             } else {
@@ -142,8 +143,10 @@ impl Identities {
     }
 
     /// What the files of the user `name` are called.
-    fn file_of<'a>(&self, authority: &Authority, name: &'a str) -> &'a str {
-        let is_alone = self.client.len() == 1 && !authority.files(name).certificate.exists();
+    fn file_of<'a>(&self, authority: &Authority, is_new: bool, name: &'a str) -> &'a str {
+        let is_alone = self.client.len() == 1
+            && (name == ROOT || is_new)
+            && !authority.files(name).certificate.exists();
         let has_client_file = authority.files(CLIENT_FILE).certificate.exists();
         let may_use = authority.check_owner(CLIENT_FILE, name, &[]).is_ok();
         if may_use && (is_alone || has_client_file) { CLIENT_FILE } else { name }
@@ -151,16 +154,17 @@ impl Identities {
 }
 
 /// Issues all certificates, or none if one would replace somebody else's files. Returns a line for each.
-fn issue(authority: &Authority, state: &str, identities: &Identities) -> anyhow::Result<String> {
+fn issue(authority: &Authority, is_new: bool, identities: &Identities) -> anyhow::Result<String> {
     let nodes = identities.nodes.iter().map(|node| (&*node.name, &*node.name, &node.hosts[..]));
     let users = identities
         .client
         .iter()
-        .map(|name| (identities.file_of(authority, name), &**name, &[][..]));
+        .map(|name| (identities.file_of(authority, is_new, name), &**name, &[][..]));
     let all: Vec<_> = nodes.chain(users).collect();
     for (file, name, hosts) in &all {
         authority.check_owner(file, name, hosts)?;
     }
+    let state = if is_new { "created" } else { "exists already" };
     let mut text = format!("authority  {}  {state}", authority.certificate().display());
     for (file, name, hosts) in all {
         let files = authority.issue(file, name, hosts, ValidityDays::default())?;
@@ -197,9 +201,21 @@ fn revoke(authority: &Authority, names: &[String], files: &[PathBuf]) -> anyhow:
         );
         files.extend(of_name);
     }
+    // An unset variable leaves no argument.
+    if files.is_empty() && authority.revocation_list().exists() {
+        bail!(UsageError(
+            "name a certificate's file, or give --name; nothing was revoked".to_owned()
+        ));
+    }
+    let before = authority.revoked_count()?;
     let list = authority.revoke(&files)?;
-    let count = authority.revoked_count()?;
-    Ok(format!("{} revokes {count}; nodes read it as --client-crl-file", list.display()))
+    let all = authority.revoked_count()?;
+    Ok(format!(
+        "{} revokes {}, {} of them new; give it to the nodes as client_crl_file",
+        list.display(),
+        count(all, "certificate"),
+        all - before
+    ))
 }
 
 fn list(authority: &Authority, output: Output) -> anyhow::Result<()> {

@@ -76,10 +76,10 @@ impl Folders {
 
         create_private(&self.admin())?;
         self.create_secrets(after)?;
-        for node in before.nodes.iter().filter(|node| after.node(node.name()).is_none()) {
-            for directory in [self.client_authority(), self.peer_authority(node.cluster)] {
-                let authority = Authority::open(&directory)?;
-                authority.revoke(&authority.issued_for(node.name())?)?;
+        for node in &before.nodes {
+            // A node's folder has both of its keys, so they leak together.
+            if after.node(node.name()).is_none() || self.has_revoked_certificate(node)? {
+                self.revoke(node)?;
             }
         }
         let clients = open_with_list(&self.client_authority())?;
@@ -90,11 +90,32 @@ impl Folders {
         });
         let changes = changes.collect::<Result<_, _>>()?;
         write_if_changed(&self.admin().join(VARIABLES), self.variables(after)?.as_bytes())?;
-        let record =
-            "# The arguments of `mainstay config init` so far. Change them with that command.\n";
+        let record = "# The arguments of `mainstay config init` so far. A change here counts only for new nodes.\n";
         let record = record.to_owned() + &toml::to_string(after)?;
         write_if_changed(&self.admin().join(RECORD), record.as_bytes())?;
         Ok(changes)
+    }
+
+    /// Whether the newest certificate of `node` for clients or for peers was revoked.
+    fn has_revoked_certificate(&self, node: &Node) -> anyhow::Result<bool> {
+        for directory in [self.client_authority(), self.peer_authority(node.cluster)] {
+            let issued = Authority::open(&directory)?.issued()?;
+            let newest =
+                issued.iter().rfind(|one| one.certificate.name.as_deref() == Some(node.name()));
+            if newest.is_some_and(|newest| newest.is_revoked) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Revokes all certificates of `node`.
+    fn revoke(&self, node: &Node) -> anyhow::Result<()> {
+        for directory in [self.client_authority(), self.peer_authority(node.cluster)] {
+            let authority = Authority::open(&directory)?;
+            authority.revoke(&authority.issued_for(node.name())?)?;
+        }
+        Ok(())
     }
 
     fn client_authority(&self) -> PathBuf {
@@ -133,6 +154,12 @@ impl Folders {
         };
         let mut file: DocumentMut =
             text.parse().with_context(|| format!("read {}", path.display()))?;
+        ensure!(
+            file.get("name").and_then(|name| name.as_str()) == Some(node.name()),
+            "{} does not have the name {}, so nothing was changed; correct it, or delete it to get a new one",
+            path.display(),
+            node.name()
+        );
         node_options::update(&mut file, &node_options::of(before, recorded), &options);
         Ok(file.to_string())
     }
@@ -144,8 +171,8 @@ impl Folders {
             let shared = shared_secrets(deployment, node).map(|name| self.admin().join(name));
             for path in shared.chain(authorities.map(|directory| directory.join("ca.key"))) {
                 ensure!(
-                    path.exists(),
-                    "{} is missing, and the nodes depend on it, so nothing was changed; put it back from \
+                    fs::metadata(&path).is_ok_and(|file| file.len() > 0),
+                    "{} is missing or empty, and the nodes depend on it, so nothing was changed; put it back from \
                      your copy of the folder {ADMIN}",
                     path.display()
                 );
@@ -156,9 +183,12 @@ impl Folders {
 
     fn create_secrets(&self, deployment: &Deployment) -> anyhow::Result<()> {
         let (keys, user) = (self.admin().join(ARCHIVE_KEYS), self.admin().join(WITNESS_USER));
-        if !keys.exists() {
-            KeyFile::create(&keys, false)?;
-        }
+        // Damaged keys must not replace the nodes' copies.
+        if keys.exists() {
+            KeyFile::read(&keys)?
+        } else {
+            KeyFile::create(&keys, false)?
+        };
         if deployment.has(Cluster::Witness) && !user.exists() {
             let mut password = [0; 24];
             secret_bytes(&mut password);

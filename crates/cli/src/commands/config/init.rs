@@ -51,7 +51,7 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<()> {
     let recorded = folders.recorded()?;
     if recorded.is_none() && (arguments.archive.is_none() || arguments.nodes.is_empty()) {
         bail!(UsageError(format!(
-            "{} has no deployment, so nothing was changed. To change one, name its directory with --dir; \
+            "there is no {}/deployment.toml, so nothing was changed. To change a deployment, name its directory with --dir; \
              to create one, name its nodes and give --archive",
             folders.admin().display()
         )));
@@ -69,7 +69,12 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<()> {
     let after = arguments.applied_to(before.clone())?;
     let changes = folders.write(&before, &after)?;
     let admin = format!("{}  {state}", folders.admin().display());
-    stdio::line(&(admin + &describe(&folders, &before, &changes)))
+    let removed = arguments.remove.iter().map(|name| {
+        format!(
+            "\n{name}  revoked: if it is still a member, run `mainstay member remove {name}` first"
+        )
+    });
+    stdio::line(&(admin + &removed.collect::<String>() + &describe(&folders, &before, &changes)))
 }
 
 /// Passes a change of the authority in `directory` on to the nodes' folders, if it is part of a deployment.
@@ -101,6 +106,13 @@ impl InitArguments {
                 let or_url = if flag == "archive" { ", or a URL" } else { "" };
                 return Err(UsageError(format!(
                     "--{flag} is an absolute path on the nodes' machines{or_url}"
+                )));
+            }
+            // The nodes would start without their data, or without their backups.
+            if flag != "install-dir" && !deployment.nodes.is_empty() && given != value {
+                return Err(UsageError(format!(
+                    "--{flag} is {value} so far, so nothing was changed. After you have moved it as the \
+                     runbook says, change it in each node's file and in admin/deployment.toml"
                 )));
             }
             given.clone_into(value);
@@ -146,8 +158,13 @@ fn describe(folders: &Folders, before: &Deployment, changes: &[ChangedFiles]) ->
         let task = match before.node(node.name()) {
             None => format!("created: install it at {host}, and start the node"),
             Some(_) if names.is_empty() => "unchanged".to_owned(),
-            Some(_) if names.iter().all(is_reloaded) => format!("changed: install it at {host}"),
-            Some(_) => format!("changed: install it at {host}, and restart the node"),
+            Some(_) if !names.iter().all(is_reloaded) => {
+                format!("changed: install it at {host}, and restart the node")
+            }
+            Some(_) if names.iter().any(|name| name.ends_with(".key")) => {
+                format!("has new certificates: install it at {host}")
+            }
+            Some(_) => format!("changed: install it at {host}"),
         };
         let _never_fails = write!(text, "\n{}  {task}", folders.of(node).display());
     }

@@ -40,11 +40,16 @@ impl FromStr for NodeHosts {
         }
         let mut hosts = Vec::new();
         for host in given.into_iter().chain(LOCAL) {
-            let is_host_name = host.bytes().all(|byte| is_name(byte) || byte == b'*');
+            let is_host_name = host.bytes().all(|byte| is_name(byte) || byte == b'*')
+                && host.bytes().any(|byte| byte.is_ascii_alphabetic());
             let host = match host.parse::<IpAddr>() {
                 Ok(address) => address.to_string(),
                 Err(_no_address) if is_host_name => host.to_owned(),
-                Err(_) => return Err(format!("{host:?} is no host; write it without a port")),
+                Err(_) => {
+                    return Err(format!(
+                        "{host:?} is no host name or IP address; write one, without a port"
+                    ));
+                }
             };
             if !hosts.contains(&host) {
                 hosts.push(host);
@@ -65,7 +70,17 @@ mod tests {
         assert_eq!(hosts("n1=10.0.0.1, n1.example").expect("a node"), wanted);
         assert_eq!(hosts("n1").expect("a node"), ["n1", "localhost", "127.0.0.1", "::1"]);
         assert_eq!(hosts("n1=localhost").expect("a node"), LOCAL);
-        for text in ["", "=a", "n1=", "../n1=a", "n1=a:2379", "n1=http://a", "n 1=a", "root=a"] {
+        for text in [
+            "",
+            "=a",
+            "n1=",
+            "../n1=a",
+            "n1=a:2379",
+            "n1=http://a",
+            "n 1=a",
+            "root=a",
+            "n1=10.0.0.256",
+        ] {
             assert!(hosts(text).is_err(), "{text}");
         }
     }
