@@ -79,8 +79,8 @@ async fn no_file_is_replaced_by_another_identity_and_root_is_issued_only_on_requ
 #[tokio::test]
 async fn only_init_creates_an_authority_and_only_its_own_certificates_are_revoked() {
     let work = Workstation::new();
-    assert!(work.succeeds("mainstay tls init").await.contains("ca.crt  created"));
-    assert!(work.succeeds("mainstay tls init").await.contains("ca.crt  exists already"));
+    assert!(work.succeeds("mainstay tls init").await.contains("A new authority"));
+    assert!(work.succeeds("mainstay tls init").await.contains("The existing authority"));
     for command in ["issue n1=10.0.0.1", "revoke tls/client.crt", "list"] {
         work.refuses(&format!("mainstay tls {command} --dir tsl"), "has no certificate authority")
             .await;

@@ -164,8 +164,9 @@ fn issue(authority: &Authority, is_new: bool, identities: &Identities) -> anyhow
     for (file, name, hosts) in &all {
         authority.check_owner(file, name, hosts)?;
     }
-    let state = if is_new { "created" } else { "exists already" };
-    let mut text = format!("authority  {}  {state}", authority.certificate().display());
+    let state =
+        if is_new { "A new authority was created." } else { "The existing authority is used." };
+    let mut text = format!("{state}\nauthority  {}", authority.certificate().display());
     for (file, name, hosts) in all {
         let files = authority.issue(file, name, hosts, ValidityDays::default())?;
         let certificate = files.certificate.display();
