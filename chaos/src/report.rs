@@ -22,7 +22,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 
 pub(crate) use self::overview::counted;
 pub use self::{
@@ -149,7 +149,7 @@ impl Report {
         }
     }
 
-    fn pictures(&self) -> Markup {
+    fn pictures(&self) -> Html {
         let mut drawn: Vec<_> =
             self.runs.iter().filter_map(|run| Some((run, run.picture.as_ref()?))).collect();
         drawn.sort_by_key(|(run, _)| {
@@ -165,7 +165,7 @@ impl Report {
                     }
                     (timeline_picture::legend(true))
                     @for (number, (run, picture)) in drawn.into_iter().enumerate() {
-                        (html::details(&picture_title(run), number < 4, PreEscaped(picture.clone())))
+                        (html::details(&picture_title(run), number < 4, Html::from_already_escaped(picture.clone())))
                     }
                 }
             }

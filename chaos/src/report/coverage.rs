@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     RunSummary,
@@ -10,9 +10,9 @@ use super::{
 };
 use crate::checkers::Coverage;
 
-pub(super) fn section(runs: &[RunSummary]) -> Markup {
+pub(super) fn section(runs: &[RunSummary]) -> Html {
     if runs.is_empty() {
-        return Markup::default();
+        return Html::default();
     }
     let mut total = Coverage::default();
     let mut runs_with: BTreeMap<&str, u64> = BTreeMap::new();

@@ -7,7 +7,7 @@ use std::{
 };
 
 use mainstay_scenario::comparison;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     Answer, BuildInfo,
@@ -43,7 +43,7 @@ pub(super) fn write(run: &RunReport, answers: &[Answer], directory: &Path) -> io
     Ok(path)
 }
 
-fn content(run: &RunReport, violation: &Violation, answers: &[Answer]) -> Markup {
+fn content(run: &RunReport, violation: &Violation, answers: &[Answer]) -> Html {
     let at_us = violation.at_us.min(run.timeline.end_us());
     let calls = quoted_calls(run, violation);
     let mut faults = run.timeline.faults();
@@ -97,7 +97,7 @@ fn content(run: &RunReport, violation: &Violation, answers: &[Answer]) -> Markup
     }
 }
 
-fn answer_block(Answer { headline, cause, remedy }: &Answer) -> Markup {
+fn answer_block(Answer { headline, cause, remedy }: &Answer) -> Html {
     html! {
         h1.bad.rule { (headline) }
         dl.answer {
@@ -126,7 +126,7 @@ fn moment_us(calls: &[&Operation], faults: &[FaultWindow], at_us: u64) -> (u64, 
     (from_us.min(at_us), ends_us.fold(at_us, u64::max))
 }
 
-fn calls_table(calls: &[&Operation], names: &NodeNames) -> Markup {
+fn calls_table(calls: &[&Operation], names: &NodeNames) -> Html {
     let rows = (1..).zip(calls).map(|(number, call): (u32, _)| {
         let returned = call.returned_us.map(|us| SecondsDisplay(us).to_string());
         let cells = [
@@ -143,7 +143,7 @@ fn calls_table(calls: &[&Operation], names: &NodeNames) -> Markup {
     table(["", "from", "to", "call", "sent", "answered", "response"], rows)
 }
 
-fn faults_table(faults: &[FaultWindow], from_us: u64, at_us: u64, names: &NodeNames) -> Markup {
+fn faults_table(faults: &[FaultWindow], from_us: u64, at_us: u64, names: &NodeNames) -> Html {
     if faults.is_empty() {
         return html! { p { "None: the rule was broken without any fault." } };
     }
@@ -163,7 +163,7 @@ fn faults_table(faults: &[FaultWindow], from_us: u64, at_us: u64, names: &NodeNa
 }
 
 /// The last events and the marked calls until `until_us`, without what happens all the time.
-fn events_table(run: &RunReport, calls: &[&Operation], until_us: u64) -> Markup {
+fn events_table(run: &RunReport, calls: &[&Operation], until_us: u64) -> Html {
     let events = run.timeline.events().iter().filter(|event| event.at_us <= until_us);
     let events = events.filter(|event| {
         !matches!(

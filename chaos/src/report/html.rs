@@ -1,9 +1,9 @@
 //! The elements and formats that the sections of the page share.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 /// The complete page.
-pub(super) fn page(title: &str, body: Markup) -> Markup {
+pub(super) fn page(title: &str, body: Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -11,7 +11,7 @@ pub(super) fn page(title: &str, body: Markup) -> Markup {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (title) }
-                style { (PreEscaped(include_str!("style.css"))) }
+                style { (Html::from_already_escaped_const(include_str!("style.css"))) }
             }
             body { main { (body) } }
         }
@@ -19,7 +19,7 @@ pub(super) fn page(title: &str, body: Markup) -> Markup {
 }
 
 /// A collapsible element.
-pub(super) fn details(summary: &str, is_open: bool, content: Markup) -> Markup {
+pub(super) fn details(summary: &str, is_open: bool, content: Html) -> Html {
     html! { details open[is_open] { summary { (summary) } (content) } }
 }
 
@@ -28,7 +28,7 @@ pub(super) fn details(summary: &str, is_open: bool, content: Markup) -> Markup {
 pub(super) fn table<const N: usize>(
     columns: [&str; N],
     rows: impl Iterator<Item = (bool, [String; N])>,
-) -> Markup {
+) -> Html {
     let is_number = |cell: &str| cell.starts_with(|first: char| first.is_ascii_digit());
     html! {
         div.scroll {
@@ -54,7 +54,7 @@ pub(super) fn px(value: f64) -> f64 {
 }
 
 /// A vertical line of a grid at `x`, and its label at `label_y`.
-pub(super) fn grid_line(x: f64, (top, bottom): (f64, f64), label: &str, label_y: f64) -> Markup {
+pub(super) fn grid_line(x: f64, (top, bottom): (f64, f64), label: &str, label_y: f64) -> Html {
     html! {
         line.grid x1=(px(x)) y1=(top) x2=(px(x)) y2=(bottom) {}
         text.axis x=(px(x)) y=(label_y) text-anchor="middle" { (label) }

@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use maud::Render as _;
+use maud::ToHtml as _;
 
 use super::RunJson;
 
@@ -68,7 +68,7 @@ pub fn write(mut out: impl Write, cases: &[&JunitTestCase], not_run: &[&str]) ->
 /// Escapes markup, and replaces control characters, which are not allowed in XML.
 fn escaped(text: &str) -> String {
     text.replace(|character: char| character.is_control() && character != '\n', "\u{fffd}")
-        .render()
+        .to_html()
         .into_string()
 }
 

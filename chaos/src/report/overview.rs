@@ -1,6 +1,6 @@
 //! The head of the page: the overall result and the key figures.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     BuildInfo, RunSummary,
@@ -8,7 +8,7 @@ use super::{
 };
 use crate::checkers::recovery_time::RecoveryTimeDistribution;
 
-pub(super) fn head(build_info: &BuildInfo, runs: &[RunSummary]) -> Markup {
+pub(super) fn head(build_info: &BuildInfo, runs: &[RunSummary]) -> Html {
     let failing = runs.iter().filter(|run| !run.violations.is_empty()).count();
     let violations: usize = runs.iter().map(|run| run.violations.len()).sum();
     let (class, verdict) = match (runs.len(), failing) {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     RunSummary,
@@ -20,7 +20,7 @@ const RIGHT: f64 = 90.0;
 const ROW: f64 = 30.0;
 const TOP: f64 = 26.0;
 
-pub(super) fn section(runs: &[RunSummary]) -> Markup {
+pub(super) fn section(runs: &[RunSummary]) -> Html {
     let recoveries = || runs.iter().flat_map(|run| &run.recoveries);
     let times = distributions(recoveries());
     let overlapping = recoveries().filter(|recovery| !recovery.is_single).count();
@@ -46,7 +46,7 @@ pub(super) fn section(runs: &[RunSummary]) -> Markup {
     }
 }
 
-fn percentiles(times: &BTreeMap<FaultClass, RecoveryTimeDistribution>) -> Markup {
+fn percentiles(times: &BTreeMap<FaultClass, RecoveryTimeDistribution>) -> Html {
     let rows = times.iter().map(|(fault_class, times)| {
         let ms = |us: Option<u64>| grouped(us.unwrap_or(0) / 1_000);
         let [p50, p90, p99] = [50, 90, 99].map(|percent| ms(times.percentile_us(percent)));
@@ -62,7 +62,7 @@ const fn target(fault_class: FaultClass) -> &'static str {
 }
 
 /// Draws one row for each category of faults, on a logarithmic time scale.
-fn picture(times: &BTreeMap<FaultClass, RecoveryTimeDistribution>) -> Markup {
+fn picture(times: &BTreeMap<FaultClass, RecoveryTimeDistribution>) -> Html {
     let longest =
         times.values().filter_map(RecoveryTimeDistribution::max_us).max().unwrap_or(1_000);
     let scale = LogarithmicScale::up_to(longest);
@@ -85,7 +85,7 @@ fn picture_row(
     times: &RecoveryTimeDistribution,
     y: f64,
     scale: &LogarithmicScale,
-) -> Markup {
+) -> Html {
     let at = |us: Option<u64>| px(scale.x(us.unwrap_or(0)));
     let [first, median, p90] = [0, 50, 90].map(|percent| at(times.percentile_us(percent)));
     let longest = at(times.max_us());
@@ -150,7 +150,7 @@ impl LogarithmicScale {
 }
 
 /// The number of runs by the number of lost writes.
-fn losses(runs: &[RunSummary]) -> Markup {
+fn losses(runs: &[RunSummary]) -> Html {
     const BUCKETS: [(&str, u64, u64); 5] = [
         ("none", 0, 0),
         ("1", 1, 1),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{
     RunSummary,
@@ -13,7 +13,7 @@ use super::{
 /// The maximum number of runs in the list.
 const LISTED_MAX: usize = 2_000;
 
-pub(super) fn section(runs: &[RunSummary]) -> Markup {
+pub(super) fn section(runs: &[RunSummary]) -> Html {
     let mut by_scenario: BTreeMap<&str, Vec<&RunSummary>> = BTreeMap::new();
     for run in runs {
         by_scenario.entry(&run.scenario).or_default().push(run);
@@ -59,7 +59,7 @@ fn longest_recovery_us(run: &RunSummary) -> Option<u64> {
     is_single.filter_map(crate::checkers::recovery_time::FaultRecovery::took_us).max()
 }
 
-fn every_run(runs: &[RunSummary]) -> Markup {
+fn every_run(runs: &[RunSummary]) -> Html {
     let mut ordered: Vec<_> = runs.iter().collect();
     ordered.sort_by_key(|run| (run.violations.is_empty(), &run.scenario, run.seed));
     let columns =

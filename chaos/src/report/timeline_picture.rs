@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use mainstay_scenario::Place;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::html::{grid_line, px};
 use crate::{
@@ -41,7 +41,7 @@ const CALLS_MAX: usize = 500;
 const LETTER: f64 = 6.2;
 
 /// The legend of the colours.
-pub(super) fn legend(has_sites: bool) -> Markup {
+pub(super) fn legend(has_sites: bool) -> Html {
     const KEYS: [(&str, &str); 11] = [
         ("primary", "primary site"),
         ("role-leader", "leader"),
@@ -98,7 +98,7 @@ impl<'a> TimelinePicture<'a> {
         Self { calls, marked, ..self }
     }
 
-    pub(super) fn draw(mut self) -> Markup {
+    pub(super) fn draw(mut self) -> Html {
         let labels = self.place_labels();
         let rows = labels.iter().filter_map(|label| label.row).max().map_or(0, |row| row + 1);
         self.lanes_top = 10.0 + LABEL_ROW * rows as f64;
@@ -147,7 +147,7 @@ impl<'a> TimelinePicture<'a> {
         self.client_top(self.clients().len())
     }
 
-    fn axis(&self) -> Markup {
+    fn axis(&self) -> Html {
         let step_us = tick_us(self.end_us - self.from_us);
         let ticks = self.from_us.div_ceil(step_us)..=self.end_us / step_us;
         let bottom = self.lanes_bottom();
@@ -158,7 +158,7 @@ impl<'a> TimelinePicture<'a> {
         }
     }
 
-    fn lanes(&self) -> Markup {
+    fn lanes(&self) -> Html {
         html! {
             @for (node, spans) in (0_u32..).zip(self.timeline.spans()) {
                 @let top = self.lane_top(node as usize) + 6.0;
@@ -189,7 +189,7 @@ impl<'a> TimelinePicture<'a> {
     }
 
     /// Draws a bar above a lane for each period in which its site is the primary.
-    fn times_as_primary(&self, site: u32, top: f64) -> Markup {
+    fn times_as_primary(&self, site: u32, top: f64) -> Html {
         let ends_us =
             self.primaries.iter().skip(1).map(|(since_us, _site)| *since_us).chain([u64::MAX]);
         html! {
@@ -205,7 +205,7 @@ impl<'a> TimelinePicture<'a> {
     }
 
     /// Draws the marked calls with their numbers, among the other calls of their clients.
-    fn client_lanes(&self) -> Markup {
+    fn client_lanes(&self) -> Html {
         let until_us = |call: &Operation| call.returned_us.unwrap_or(u64::MAX);
         let bar = |call: &Operation, class: &str, top: f64| {
             let from = self.x(call.invoked_us);
@@ -236,9 +236,9 @@ impl<'a> TimelinePicture<'a> {
         }
     }
 
-    fn span(&self, span: &TimelineSpan, top: f64) -> Markup {
+    fn span(&self, span: &TimelineSpan, top: f64) -> Html {
         let (class, what, label) = match span.state {
-            TimelineNodeState::Absent => return Markup::default(),
+            TimelineNodeState::Absent => return Html::default(),
             TimelineNodeState::Down => ("down", "down".to_owned(), String::new()),
             TimelineNodeState::Up { role, term } => {
                 let label = match role {
@@ -261,7 +261,7 @@ impl<'a> TimelinePicture<'a> {
     }
 
     /// Draws the acknowledged writes of each node as columns with a common scale.
-    fn writes(&self) -> Markup {
+    fn writes(&self) -> Html {
         let nodes = self.timeline.node_count() as usize;
         let mut counts = vec![[0_u32; COLUMNS]; nodes];
         for event in self.timeline.events().iter().filter(|it| self.shows(it.at_us, it.at_us)) {
@@ -291,7 +291,7 @@ impl<'a> TimelinePicture<'a> {
         }
     }
 
-    fn fault(&self, FaultLabel { window, text, row }: &FaultLabel) -> Markup {
+    fn fault(&self, FaultLabel { window, text, row }: &FaultLabel) -> Html {
         let from = px(self.x(window.began_us));
         let width = px(self.x(window.ended_us.unwrap_or(self.end_us)) - from).max(1.5);
         let (anchor, text_x) =
@@ -316,7 +316,7 @@ impl<'a> TimelinePicture<'a> {
     }
 
     /// Draws the events that concern all nodes: the end of the last fault, and the violations.
-    fn marks(&self) -> Markup {
+    fn marks(&self) -> Html {
         let marks = self.timeline.events().iter().filter_map(|event| match &event.kind {
             EventKind::Healed => Some(("healed", "all faults are over", event.at_us)),
             EventKind::Violation { what } => Some(("wrong", what.as_str(), event.at_us)),

@@ -1,6 +1,6 @@
 //! The section on violations: each with its rule and the command that replays the run.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::RunSummary;
 use crate::timeline::SecondsDisplay;
@@ -11,7 +11,7 @@ const RUNS_MAX: usize = 50;
 /// The maximum number of violations shown for each run.
 const VIOLATIONS_MAX: usize = 6;
 
-pub(super) fn section(runs: &[RunSummary]) -> Markup {
+pub(super) fn section(runs: &[RunSummary]) -> Html {
     let failing: Vec<_> = runs.iter().filter(|run| !run.violations.is_empty()).collect();
     html! {
         @if !failing.is_empty() {
@@ -26,7 +26,7 @@ pub(super) fn section(runs: &[RunSummary]) -> Markup {
     }
 }
 
-fn card(run: &RunSummary) -> Markup {
+fn card(run: &RunSummary) -> Html {
     html! {
         article.violation {
             h3 {

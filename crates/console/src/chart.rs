@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 
 use mainstay_world::whole_ms;
-use maud::{Markup, Render, html};
+use maud::{Output, ToHtml, html};
 
 use super::{
     format::short,
@@ -55,8 +55,8 @@ impl Chart {
     }
 }
 
-impl Render for Chart {
-    fn render(&self) -> Markup {
+impl ToHtml for Chart {
+    fn append_html_to(&self, output: &mut Output) {
         let longest = self.lines.iter().map(|line| line.values.len()).max().unwrap_or(0);
         let steps = PERIODS.into_iter().find(|steps| longest <= steps + 1).unwrap_or(SAMPLES);
         let seconds = STEP.as_secs_f64() * steps as f64;
@@ -64,7 +64,7 @@ impl Render for Chart {
         let to_y = |value: f64| 100.0 - 100.0 * value.min(top) / top;
         let percent = |share: f64| format!("{share:.1}%");
         let lines = || self.lines.iter().zip(CLASSES.iter().cycle());
-        html! {
+        output.push(html! {
             figure.card.chart tabindex="0" data-steps=(steps) data-step-ms=(whole_ms(STEP))
                 data-unit=(self.unit) {
                 figcaption { (self.title) " " span.quiet { (self.unit) } }
@@ -99,7 +99,7 @@ impl Render for Chart {
                     }
                 }
             }
-        }
+        });
     }
 }
 
@@ -139,13 +139,13 @@ mod tests {
     fn the_axes_fit_the_values() {
         let tops = [0.0, 1.1, 37.0, 700.0].map(|value| chart(vec![Some(value)]).top());
         assert_eq!(tops, [1.0, 2.0, 40.0, 1_000.0]);
-        let text = |samples| chart(vec![Some(1.0); samples]).render().into_string();
+        let text = |samples| chart(vec![Some(1.0); samples]).to_html().into_string();
         assert!(text(3).contains("−30 s") && text(SAMPLES).contains("−15 min"));
     }
 
     #[test]
     fn an_infinite_value_is_drawn_at_the_top_and_named() {
-        let text = chart(vec![Some(0.25), Some(f64::INFINITY)]).render().into_string();
+        let text = chart(vec![Some(0.25), Some(f64::INFINITY)]).to_html().into_string();
         assert!(text.contains("d=\"M12 0h0L11 75\""), "{text}");
         assert!(text.contains("\"0.25,down\"><span>&lt;n1&gt;</span> <b>down</b>"), "{text}");
     }

@@ -5,7 +5,7 @@ use axum::{
     Extension,
     response::{IntoResponse, Response},
 };
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::widgets::icon;
 
@@ -32,7 +32,7 @@ pub(super) struct Page {
     /// The address of its entry in the navigation; empty for none.
     section: &'static str,
     title: String,
-    content: Markup,
+    content: Html,
     /// The pause between two refreshes.
     refresh_ms: Option<u32>,
     /// A file of the console that only this page needs.
@@ -40,7 +40,7 @@ pub(super) struct Page {
 }
 
 impl Page {
-    pub(super) fn new(section: &'static str, title: impl Into<String>, content: Markup) -> Self {
+    pub(super) fn new(section: &'static str, title: impl Into<String>, content: Html) -> Self {
         Self { section, title: title.into(), content, refresh_ms: None, script: None }
     }
 
@@ -101,7 +101,7 @@ pub(super) enum Login {
 }
 
 /// The whole document.
-pub(super) fn document(page: &Page, base: &Base, viewer: &Viewer) -> Markup {
+pub(super) fn document(page: &Page, base: &Base, viewer: &Viewer) -> Html {
     let title = [&page.title, &viewer.cluster, "Mainstay"].into_iter().filter(|it| !it.is_empty());
     html! {
         (DOCTYPE)
@@ -133,7 +133,7 @@ pub(super) fn document(page: &Page, base: &Base, viewer: &Viewer) -> Markup {
     }
 }
 
-fn navigation(current: &str, base: &Base) -> Markup {
+fn navigation(current: &str, base: &Base) -> Html {
     html! {
         nav aria-label="Pages" {
             @for (address, name, path) in NAVIGATION {
@@ -145,7 +145,7 @@ fn navigation(current: &str, base: &Base) -> Markup {
     }
 }
 
-fn top(page: &Page, base: &Base, viewer: &Viewer) -> Markup {
+fn top(page: &Page, base: &Base, viewer: &Viewer) -> Html {
     html! {
         header.top {
             p { strong id="cluster" { (viewer.cluster) } " " span.quiet { (viewer.place) } }

@@ -6,7 +6,7 @@ use mainstay_client::diagnosis::Severity;
 use mainstay_consensus::Status;
 use mainstay_service::Freshness;
 use mainstay_world::whole_ms;
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
 use super::format::{duration, legible, rfc3339};
@@ -21,12 +21,12 @@ const QUERY_BYTES_MAX: usize = 1_500;
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'-').remove(b'_').remove(b'.');
 
 /// A line drawing on a grid of 20 by 20.
-pub(super) fn icon(path: &str) -> Markup {
+pub(super) fn icon(path: &str) -> Html {
     html! { svg.icon viewBox="0 0 20 20" aria-hidden="true" { path d=(path) {} } }
 }
 
 /// The sign of a severity, on a disc of its colour.
-pub(super) fn sign(severity: Severity) -> Markup {
+pub(super) fn sign(severity: Severity) -> Html {
     let path = match severity {
         Severity::Ok => "M5.5 10.5l3 3 6-7",
         Severity::Notice => "M10 9.5v5M10 5.8v.1",
@@ -37,40 +37,40 @@ pub(super) fn sign(severity: Severity) -> Markup {
 }
 
 /// A word for a state; without a severity it is neutral.
-pub(super) fn badge(severity: impl Into<Option<Severity>>, text: impl Render) -> Markup {
+pub(super) fn badge(severity: impl Into<Option<Severity>>, text: impl ToHtml) -> Html {
     html! { span.badge.(severity.into().map_or("neutral", Severity::as_str)) { (text) } }
 }
 
 /// The heading of a page, and what the page shows.
-pub(super) fn heading(title: &str, summary: impl Render) -> Markup {
+pub(super) fn heading(title: &str, summary: impl ToHtml) -> Html {
     html! { div.heading { h1 { (title) } p { (summary) } } }
 }
 
 /// A box with a title, and a remark beside that.
-pub(super) fn card(id: &str, title: impl Render, remark: impl Render, content: Markup) -> Markup {
+pub(super) fn card(id: &str, title: impl ToHtml, remark: impl ToHtml, content: Html) -> Html {
     html! { section.card id=(id) { header { h2 { (title) } span { (remark) } } (content) } }
 }
 
 /// One figure with its label and an explanation.
-pub(super) fn figure(label: &str, value: impl Render, detail: impl Render) -> Markup {
+pub(super) fn figure(label: &str, value: impl ToHtml, detail: impl ToHtml) -> Html {
     html! { div.card { dt { (label) } dd.value { (value) } dd { (detail) } } }
 }
 
 /// A message across the page.
-pub(super) fn note(severity: Severity, content: Markup) -> Markup {
+pub(super) fn note(severity: Severity, content: Html) -> Html {
     html! { div.note.(severity.as_str()) { (sign(severity)) p { (content) } } }
 }
 
 /// What stands in place of a list without entries.
-pub(super) fn empty(text: impl Render) -> Markup {
+pub(super) fn empty(text: impl ToHtml) -> Html {
     html! { p.empty { (text) } }
 }
 
 /// A table whose first column names the row. On a narrow screen each row is a list.
 pub(super) fn table<const N: usize>(
     columns: [&str; N],
-    rows: impl IntoIterator<Item = [Markup; N]>,
-) -> Markup {
+    rows: impl IntoIterator<Item = [Html; N]>,
+) -> Html {
     html! {
         table.rows {
             thead { tr { @for column in columns { th scope="col" { (column) } } } }
@@ -89,12 +89,12 @@ pub(super) fn table<const N: usize>(
 }
 
 /// A value that may be unknown.
-pub(super) fn or_dash(value: Option<impl Render>) -> Markup {
+pub(super) fn or_dash(value: Option<impl ToHtml>) -> Html {
     html! { @if let Some(value) = value { (value) } @else { span.quiet { "–" } } }
 }
 
 /// A point in time, in the form that the logs have and `--time` reads.
-pub(super) fn time(at_ms: u64) -> Markup {
+pub(super) fn time(at_ms: u64) -> Html {
     let exact = rfc3339(at_ms);
     html! { time datetime=(exact) { (exact) } }
 }
@@ -106,14 +106,14 @@ pub(super) fn encoded(bytes: &[u8]) -> Option<String> {
 }
 
 /// A key, as a link to its value at `revision`; 0 is the present one.
-pub(super) fn key_link(key: &[u8], revision: u64) -> Markup {
+pub(super) fn key_link(key: &[u8], revision: u64) -> Html {
     let at = if revision == 0 { String::new() } else { format!("&revision={revision}") };
     let address = encoded(key).map(|key| format!("keys?key={key}{at}"));
     html! { a.key href=[address] { (legible(key, 160)) } }
 }
 
 /// Says that a page shows old data, if it does.
-pub(super) fn staleness(status: &Status, freshness: Freshness) -> Markup {
+pub(super) fn staleness(status: &Status, freshness: Freshness) -> Html {
     let age = match freshness {
         Freshness::Linearizable => Some(Duration::ZERO),
         Freshness::Stale(age) => age,
@@ -126,7 +126,7 @@ pub(super) fn staleness(status: &Status, freshness: Freshness) -> Markup {
         Some(age) if age > STALE => {
             format!("This node's copy is up to {} old.", duration(whole_ms(age)))
         }
-        _ => return Markup::default(),
+        _ => return Html::default(),
     };
     let content = html! {
         strong { "This may be out of date. " } (text) " " a href="overview" { "See why" }

@@ -15,7 +15,7 @@ use mainstay_client::diagnosis::Severity;
 use mainstay_consensus::MemberStatus;
 use mainstay_http::{Context, Problem, Query};
 use mainstay_service::{Access, Authorized, RequestContext};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::command::{Command, CommandQuery};
 use super::needing;
@@ -54,7 +54,7 @@ pub(crate) async fn page(
             Err(why) => verdict(Severity::Critical, "The command failed", why, html! {}),
         },
         Some(command) => dry_run(&console, &authorized, command, &context).await,
-        None if console.administers => Markup::default(),
+        None if console.administers => Html::default(),
         None => note(
             Severity::Notice,
             html! {
@@ -76,7 +76,7 @@ async fn dry_run(
     authorized: &Authorized<'_>,
     command: Command,
     context: &RequestContext,
-) -> Markup {
+) -> Html {
     let in_a_shell = command.in_a_shell();
     let effect = match command.dry_run(&console.node, authorized, context).await {
         Ok(effect) => effect,
@@ -95,7 +95,7 @@ async fn dry_run(
     verdict(Severity::Notice, "Dry run: nothing was changed", effect, next)
 }
 
-fn verdict(severity: Severity, title: &str, effect: impl ToString, next: Markup) -> Markup {
+fn verdict(severity: Severity, title: &str, effect: impl ToString, next: Html) -> Html {
     html! {
         section.verdict.minor.(severity.as_str()) id="verdict" {
             (sign(severity))
@@ -104,7 +104,7 @@ fn verdict(severity: Severity, title: &str, effect: impl ToString, next: Markup)
     }
 }
 
-fn forms(authorized: &Authorized<'_>) -> Markup {
+fn forms(authorized: &Authorized<'_>) -> Html {
     let status = authorized.cluster().status();
     let mut members: Vec<&MemberStatus> = status.members.values().collect();
     members.sort_by_key(|member| &member.record.name);
@@ -140,7 +140,7 @@ fn forms(authorized: &Authorized<'_>) -> Markup {
 }
 
 /// A form that chooses one of `members`.
-fn member_form(name: &str, label: &str, effect: &str, members: &[&MemberStatus]) -> Markup {
+fn member_form(name: &str, label: &str, effect: &str, members: &[&MemberStatus]) -> Html {
     let field = html! {
         select id=(name) name=(name) {
             @for member in members {
@@ -152,7 +152,7 @@ fn member_form(name: &str, label: &str, effect: &str, members: &[&MemberStatus])
 }
 
 /// A form with one field, whose id is `name`; without it, there is nothing to choose.
-fn form(name: &str, label: &str, effect: &str, field: Option<Markup>) -> Markup {
+fn form(name: &str, label: &str, effect: &str, field: Option<Html>) -> Html {
     html! {
         form.command action="admin" {
             label for=(name) { strong { (label) } small { (effect) } }

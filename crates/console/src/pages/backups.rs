@@ -9,7 +9,7 @@ use mainstay_api::{BaseList, Job, JobList, JobState, LostWritePage};
 use mainstay_client::diagnosis::Severity;
 use mainstay_http::{Context, Problem, archive_listing};
 use mainstay_service::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::needing;
 use crate::{
@@ -47,7 +47,7 @@ pub(crate) async fn page(
     Ok(Page::new("recovery", "Contents of the archive", content))
 }
 
-fn bases(list: &BaseList) -> Markup {
+fn bases(list: &BaseList) -> Html {
     let rows = list.bases.iter().rev().take(ROWS_MAX).map(|base| {
         [
             html! { (base.revision) },
@@ -62,7 +62,7 @@ fn bases(list: &BaseList) -> Markup {
     }
 }
 
-fn lost_writes(page: &LostWritePage) -> Markup {
+fn lost_writes(page: &LostWritePage) -> Html {
     if page.writes.is_empty() {
         return empty("None are reported. A former primary writes its report when it returns.");
     }
@@ -75,12 +75,12 @@ fn lost_writes(page: &LostWritePage) -> Markup {
     }
 }
 
-fn has_more(command: &str) -> Markup {
+fn has_more(command: &str) -> Html {
     empty(html! { "There are more; " code { (command) } " lists all." })
 }
 
 /// The newest jobs; a running one can be cancelled.
-pub(super) fn jobs(list: &JobList) -> Markup {
+pub(super) fn jobs(list: &JobList) -> Html {
     let row = |job: &Job| {
         let severity = match job.state {
             JobState::Succeeded => Some(Severity::Ok),

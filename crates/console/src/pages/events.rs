@@ -9,7 +9,7 @@ use mainstay_api::{Election, RepairEvent, RepairStep, SiteEventKind};
 use mainstay_client::diagnosis::Severity;
 use mainstay_http::{Context, Examined, Problem, Query};
 use mainstay_service::{Access, RefusalQuery, RefusedRequest};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use crate::{
@@ -137,7 +137,7 @@ pub(super) fn of_cluster(console: &Console, examined: &Examined, limit: usize) -
 }
 
 /// Renders events at `now_ms`.
-pub(super) fn list(events: &[Event], now_ms: u64) -> Markup {
+pub(super) fn list(events: &[Event], now_ms: u64) -> Html {
     if events.is_empty() {
         return empty("Nothing has been recorded.");
     }

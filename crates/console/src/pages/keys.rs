@@ -19,7 +19,7 @@ use mainstay_client::diagnosis::Severity;
 use mainstay_http::{Context, Problem, Query};
 use mainstay_kv::{EventKind, KeyRange, PartlyReadRevision, RangeQuery, Store};
 use mainstay_service::{Access, Authorized, Consistency, PageBounds, Priority};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::users;
@@ -91,7 +91,7 @@ pub(crate) async fn page(
             value::value(&authorized, key, read.value, query.revision).await
         }
         None if root.is_some() => authorized.store(|store| changes(store, &open)),
-        None => Markup::default(),
+        None => Html::default(),
     };
     let (keys, revision) = authorized.store(|store| (store.key_count(), store.revision()));
     let content = html! {
@@ -130,7 +130,7 @@ pub(crate) async fn download(
     Ok(frame::respond("application/octet-stream", (headers, read.value.ok_or_else(missing)?.value)))
 }
 
-fn search_form(root: &[u8], text: Option<&Bytes>) -> Markup {
+fn search_form(root: &[u8], text: Option<&Bytes>) -> Html {
     html! {
         form.search role="search" action="keys" {
             @if !root.is_empty() {
@@ -145,7 +145,7 @@ fn search_form(root: &[u8], text: Option<&Bytes>) -> Markup {
 }
 
 /// What the user may read, in place of a tree that it may not.
-fn permitted(authorized: &Authorized<'_>) -> Markup {
+fn permitted(authorized: &Authorized<'_>) -> Html {
     let auth = authorized.store(|store| Arc::clone(store.auth()));
     let user = authorized.user().and_then(|name| auth.user(name));
     let roles = user.into_iter().flat_map(|user| user.roles()).filter_map(|role| auth.role(role));
@@ -161,7 +161,7 @@ fn permitted(authorized: &Authorized<'_>) -> Markup {
 }
 
 /// The latest changes of the keys with `prefix`.
-fn changes(store: &Store, prefix: &Bytes) -> Markup {
+fn changes(store: &Store, prefix: &Bytes) -> Html {
     let (range, mut partly) = (KeyRange::prefix(prefix.clone()), PartlyReadRevision::default());
     let first = store.revision().saturating_sub(REVISIONS).max(store.compact_revision()) + 1;
     let (mut next, mut latest) = (first, VecDeque::new());

@@ -8,7 +8,7 @@ use mainstay_client::diagnosis::Severity;
 use mainstay_http::{Context, Problem, Query};
 use mainstay_kv::{KeyValue, LeaseView, lock_key};
 use mainstay_service::{Access, Consistency, LockState, Priority};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::needing;
@@ -84,7 +84,7 @@ pub(crate) async fn page(
     Ok(Page::new("leases", "Leases and locks", content).refreshed(refresh_ms))
 }
 
-fn lease(lease: &LeaseView) -> [Markup; 3] {
+fn lease(lease: &LeaseView) -> [Html; 3] {
     let LeaseView { id, ttl_ms, remaining_ms, keys } = lease;
     [
         html! { span.key { (id) } },
@@ -102,9 +102,9 @@ fn lease(lease: &LeaseView) -> [Markup; 3] {
     ]
 }
 
-fn lock(lock: &LockState) -> [Markup; 5] {
+fn lock(lock: &LockState) -> [Html; 5] {
     let address = encoded(&lock_key::prefix(&lock.name)).map(|it| format!("keys?prefix={it}"));
-    let each = |cell: &dyn Fn(&KeyValue) -> Markup| {
+    let each = |cell: &dyn Fn(&KeyValue) -> Html| {
         html! { @for holder in lock.holders.iter().take(HOLDERS_SHOWN) { div { (cell(holder)) } } }
     };
     [

@@ -10,7 +10,7 @@ use mainstay_client::{
     doctor::{Finding, Verdict},
 };
 use mainstay_http::{Context, Examined, Problem};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     Console,
@@ -70,7 +70,7 @@ fn fails_own_check(member: &Member) -> bool {
 }
 
 /// The part of a site in its pair, and whether it serves.
-pub(super) fn role_badge(site: &Site) -> Markup {
+pub(super) fn role_badge(site: &Site) -> Html {
     let role = label(site.role.as_str());
     html! {
         @match site.role {
@@ -96,7 +96,7 @@ pub(super) fn console_of(member: &Member) -> Option<String> {
     Some(format!("{}/", url.trim_end_matches('/')))
 }
 
-fn site(site: &Site, examined: &Examined) -> Markup {
+fn site(site: &Site, examined: &Examined) -> Html {
     let rows = site.members.iter().map(|member| {
         let node = examined.observations().map(|it| &it.node).find(|node| node.id == member.id);
         let silence = member.silent_ms.map(|ms| format!("silent for {}", age(ms)));
@@ -138,7 +138,7 @@ fn site(site: &Site, examined: &Examined) -> Markup {
     card(&format!("members-{}", site.cluster_id), title, remark, content)
 }
 
-fn integrity(site: &Site, now_ms: u64) -> Markup {
+fn integrity(site: &Site, now_ms: u64) -> Html {
     let rows = site.members.iter().filter_map(|member| {
         let report = site.integrity.get(&member.id)?;
         let [memory, snapshot, log] =
@@ -157,7 +157,7 @@ fn integrity(site: &Site, now_ms: u64) -> Markup {
     card("integrity", "Integrity", "last verified since the node's start", table(columns, rows))
 }
 
-fn links(site: &Site) -> Markup {
+fn links(site: &Site) -> Html {
     html! {
         div.scroll { table.matrix {
             thead { tr { td {} @for to in &site.members { th scope="col" { (to.name) } } } }
@@ -174,7 +174,7 @@ fn links(site: &Site) -> Markup {
     }
 }
 
-fn budgets(report: &Reliability) -> Markup {
+fn budgets(report: &Reliability) -> Html {
     let row = |name: String, objective: String, now: String, is_missed: bool| {
         let now = if is_missed {
             badge(Severity::Warning, now)
@@ -201,7 +201,7 @@ fn budgets(report: &Reliability) -> Markup {
     table(["Budget", "Objective", "Now"], errors.chain(latencies))
 }
 
-fn breakers(report: &Reliability) -> Markup {
+fn breakers(report: &Reliability) -> Html {
     let rows = report.breakers.iter().map(|breaker| {
         let severity = match breaker.state() {
             BreakerState::Closed => Severity::Ok,
@@ -218,7 +218,7 @@ fn breakers(report: &Reliability) -> Markup {
     table(["Dependency", "Circuit breaker", "Succeeded", "Failed", "Last error"], rows)
 }
 
-fn checks(findings: &[Finding]) -> Markup {
+fn checks(findings: &[Finding]) -> Html {
     let row = |finding: &Finding| {
         let result = match finding.verdict {
             Verdict::Ok => badge(Severity::Ok, "Passed"),

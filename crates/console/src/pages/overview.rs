@@ -10,7 +10,7 @@ use mainstay_client::diagnosis::{Advice, Condition, Severity, Site};
 use mainstay_consensus::Status;
 use mainstay_fault_injection::FaultInjector;
 use mainstay_http::{Context, Examined, Problem};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{events, runbook};
 use crate::{
@@ -47,7 +47,7 @@ pub(crate) async fn fragment(
     Ok(respond(HTML, content(&console, &Base::default(), context).await?.into_string()))
 }
 
-async fn content(console: &Console, base: &Base, context: Context) -> Result<Markup, Problem> {
+async fn content(console: &Console, base: &Base, context: Context) -> Result<Html, Problem> {
     let authorized = console.authorize(&context.0).await?;
     let examined = console.node.examiner.examine(&authorized).await;
     let (status, name) = (authorized.cluster().status(), authorized.cluster().own_record().name);
@@ -71,7 +71,7 @@ async fn content(console: &Console, base: &Base, context: Context) -> Result<Mar
 }
 
 /// What `mainstay dev` is doing to the cluster.
-fn injected_faults(descriptions: &[String]) -> Markup {
+fn injected_faults(descriptions: &[String]) -> Html {
     let text = html! {
         "Injected faults: " (descriptions.join("; ")) ". " code { "mainstay dev heal" } " ends them."
     };
@@ -79,7 +79,7 @@ fn injected_faults(descriptions: &[String]) -> Markup {
 }
 
 /// The root cause, what follows from it, and what to do.
-fn verdict(condition: &Condition, base: &Base) -> Markup {
+fn verdict(condition: &Condition, base: &Base) -> Html {
     html! {
         section.verdict.(condition.severity.as_str()) id="verdict" data-state=(condition.state.as_str()) {
             (sign(condition.severity))
@@ -92,7 +92,7 @@ fn verdict(condition: &Condition, base: &Base) -> Markup {
 }
 
 /// A condition with another cause than that of the headline.
-fn other(condition: &Condition, base: &Base) -> Markup {
+fn other(condition: &Condition, base: &Base) -> Html {
     html! {
         section.verdict.minor.(condition.severity.as_str()) {
             (sign(condition.severity))
@@ -101,7 +101,7 @@ fn other(condition: &Condition, base: &Base) -> Markup {
     }
 }
 
-fn explanation(condition: &Condition, base: &Base) -> Markup {
+fn explanation(condition: &Condition, base: &Base) -> Html {
     html! {
         p { (with_code(&condition.consequences.join(" "))) }
         @if let Some(Advice { text, command, page, .. }) = &condition.advice {
@@ -115,7 +115,7 @@ fn explanation(condition: &Condition, base: &Base) -> Markup {
 }
 
 /// A text in which commands stand between backticks.
-fn with_code(text: &str) -> Markup {
+fn with_code(text: &str) -> Html {
     html! {
         @for (at, part) in text.split('`').enumerate() {
             @if at % 2 == 1 { code { (part) } } @else { (part) }
@@ -123,7 +123,7 @@ fn with_code(text: &str) -> Markup {
     }
 }
 
-fn figures(examined: &Examined, site: &Site, own: u64) -> Markup {
+fn figures(examined: &Examined, site: &Site, own: u64) -> Html {
     let deployment = &examined.examination.deployment;
     let leader = site.leader.and_then(|id| site.member(id));
     let election = events::elections(examined).first().filter(|it| Some(it.leader) == site.leader);

@@ -11,7 +11,7 @@ use mainstay_http::{
 };
 use mainstay_service::{Access, RequestContext};
 use mainstay_world::Instant;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{backups, members::role_badge};
 use crate::{
@@ -61,7 +61,7 @@ pub(crate) async fn page(
     Ok(Page::new("recovery", "Recovery", content).refreshed(REFRESH_MS))
 }
 
-fn archive(archive: Option<&Archive>, now_ms: u64) -> Markup {
+fn archive(archive: Option<&Archive>, now_ms: u64) -> Html {
     let Some(Archive { location, error, status, .. }) = archive else {
         let content = html! { div.body { p {
             "If the disks of all nodes are lost, only a saved snapshot brings the data back. With "
@@ -108,7 +108,7 @@ fn archive(archive: Option<&Archive>, now_ms: u64) -> Markup {
     card("archive", title, location, content)
 }
 
-fn sites(deployment: &Deployment) -> Markup {
+fn sites(deployment: &Deployment) -> Html {
     let row = |site: &Site| {
         let status = site.status.as_ref();
         [
@@ -136,7 +136,7 @@ fn sites(deployment: &Deployment) -> Markup {
     card("sites", "Sites", witness, content)
 }
 
-fn changes(history: &[SiteHistoryEvent]) -> Markup {
+fn changes(history: &[SiteHistoryEvent]) -> Html {
     let rows = history.iter().rev().map(|event| {
         [
             html! { (label(&event.event)) small { (event.detail) } },
@@ -152,7 +152,7 @@ fn changes(history: &[SiteHistoryEvent]) -> Markup {
     table(["Event", "When", "No writes (RTO)", "Lost (RPO)", "Targets"], rows)
 }
 
-fn drills(drills: &[Drill]) -> Markup {
+fn drills(drills: &[Drill]) -> Html {
     if drills.is_empty() {
         return empty(html! {
             "None on this node. " code { "mainstay backup drills --start" } " starts one."
@@ -175,7 +175,7 @@ fn drills(drills: &[Drill]) -> Markup {
 }
 
 /// What the nodes' own data brings back.
-fn without_archive((oldest, newest): (u64, u64)) -> Markup {
+fn without_archive((oldest, newest): (u64, u64)) -> Html {
     let rows = [
         [
             html! { "Deleted or overwritten keys" },

@@ -1,6 +1,6 @@
 //! The pages of the runbook, embedded so that they are available when other systems are down.
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd, html::push_html};
 
 use crate::{
@@ -60,7 +60,7 @@ pub(crate) fn page(name: &str) -> Option<Page> {
 }
 
 /// A link to the page of the manual at `path`; only its name if it is not in the runbook.
-pub(super) fn reference(path: &str, base: &Base) -> Markup {
+pub(super) fn reference(path: &str, base: &Base) -> Html {
     match path.strip_prefix(DIRECTORY).and_then(|name| Some((name, text(name)?))) {
         Some((name, text)) => html! { a href=(base.to(name)) { "Runbook: " (title(text)) } },
         None => html! { span.quiet { "See " (path) } },
@@ -77,8 +77,8 @@ fn title(text: &str) -> &str {
     text.lines().next().unwrap_or_default().trim_start_matches("# ")
 }
 
-/// Markdown as HTML. Markup in it stays text, and links remain only to pages that are here.
-fn render(markdown: &str) -> Markup {
+/// Markdown as HTML. Html in it stays text, and links remain only to pages that are here.
+fn render(markdown: &str) -> Html {
     let is_index = text(INDEX) == Some(markdown);
     let (mut is_linked, mut file) = (false, None);
     let events =
@@ -108,7 +108,7 @@ fn render(markdown: &str) -> Markup {
         });
     let mut html = String::new();
     push_html(&mut html, with_anchors(events.collect()).into_iter());
-    PreEscaped(html)
+    Html::from_already_escaped(html)
 }
 
 /// Gives each section the anchor that it has in the manual, so that links to it work here too.
@@ -136,14 +136,15 @@ mod tests {
 
     #[test]
     fn markdown_becomes_html_with_links_only_to_pages_that_are_here() {
-        let html = render("<b>x</b> [lost-site.md](lost-site.md), [a.md](../guides/a.md)").0;
+        let html =
+            render("<b>x</b> [lost-site.md](lost-site.md), [a.md](../guides/a.md)").into_string();
         assert_eq!(
             html,
             "<p>&lt;b&gt;x&lt;/b&gt; <a href=\"lost-site.md\">The primary site is lost</a>, \
              docs/guides/a.md</p>\n"
         );
         for (name, text) in PAGES {
-            let html = render(text).0;
+            let html = render(text).into_string();
             assert!(html.starts_with("<h1>"), "{name}");
             for source in ["|---", "```", "](", "style="] {
                 assert!(!html.contains(source), "{name} has {source}");
@@ -155,21 +156,21 @@ mod tests {
     fn every_link_to_a_section_finds_its_heading() {
         let mut links = 0;
         for (name, markdown) in PAGES {
-            for rest in render(markdown).0.split("href=\"").skip(1) {
+            for rest in render(markdown).into_string().split("href=\"").skip(1) {
                 let address = rest.split('"').next().unwrap_or_default();
                 let Some((page, anchor)) = address.split_once('#') else { continue };
-                let target = render(text(page).unwrap_or(markdown)).0;
+                let target = render(text(page).unwrap_or(markdown)).into_string();
                 assert!(target.contains(&format!(" id=\"{anchor}\"")), "{name}: {address}");
                 links += 1;
             }
         }
         assert!(links > 0);
-        assert_eq!(render("[below](#act)").0, "<p><a href=\"#act\">below</a></p>\n");
+        assert_eq!(render("[below](#act)").into_string(), "<p><a href=\"#act\">below</a></p>\n");
     }
 
     #[test]
     fn advice_links_to_its_page_if_that_is_in_the_runbook() {
-        let link = |path| reference(path, &Base::of("/")).0;
+        let link = |path| reference(path, &Base::of("/")).into_string();
         assert!(link("docs/runbook/lost-site.md").starts_with("<a href=\"console/lost-site.md\">"));
         assert!(!link("docs/guides/sites.md").contains("href"));
     }

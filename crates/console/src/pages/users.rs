@@ -10,7 +10,7 @@ use mainstay_kv::{
     auth::{Permission, User},
 };
 use mainstay_service::Access;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     Console,
@@ -62,7 +62,7 @@ pub(crate) async fn page(
 }
 
 /// The keys of a permission, with a link to them where the page for keys can show them.
-pub(super) fn range(range: &KeyRange) -> Markup {
+pub(super) fn range(range: &KeyRange) -> Html {
     let text = |key: &[u8]| legible(key, 120);
     html! {
         @match &range.end {
@@ -91,11 +91,11 @@ fn rows<T, R>(all: &[T], row: fn(&T, usize) -> R) -> Vec<R> {
     shown.iter().map(|one| row(one, ITEMS_MAX / shown.len())).collect()
 }
 
-fn more(count: usize, limit: usize) -> Markup {
+fn more(count: usize, limit: usize) -> Html {
     html! { @if count > limit { small { "and " (count - limit) " more" } } }
 }
 
-fn user((name, user): &(&str, &User), limit: usize) -> [Markup; 3] {
+fn user((name, user): &(&str, &User), limit: usize) -> [Html; 3] {
     [
         html! { (name) },
         html! {
@@ -107,7 +107,7 @@ fn user((name, user): &(&str, &User), limit: usize) -> [Markup; 3] {
     ]
 }
 
-fn role((name, permissions): &(&str, &[Permission]), limit: usize) -> [Markup; 2] {
+fn role((name, permissions): &(&str, &[Permission]), limit: usize) -> [Html; 2] {
     let permissions = html! {
         @if *name == "root" { "everything" }
         @else if permissions.is_empty() { span.quiet { "none" } }

@@ -8,7 +8,7 @@ use std::cell::Cell;
 use bytes::Bytes;
 use mainstay_kv::{KeyRange, Store};
 use mainstay_service::Authorized;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     format::{counted, legible, number},
@@ -62,7 +62,7 @@ pub(super) fn tree(
     open: &Bytes,
     chosen: Option<&Bytes>,
     from: Option<&Bytes>,
-) -> Markup {
+) -> Html {
     let tree = Tree { authorized, open, chosen, from, further_counts: Cell::new(0) };
     html! {
         @if !root.is_empty() {
@@ -81,7 +81,7 @@ struct Tree<'a> {
 }
 
 impl Tree<'_> {
-    fn branch(&self, prefix: &Bytes) -> Markup {
+    fn branch(&self, prefix: &Bytes) -> Html {
         let below = self.open.get(prefix.len()..).unwrap_or_default();
         let on_the_way = below.iter().position(|byte| *byte == b'/');
         let on_the_way = on_the_way.map(|at| self.open.slice(..=prefix.len() + at));
@@ -203,7 +203,7 @@ pub(super) async fn search(
     root: &Bytes,
     text: &Bytes,
     from: Option<&Bytes>,
-) -> Markup {
+) -> Html {
     // The search of `str` takes linear time, whatever key and text are.
     let lowercase = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_ascii_lowercase();
     let wanted = lowercase(text);

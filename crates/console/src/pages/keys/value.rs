@@ -7,7 +7,7 @@ use mainstay_client::diagnosis::Severity;
 use mainstay_kv::{KeyRange, KeyValue, RangeQuery};
 use mainstay_replica::values::load::load_pairs;
 use mainstay_service::{Access, Authorized};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::de::IgnoredAny;
 use similar::{Algorithm, ChangeTag, capture_diff_slices, group_diff_ops};
 
@@ -40,7 +40,7 @@ pub(super) async fn value(
     key: &Bytes,
     pair: Option<KeyValue>,
     revision: u64,
-) -> Markup {
+) -> Html {
     let title = html! { span.key id="key" { (legible(key, 1_024)) } };
     let address = encoded(key).map(|key| format!("keys?key={key}"));
     let Some(pair) = pair else {
@@ -102,7 +102,7 @@ async fn before(
 }
 
 /// The versions from `newest` back, each as the difference to the one before.
-async fn history(authorized: &Authorized<'_>, newest: KeyValue, address: Option<String>) -> Markup {
+async fn history(authorized: &Authorized<'_>, newest: KeyValue, address: Option<String>) -> Html {
     let at = |revision| address.as_ref().map(|address| format!("{address}&revision={revision}"));
     let (mut next, mut versions) = (Some(newest), Vec::new());
     while let Some(pair) = next.take_if(|_pair| versions.len() < VERSIONS) {
@@ -136,7 +136,7 @@ async fn history(authorized: &Authorized<'_>, newest: KeyValue, address: Option<
     }
 }
 
-fn difference(old: &[u8], new: &[u8]) -> Markup {
+fn difference(old: &[u8], new: &[u8]) -> Html {
     if old == new {
         return html! { p.quiet { "The value stayed the same." } };
     }
@@ -162,7 +162,8 @@ fn difference(old: &[u8], new: &[u8]) -> Markup {
                 ChangeTag::Delete => html! { del { (text) } },
                 ChangeTag::Insert => html! { ins { (text) } },
             };
-            bytes += line.0.len();
+            // The limit is for the escaped text, which may be several times as long.
+            bytes += line.clone().into_string().len();
             lines.push(line);
         }
     }
@@ -281,7 +282,7 @@ mod tests {
 
         #[test]
         fn any_two_values_have_a_difference(old: Vec<u8>, new: Vec<u8>) {
-            prop_assert!(!difference(&old, &new).0.is_empty());
+            prop_assert!(!difference(&old, &new).into_string().is_empty());
         }
     }
 }

@@ -6,7 +6,7 @@ use mainstay_client::diagnosis::{
     State,
 };
 use mainstay_http::Examined;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::{
     format::{age, counted, label, number, short},
@@ -22,7 +22,7 @@ const ARCHIVE: &str = "M2.5 4h15v4h-15zM4 8v8.5h12V8M8 11.5h4";
 const WITNESS: &str = "M2 10c4-7.5 12-7.5 16 0-4 7.5-12 7.5-16 0zM10 12.2a2.2 2.2 0 1 0-.1 0z";
 
 /// The picture as the node `own`, which is called `own_name`, draws it.
-pub(super) fn picture(examined: &Examined, own: u64, own_name: &str, base: &Base) -> Markup {
+pub(super) fn picture(examined: &Examined, own: u64, own_name: &str, base: &Base) -> Html {
     let deployment = &examined.examination.deployment;
     let missing = missing_site(examined);
     let mut sites: Vec<&Site> = deployment.sites.iter().chain(&missing).collect();
@@ -62,7 +62,7 @@ fn missing_site(examined: &Examined) -> Option<Site> {
 }
 
 /// A site; one that does not respond is drawn with the members that it had `last`.
-fn site(site: &Site, last: &[Member], own: u64) -> Markup {
+fn site(site: &Site, last: &[Member], own: u64) -> Html {
     let mut members: Vec<&Member> = last.iter().collect();
     members.sort_by_key(|member| (&member.zone, &member.name, member.replaces.is_some()));
     let title = match site.name.as_str() {
@@ -100,7 +100,7 @@ fn site(site: &Site, last: &[Member], own: u64) -> Markup {
     }
 }
 
-fn node(site: &Site, member: &Member, own: u64) -> Markup {
+fn node(site: &Site, member: &Member, own: u64) -> Html {
     if !site.responded() {
         let severity = if site.is_lost { Severity::Critical } else { Severity::Warning };
         return tile(severity, DOWN, html! { (member.name) }, "No response", "");
@@ -130,7 +130,7 @@ fn node(site: &Site, member: &Member, own: u64) -> Markup {
     tile(state_severity(member), path, name, &state, &detail)
 }
 
-fn tile(severity: Severity, path: &str, name: Markup, state: &str, detail: &str) -> Markup {
+fn tile(severity: Severity, path: &str, name: Html, state: &str, detail: &str) -> Html {
     html! {
         div.node.(severity.as_str()).leads[path == LEADER] {
             span.disc { (icon(path)) }
@@ -142,7 +142,7 @@ fn tile(severity: Severity, path: &str, name: Markup, state: &str, detail: &str)
 }
 
 /// An arc below the nodes for each link of the leader, and for each other one that is remarkable.
-fn links(site: &Site, members: &[&Member]) -> Markup {
+fn links(site: &Site, members: &[&Member]) -> Html {
     let pairs = (0..members.len()).flat_map(|a| (a + 1..members.len()).map(move |b| (a, b)));
     let arcs = pairs.filter_map(|(a, b)| {
         let ends = [members[a].id, members[b].id];
@@ -175,7 +175,7 @@ fn links(site: &Site, members: &[&Member]) -> Markup {
 }
 
 /// A cluster that does not exist yet.
-fn founders(deployment: &Deployment, own_name: &str) -> Markup {
+fn founders(deployment: &Deployment, own_name: &str) -> Html {
     let missing = deployment.outsiders.first().map_or(&[][..], |own| &own.missing_founders);
     html! {
         div.site {
@@ -197,10 +197,10 @@ fn founders(deployment: &Deployment, own_name: &str) -> Markup {
 }
 
 /// The archive and the witness, each with a line to every site.
-fn services(deployment: &Deployment, sites: &[&Site], base: &Base) -> Markup {
-    let row = |service: Markup, works: bool, line: &dyn Fn(&Site) -> (Flow, String)| {
+fn services(deployment: &Deployment, sites: &[&Site], base: &Base) -> Html {
+    let row = |service: Html, works: bool, line: &dyn Fn(&Site) -> (Flow, String)| {
         let draw = |at: usize| {
-            let Some(site) = sites.get(at) else { return Markup::default() };
+            let Some(site) = sites.get(at) else { return Html::default() };
             let (flow, text) = line(site);
             let direction = match (flow, at) {
                 _ if site.is_lost || !works => "broken",
