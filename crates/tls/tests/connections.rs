@@ -357,7 +357,8 @@ fn every_revocation_list_of_an_authority_counts_in_pem_and_in_der() {
             let list = fs::read(&file).expect("reads");
             // The authority forgets it, so that each list names one certificate.
             fs::remove_file(file).expect("is removed");
-            fs::remove_dir_all(authority.directory.path().join("issued")).expect("is removed");
+            let copy = authority.directory.path().join("issued-revocations.pem");
+            fs::remove_file(copy).expect("is removed");
             list
         });
         let der = pem

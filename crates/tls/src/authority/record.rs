@@ -1,10 +1,12 @@
 //! What an authority has issued and revoked.
 //!
-//! The folder `issued` has a numbered copy of every certificate, and a second copy of the revocation
-//! list, so that deleting the published list readmits nobody. Nothing is ever taken out of either.
+//! The files `issued-*.pem` are a numbered copy of every certificate, and a second copy of the
+//! revocation list, so that deleting the published list readmits nobody. Nothing is ever taken out of
+//! either. They have no folder of their own, so that `cp tls/* other` takes them along.
 
 use std::{
     collections::BTreeSet,
+    ffi::OsStr,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -20,8 +22,11 @@ use super::{
 };
 use crate::certificate::Certificate;
 
-/// The folder with the copies.
-const RECORD: &str = "issued";
+/// How the names of the copies begin.
+const COPY_PREFIX: &str = "issued-";
+
+/// The copy of the revocation list.
+const REVOKED_COPY: &str = "issued-revocations.pem";
 
 /// The file with the revoked certificates.
 const REVOKED: &str = "revoked.pem";
@@ -59,15 +64,14 @@ impl Authority {
     /// [`AuthorityError::File`]
     pub fn issued(&self) -> Result<Vec<RecordedCertificate>, AuthorityError> {
         let (revoked, mut seen, mut all) = (self.revoked_serials()?, BTreeSet::new(), Vec::new());
-        for folder in [&self.directory.join(RECORD), &self.directory] {
-            for file in certificate_files(folder)? {
-                if let Some(certificate) = read_certificates(&file)?.into_iter().next()
-                    && self.has_issued(&certificate)
-                    && seen.insert(certificate.serial.clone())
-                {
-                    let is_revoked = revoked.contains(&certificate.serial);
-                    all.push(RecordedCertificate { file, certificate, is_revoked });
-                }
+        let current = self.files_named(|name| name.ends_with(".crt"))?;
+        for file in self.copies()?.into_iter().chain(current) {
+            if let Some(certificate) = read_certificates(&file)?.into_iter().next()
+                && self.has_issued(&certificate)
+                && seen.insert(certificate.serial.clone())
+            {
+                let is_revoked = revoked.contains(&certificate.serial);
+                all.push(RecordedCertificate { file, certificate, is_revoked });
             }
         }
         Ok(all)
@@ -104,7 +108,7 @@ impl Authority {
             revocations.serials.extend(replaced.chain([&found]).map(|one| one.serial.clone()));
         }
         let text = self.encode(&revocations)?;
-        for path in [self.record_folder()?.join(REVOKED), self.revocation_list()] {
+        for path in [self.directory.join(REVOKED_COPY), self.revocation_list()] {
             replace_file(&path, text.as_bytes(), PUBLIC)?;
         }
         Ok(self.revocation_list())
@@ -123,29 +127,39 @@ impl Authority {
         let found = certificates_in(pem.as_bytes()).into_iter().next();
         let Some(certificate) = found.filter(|found| self.has_issued(found)) else { return Ok(()) };
         let serial = certificate.serial.iter().take(8).map(|byte| format!("{byte:02x}"));
-        let ending = format!("-{}.crt", serial.collect::<String>());
-        let folder = self.record_folder()?;
-        let copies = certificate_files(&folder)?;
+        let ending = format!("-{}.pem", serial.collect::<String>());
+        let copies = self.copies()?;
         if copies.iter().any(|copy| copy.to_string_lossy().ends_with(&ending)) {
             return Ok(());
         }
-        let copy = folder.join(format!("{:06}-{file}{ending}", copies.len() + 1));
-        replace_file(&copy, pem.as_bytes(), PUBLIC)
+        let last = copies.last().and_then(|copy| copy_number(copy.file_name()?.to_str()?));
+        let number = last.unwrap_or(0).saturating_add(1);
+        let name = format!("{COPY_PREFIX}{number:06}-{file}{ending}");
+        replace_file(&self.directory.join(name), pem.as_bytes(), PUBLIC)
     }
 
     pub(super) fn revoked_serials(&self) -> Result<BTreeSet<Vec<u8>>, AuthorityError> {
         Ok(self.revocations()?.serials)
     }
 
-    fn record_folder(&self) -> Result<PathBuf, AuthorityError> {
-        let folder = self.directory.join(RECORD);
-        fs::create_dir_all(&folder).map_err(of_file(&folder))?;
-        Ok(folder)
+    /// The copies of the certificates, oldest first.
+    fn copies(&self) -> Result<Vec<PathBuf>, AuthorityError> {
+        self.files_named(|name| copy_number(name).is_some())
+    }
+
+    /// The files of the directory whose names match, sorted by name.
+    fn files_named(&self, matches: impl Fn(&str) -> bool) -> Result<Vec<PathBuf>, AuthorityError> {
+        let paths = fs::read_dir(&self.directory)
+            .and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+        let mut files: Vec<PathBuf> = paths.map_err(of_file(&self.directory))?;
+        files.retain(|file| file.file_name().and_then(OsStr::to_str).is_some_and(&matches));
+        files.sort();
+        Ok(files)
     }
 
     fn revocations(&self) -> Result<Revocations, AuthorityError> {
         let mut all = Revocations::default();
-        for file in [self.directory.join(RECORD).join(REVOKED), self.revocation_list()] {
+        for file in [self.directory.join(REVOKED_COPY), self.revocation_list()] {
             let text = match fs::read(&file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 text => text.map_err(of_file(&file))?,
@@ -190,14 +204,8 @@ impl Authority {
     }
 }
 
-/// The files `*.crt` in `folder`, by name; none if it does not exist.
-fn certificate_files(folder: &Path) -> Result<Vec<PathBuf>, AuthorityError> {
-    if !folder.exists() {
-        return Ok(Vec::new());
-    }
-    let paths = fs::read_dir(folder).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
-    let mut files: Vec<PathBuf> = paths.map_err(of_file(folder))?;
-    files.retain(|file| file.extension().is_some_and(|extension| extension == "crt"));
-    files.sort();
-    Ok(files)
+/// The number in the name of a certificate's copy; `None` for every other file.
+fn copy_number(name: &str) -> Option<u32> {
+    let (number, _rest) = name.strip_prefix(COPY_PREFIX)?.strip_suffix(".pem")?.split_once('-')?;
+    number.parse().ok()
 }

@@ -31,7 +31,7 @@ async fn revocations_accumulate_even_if_the_published_list_is_deleted() {
 #[tokio::test]
 async fn a_file_revokes_the_certificates_that_it_replaced_and_no_later_ones() {
     // A directory of 0.1.4 has no record.
-    for forget in ["true", "rm -r tls/issued"] {
+    for forget in ["true", "rm tls/issued-*"] {
         let work = Workstation::new();
         work.succeeds(&format!("mainstay tls init --client alice,bob; {forget}; {KEEP_FIRST}"))
             .await;
@@ -40,6 +40,16 @@ async fn a_file_revokes_the_certificates_that_it_replaced_and_no_later_ones() {
         work.succeeds("mainstay tls issue --client alice; mainstay tls revoke first.crt").await;
         assert!(is_accepted(&work, "tls/alice") && is_accepted(&work, "tls/bob"));
     }
+}
+
+#[tokio::test]
+async fn copying_the_files_of_an_authority_takes_its_record_along() {
+    let work = Workstation::new();
+    work.succeeds("mainstay tls init; mainstay tls init --dir new --client alice,bob").await;
+    work.succeeds("cp new/alice.crt first.crt; cp new/alice.key first.key").await;
+    work.succeeds("mainstay tls issue --dir new --client alice; cp new/* tls").await;
+    work.succeeds("mainstay tls revoke --name alice").await;
+    assert!(!is_accepted(&work, "first") && is_accepted(&work, "tls/bob"));
 }
 
 #[tokio::test]
@@ -70,6 +80,7 @@ async fn no_file_is_replaced_by_another_identity_and_root_is_issued_only_on_requ
         ("--client bob,client", "belongs to the user \"alice\""),
         ("root=10.0.0.9", "for the administrator"),
         ("--client ''", "not empty"),
+        ("", "No certificate was issued"),
         ("--client ../x", "no slash"),
     ] {
         work.refuses(&format!("mainstay tls issue {arguments}"), words).await;

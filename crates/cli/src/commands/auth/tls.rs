@@ -97,10 +97,12 @@ pub(crate) fn run(
             let authority = Authority::open(dir)?;
             identities.check_names()?;
             let text = issue(&authority, false, identities)?;
-            if identities.client.is_empty() && identities.nodes.is_empty() {
-                text + "\nNo certificate was issued. Name nodes, or users with --client."
-            } else {
-                text
+            let none = "No certificate was issued. Name nodes, or users with --client.";
+            match command {
+                _ if !identities.client.is_empty() || !identities.nodes.is_empty() => text,
+                // A script that creates the authority can be run twice.
+                TlsCommand::Init(_) => format!("{text}\n{none}"),
+                _ => bail!(UsageError(none.to_owned())),
             }
         }
         TlsCommand::Revoke { name, certificates } => {
