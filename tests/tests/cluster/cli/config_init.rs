@@ -50,7 +50,7 @@ async fn a_revocation_reaches_the_folders_of_the_nodes() {
     assert!(said.contains("n2  has new certificates"), "{said}");
     work.succeeds("mainstay tls list --dir admin/peers-a | grep 'n2.revoked'").await;
     assert_eq!(work.text("n1/peers-a-revoked.pem"), work.text("admin/peers-a/revoked.pem"));
-    work.succeeds("mainstay config init --remove n3").await;
+    work.succeeds("for run in 1 2; do mainstay config init --remove n3; done").await;
     assert!(!work.text("n1/n1.toml").contains("n3"));
     work.succeeds("mainstay tls list --dir admin/peers-a | grep 'n3.revoked'").await;
 }

@@ -96,6 +96,20 @@ impl Folders {
         Ok(changes)
     }
 
+    /// Whether the deployment has ever had a node of this name.
+    pub(super) fn has_had_node(&self, name: &str) -> anyhow::Result<bool> {
+        for directory in
+            [Cluster::A, Cluster::B, Cluster::Witness].map(|it| self.peer_authority(it))
+        {
+            if Authority::exists(&directory)
+                && !Authority::open(&directory)?.issued_for(name)?.is_empty()
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Whether the newest certificate of `node` for clients or for peers was revoked.
     fn has_revoked_certificate(&self, node: &Node) -> anyhow::Result<bool> {
         for directory in [self.client_authority(), self.peer_authority(node.cluster)] {

@@ -66,6 +66,13 @@ pub(super) fn run(arguments: &InitArguments) -> anyhow::Result<()> {
         data_root: "/var/lib/mainstay".to_owned(),
         ..Deployment::default()
     });
+    for name in arguments.remove.iter().filter(|name| before.node(name).is_none()) {
+        if !folders.has_had_node(name)? {
+            bail!(UsageError(format!(
+                "the deployment has no node {name:?}, so nothing was changed"
+            )));
+        }
+    }
     let after = arguments.applied_to(before.clone())?;
     let changes = folders.write(&before, &after)?;
     let admin = format!("{}  {state}", folders.admin().display());
@@ -117,14 +124,7 @@ impl InitArguments {
             }
             given.clone_into(value);
         }
-        for name in &self.remove {
-            if deployment.node(name).is_none() {
-                return Err(UsageError(format!(
-                    "the deployment has no node {name:?}, so nothing was changed"
-                )));
-            }
-            deployment.nodes.retain(|node| node.name() != name);
-        }
+        deployment.nodes.retain(|node| !self.remove.iter().any(|name| name == node.name()));
         deployment.add(Cluster::A, &self.nodes)?;
         deployment.add(Cluster::B, &self.standby)?;
         deployment.add(Cluster::Witness, &self.witness)?;
