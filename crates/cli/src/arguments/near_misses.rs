@@ -66,6 +66,19 @@ pub(crate) fn check(
     Ok(())
 }
 
+/// The names of the variables with Mainstay's prefix that neither a node nor any command reads.
+pub(crate) fn unknown(environment: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
+    let (all, options) = (LazyCell::new(all_arguments), LazyCell::new(option_variables));
+    let names = environment.map(|(name, _value)| name.to_string_lossy().into_owned());
+    let is_unknown = |name: &String| {
+        name.starts_with(PREFIX)
+            && !is_from_kubernetes(name)
+            && !options.contains(&name.to_ascii_uppercase())
+            && !is_read_by(&all, name)
+    };
+    names.filter(is_unknown).collect()
+}
+
 fn option_variables() -> Vec<String> {
     Options::declared()
         .map(|flag| format!("{PREFIX}{}", flag.get_id().as_str().to_ascii_uppercase()))
@@ -130,6 +143,14 @@ mod tests {
                 "{error}"
             );
         }
+    }
+
+    #[test]
+    fn only_a_variable_that_nothing_reads_is_unknown() {
+        let names =
+            ["MAINSTAY_BACKUPS", "MAINSTAY_ARCHIVE", "MAINSTAY_USER", "MAINSTAY_PORT", "HOME"];
+        let environment = names.into_iter().map(|name| (name.into(), "hunter2".into()));
+        assert_eq!(unknown(environment), ["MAINSTAY_BACKUPS"]);
     }
 
     #[test]

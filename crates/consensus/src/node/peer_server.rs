@@ -93,8 +93,8 @@ impl PeerHandler for NodeState {
     }
 }
 
-/// Responds to one call. Calls that create or join a cluster are served here. All others are passed to the running Raft
-/// node, unless the state of this node or of the caller rules them out.
+/// Responds to one call. Calls that create or join a cluster are served here. All others are passed
+/// to the running Raft node, unless the state of this node or of the caller rules them out.
 async fn handle(core: &Arc<NodeState>, caller: Caller, call: PeerRequest) -> PeerResponse {
     if core.is_storage_failed() {
         return PeerResponse::Refused("this node's storage failed".to_owned());
