@@ -240,19 +240,12 @@ impl Timeline {
             .iter()
             .find(|event| matches!(event.kind, EventKind::Role { role: Role::Leader, .. }));
         let founded_us = first_leader.map_or(u64::MAX, |event| event.at_us + margin_us);
-        let mut spans = vec![(0, founded_us)];
         let faults = self.faults().into_iter().map(|window| (window.began_us, window.ended_us));
         let restarts = self.awaited_restarts_us().map(|(ended, started)| (ended, Some(started)));
-        let mut windows: Vec<_> = faults.chain(restarts).collect();
-        windows.sort_unstable();
-        for (began_us, ended_us) in windows {
-            let until_us = ended_us.map_or(u64::MAX, |ended_us| ended_us + margin_us);
-            match spans.last_mut() {
-                Some((_, last_us)) if *last_us >= began_us => *last_us = until_us.max(*last_us),
-                _ => spans.push((began_us, until_us)),
-            }
-        }
-        spans
+        let periods = faults.chain(restarts).map(|(began_us, ended_us)| {
+            (began_us, ended_us.map_or(u64::MAX, |ended_us| ended_us + margin_us))
+        });
+        merge_periods(periods.chain([(0, founded_us)]))
     }
 
     /// The periods in which a requested leadership transfer may be under way.
@@ -274,4 +267,18 @@ impl Timeline {
             Some((ended.at_us, started.at_us))
         })
     }
+}
+
+/// The same time as `periods`, in order and without overlap.
+pub(crate) fn merge_periods(periods: impl Iterator<Item = (u64, u64)>) -> Vec<(u64, u64)> {
+    let mut periods: Vec<_> = periods.collect();
+    periods.sort_unstable();
+    let mut merged: Vec<(u64, u64)> = Vec::new();
+    for (began_us, until_us) in periods {
+        match merged.last_mut() {
+            Some((_, last_us)) if *last_us >= began_us => *last_us = until_us.max(*last_us),
+            _ => merged.push((began_us, until_us)),
+        }
+    }
+    merged
 }

@@ -178,6 +178,21 @@ impl RoleRecord {
         all.map(SitePromotion::as_failover).collect()
     }
 
+    /// For each completed switchover, the period from the old primary's last write until the new one's
+    /// first. No lease can be renewed in it, so leases keep their remaining time.
+    pub(crate) fn switchover_pauses_us(&self) -> impl Iterator<Item = (u64, u64)> {
+        let switchovers = self.promotions.iter().filter(|it| it.kind == PromotionKind::Switchover);
+        switchovers.filter_map(|switchover| {
+            let writes = || self.responses.iter().filter(|call| call.is_write);
+            let last = writes()
+                .rfind(|call| call.site != switchover.site && call.sent_us < switchover.at_us)?;
+            let first = writes().find(|call| {
+                call.site == switchover.site && call.completed_us > last.completed_us
+            })?;
+            Some((last.completed_us, first.completed_us))
+        })
+    }
+
     /// For each forced failover, the period in which both sites may have answered.
     pub(crate) fn forced_periods_us(&self) -> Vec<(u64, u64)> {
         let is_forced =

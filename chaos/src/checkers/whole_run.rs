@@ -14,7 +14,7 @@ use crate::{
         staleness, watches,
     },
     history::History,
-    timeline::Timeline,
+    timeline::{Timeline, merge_periods},
 };
 
 /// The result of the checks of a run.
@@ -49,12 +49,13 @@ pub(crate) fn check_run(
     bounds: &CheckerTolerances,
 ) -> CheckResults {
     let mut results = CheckResults::default();
-    let (failovers, disturbed_us) =
-        (roles.failovers(), timeline.disturbed_us(1_000 * bounds.recovery_ms));
+    let failovers = roles.failovers();
+    let disturbed_us = timeline.disturbed_us(1_000 * bounds.recovery_ms);
+    let lease_pauses_us = merge_periods(roles.switchover_pauses_us().chain(disturbed_us));
     let surviving = failovers::surviving_lineage(history, &failovers);
-    results.check_lineage(&surviving, bounds, &disturbed_us);
+    results.check_lineage(&surviving, bounds, &lease_pauses_us);
     for lost in failovers::lost_lineages(history, &failovers) {
-        results.check_lineage(&lost, bounds, &disturbed_us);
+        results.check_lineage(&lost, bounds, &lease_pauses_us);
     }
     for cluster in 0..roles.topology.clusters() {
         let is_own = |node| roles.topology.cluster_of(node) == cluster;
@@ -93,7 +94,7 @@ impl CheckResults {
         &mut self,
         lineage: &History,
         bounds: &CheckerTolerances,
-        disturbed_us: &[(u64, u64)],
+        lease_pauses_us: &[(u64, u64)],
     ) {
         let ends_us = leases::earliest_ends_us(lineage, bounds);
         let order = linearizability::check(lineage, &ends_us, bounds.search_steps);
@@ -102,7 +103,7 @@ impl CheckResults {
         self.violations.extend(order.violations);
         self.violations.extend(revisions::check(lineage));
         self.violations.extend(watches::check(lineage));
-        self.violations.extend(leases::check(lineage, bounds, disturbed_us));
+        self.violations.extend(leases::check(lineage, bounds, lease_pauses_us));
         self.violations.extend(staleness::check(lineage, bounds));
     }
 }

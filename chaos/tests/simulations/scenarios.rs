@@ -130,6 +130,13 @@ fn a_follower_gets_the_log_again_as_soon_as_its_link_carries_large_messages() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_lease_keeps_its_remaining_time_through_a_slow_switchover() {
+    // A lease of 2.5 s is renewed just before a pause of 10 s, and again just after it.
+    assert_no_violation(vec![("slow-store", 4_534_499_796_123)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_run_with_two_sites_counts_what_its_report_shows() {
     let coverage = &clean_run("lost-site", 1).coverage;
     assert_eq!((coverage["episode"], coverage["failovers"]), (1, 1));

@@ -4,9 +4,9 @@
 //! The check is based on what clients know. The server renews a lease after the request was sent,
 //! so the lease must exist until that time plus its time to live. It renews it before the response
 //! arrives, so the lease must have ended some time after that moment plus its time to live. In
-//! between, both are allowed. The replicated clock stops while no leader has a quorum, so the
-//! disturbed periods do not count towards the latest end. For the earliest end there are no
-//! exceptions.
+//! between, both are allowed. The replicated clock stops while no leader has a quorum, and during a
+//! switchover, so these periods do not count towards the latest end. For the earliest end there are
+//! no exceptions.
 
 use std::collections::BTreeMap;
 

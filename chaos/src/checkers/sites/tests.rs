@@ -60,6 +60,18 @@ fn even_a_forced_failover_opens_above_every_revision_that_a_client_has_seen() {
 }
 
 #[test]
+fn only_a_switchover_pauses_leases_and_only_until_the_new_primary_writes() {
+    let pauses_us = |kind, new_site| {
+        let mut record = record(kind, &[1, 15, 22, 30], None);
+        record.responses[2..].iter_mut().for_each(|call| call.site = new_site);
+        record.switchover_pauses_us().collect::<Vec<_>>()
+    };
+    assert_eq!(pauses_us(PromotionKind::Switchover, 1), [(15 * SECOND_US + 1, 22 * SECOND_US + 1)]);
+    assert_eq!(pauses_us(PromotionKind::Switchover, 0), []);
+    assert_eq!(pauses_us(PromotionKind::LosslessFailover, 1), []);
+}
+
+#[test]
 fn a_failover_loses_no_more_than_its_kind_allows() {
     assert_eq!(broken(PromotionKind::LosslessFailover, &[], None), []);
     assert_eq!(broken(PromotionKind::LosslessFailover, &[15], None), [Rule::LostWrite]);
