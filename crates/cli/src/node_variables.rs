@@ -1,9 +1,40 @@
-//! Finds environment variables through which a node would lose a protection: empty ones, and etcd's.
+//! Finds environment variables through which a node would lose a protection: empty ones, etcd's, and
+//! unknown ones.
 
 use std::ffi::OsString;
 
-use mainstay_node::{Config, ConfigError};
+use mainstay_node::{Config, ConfigError, Options};
 use mainstay_tls::AllowedNames;
+
+pub(crate) const PREFIX: &str = "MAINSTAY_";
+
+/// The variables of all options.
+pub(crate) fn option_variables() -> Vec<String> {
+    Options::declared()
+        .map(|flag| format!("{PREFIX}{}", flag.get_id().as_str().to_ascii_uppercase()))
+        .collect()
+}
+
+/// Whether Kubernetes sets such a variable for a service, as `MAINSTAY_PEER_PORT` for `mainstay-peer`.
+pub(crate) fn is_from_kubernetes(name: &str) -> bool {
+    let is_port =
+        name.split("_PORT_").skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_digit()));
+    is_port
+        || name.ends_with("_PORT")
+        || name.ends_with("_SERVICE_HOST")
+        || name.contains("_SERVICE_PORT_")
+}
+
+/// The names of the variables that have Mainstay's prefix, and that a node does not read.
+pub(crate) fn unread(environment: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
+    let options = option_variables();
+    let is_read =
+        |name: &str| name == "MAINSTAY_CONFIG" || options.contains(&name.to_ascii_uppercase());
+    let names = environment.map(|(name, _value)| name.to_string_lossy().into_owned());
+    names
+        .filter(|name| name.starts_with(PREFIX) && !is_from_kubernetes(name) && !is_read(name))
+        .collect()
+}
 
 /// Refuses an empty variable whose option would protect the node of `config`.
 pub(crate) fn check_empty(
@@ -44,7 +75,7 @@ pub(crate) fn check_tls_of_etcd(
 /// What follows for `config` from the lack of the option in `variable`, if that removes a protection.
 fn lost_protection(config: &Config, variable: &str) -> Option<&'static str> {
     let (client, peer) = (config.security.client.as_ref(), config.security.peer.as_ref());
-    let (is_lost, effect) = match variable.strip_prefix("MAINSTAY_")? {
+    let (is_lost, effect) = match variable.strip_prefix(PREFIX)? {
         "ARCHIVE_KEY_FILE" => {
             (config.archive.as_ref()?.key_file.is_none(), "backups would not be encrypted")
         }
@@ -75,6 +106,14 @@ mod tests {
         let variables = variables.iter().map(|(name, value)| (name.into(), value.into()));
         let config = configuration(Options::default(), None, variables);
         config.map(|config| config.warnings).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn an_unknown_variable_is_named_unless_it_is_from_kubernetes_or_for_another_program() {
+        let names =
+            ["MAINSTAY_BACKUPS", "MAINSTAY_ARCHIVE", "MAINSTAY_CONFIG", "MAINSTAY_PORT", "HOME"];
+        let environment = names.into_iter().map(|name| (name.into(), "hunter2".into()));
+        assert_eq!(super::unread(environment), ["MAINSTAY_BACKUPS"]);
     }
 
     #[test]

@@ -6,12 +6,12 @@
 use std::{cell::LazyCell, collections::BTreeSet, ffi::OsString};
 
 use clap::{Arg, ArgMatches, Command};
-use mainstay_node::Options;
 
 use super::all_arguments;
-use crate::exit::UsageError;
-
-const PREFIX: &str = "MAINSTAY_";
+use crate::{
+    exit::UsageError,
+    node_variables::{PREFIX, is_from_kubernetes, option_variables},
+};
 
 /// The commands that read the options of a node.
 const WITH_OPTIONS: [&str; 7] =
@@ -66,25 +66,6 @@ pub(crate) fn check(
     Ok(())
 }
 
-/// The names of the variables with Mainstay's prefix that neither a node nor any command reads.
-pub(crate) fn unknown(environment: impl Iterator<Item = (OsString, OsString)>) -> Vec<String> {
-    let (all, options) = (LazyCell::new(all_arguments), LazyCell::new(option_variables));
-    let names = environment.map(|(name, _value)| name.to_string_lossy().into_owned());
-    let is_unknown = |name: &String| {
-        name.starts_with(PREFIX)
-            && !is_from_kubernetes(name)
-            && !options.contains(&name.to_ascii_uppercase())
-            && !is_read_by(&all, name)
-    };
-    names.filter(is_unknown).collect()
-}
-
-fn option_variables() -> Vec<String> {
-    Options::declared()
-        .map(|flag| format!("{PREFIX}{}", flag.get_id().as_str().to_ascii_uppercase()))
-        .collect()
-}
-
 /// Whether `name` is one edit away from `known`, or two if that is long.
 fn is_typo(name: &str, known: &str) -> bool {
     let edits_max = if known.len() > PREFIX.len() + 6 { 2 } else { 1 };
@@ -96,16 +77,6 @@ fn is_typo(name: &str, known: &str) -> bool {
 fn stem(name: &str) -> String {
     let without_kind = name.rsplit_once('_').filter(|(_stem, last)| KINDS.contains(last));
     without_kind.map_or(name, |(stem, _last)| stem).replace('_', "")
-}
-
-/// Whether Kubernetes sets such a variable for a service, as `MAINSTAY_PEER_PORT` for `mainstay-peer`.
-fn is_from_kubernetes(name: &str) -> bool {
-    let is_port =
-        name.split("_PORT_").skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_digit()));
-    is_port
-        || name.ends_with("_PORT")
-        || name.ends_with("_SERVICE_HOST")
-        || name.contains("_SERVICE_PORT_")
 }
 
 fn is_read_by(command: &Command, variable: &str) -> bool {
@@ -143,14 +114,6 @@ mod tests {
                 "{error}"
             );
         }
-    }
-
-    #[test]
-    fn only_a_variable_that_nothing_reads_is_unknown() {
-        let names =
-            ["MAINSTAY_BACKUPS", "MAINSTAY_ARCHIVE", "MAINSTAY_USER", "MAINSTAY_PORT", "HOME"];
-        let environment = names.into_iter().map(|name| (name.into(), "hunter2".into()));
-        assert_eq!(unknown(environment), ["MAINSTAY_BACKUPS"]);
     }
 
     #[test]

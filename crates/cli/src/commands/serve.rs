@@ -18,7 +18,6 @@ use mainstay_world::{raise_open_files_limit, spawn};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
-    arguments::near_misses,
     etcd_flags,
     exit::{Exit, UsageError},
     log, node_variables,
@@ -57,9 +56,9 @@ pub(crate) fn run(arguments: ServeArguments) -> anyhow::Result<Exit> {
 pub(crate) fn run_node(config: Config) -> anyhow::Result<Exit> {
     let config = Config { program: own_program().ok(), ..config };
     log::start(&config)?;
-    let unknown = near_misses::unknown(std::env::vars_os());
+    let unknown = node_variables::unread(std::env::vars_os());
     if !unknown.is_empty() {
-        tracing::info!("ignored {}: there is no such option", unknown.join(", "));
+        tracing::info!("ignored {}: a node has no such option", unknown.join(", "));
     }
     use_small_pages();
     survive_file_size_limits();
