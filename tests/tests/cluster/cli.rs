@@ -12,4 +12,4 @@ pub(crate) mod etcd_flags;
 pub(crate) mod lock_and_elect;
 pub(crate) mod refused_starts;
 mod slips;
-mod workstation;
+pub(crate) mod workstation;

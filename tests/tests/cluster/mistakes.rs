@@ -5,6 +5,7 @@
 //! the command tree. The seed, `PROPTEST_RNG_SEED`, decides how each name is misspelt.
 
 mod commands;
+mod local_files;
 mod requests;
 
 use mainstay_tests::{Cluster, Response, base64};

@@ -2,9 +2,13 @@
 
 use mainstay_tests::CommandLine;
 use mainstay_world::Rng;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use super::{Fixture, misspelt, seed};
+use super::{
+    Fixture,
+    local_files::{self, LocalFiles},
+    misspelt, seed,
+};
 use crate::PROGRAM;
 
 /// Correct commands, with a tab for a blank within a word. `VALUE` may well be empty.
@@ -58,24 +62,60 @@ const SAMPLES: &[&str] = &[
 ];
 
 /// The commands that need no sample, with their subcommands, and why.
-const EXCLUDED: [(&str, &str); 4] = [
+const EXCLUDED: [(&str, &str); 2] = [
     (
         "get, watch, explain, status, doctor, health, detector, repairs, refusals, lease list, \
          lease show, member list, backup status, backup list, backup verify, backup lost-writes, \
-         dr status, dr history, auth status, user get, user list, role get, role list, completion",
+         backup key list, dr status, dr history, auth status, user get, user list, role get, \
+         role list, config check, tls list, snapshot status, lost-writes, check-etcd, completion",
         "they only read",
     ),
-    (
-        "config, tls, snapshot, backup key, restore, recover, lost-writes, check-etcd, revert-etcd",
-        "they act on local files",
-    ),
-    ("dev, serve, etcd, bench, canary", "they run nodes or a load"),
-    ("import-etcd", "it needs an etcd"),
+    ("dev, serve, etcd, bench, canary", "they run nodes or a load, and do not end"),
 ];
 
 /// The exit codes of a command that was rejected: a failure, a missing name, and a missing program.
 const REJECTED: [i32; 3] = [1, 3, 127];
 const USAGE: i32 = 2;
+
+/// What commands act on.
+trait Target {
+    /// Correct commands.
+    const SAMPLES: &[&str];
+
+    /// Runs the program with these words, and one further variable. Returns its exit code.
+    async fn run(&mut self, variable: Option<&str>, words: &[String]) -> i32;
+
+    /// What has changed since the last call, as an object. It also undoes the changes.
+    async fn take_effect(&mut self) -> Value;
+}
+
+impl Target for Fixture {
+    const SAMPLES: &[&str] = SAMPLES;
+
+    async fn run(&mut self, variable: Option<&str>, words: &[String]) -> i32 {
+        let endpoints = format!("MAINSTAY_ENDPOINTS={}", self.cluster.endpoints());
+        let words: Vec<_> = words.iter().map(|word| self.fill(word)).collect();
+        let start = [&endpoints, "MAINSTAY_TIMEOUT=1m"].into_iter().chain(variable);
+        let all: Vec<_> = start.chain([PROGRAM]).chain(words.iter().map(String::as_str)).collect();
+        CommandLine::new("/usr/bin/env").run(&all).await.exit
+    }
+
+    async fn take_effect(&mut self) -> Value {
+        Self::take_effect(self).await
+    }
+}
+
+impl Target for LocalFiles {
+    const SAMPLES: &[&str] = local_files::SAMPLES;
+
+    async fn run(&mut self, variable: Option<&str>, words: &[String]) -> i32 {
+        Self::run(self, variable, words).await
+    }
+
+    async fn take_effect(&mut self) -> Value {
+        Self::take_effect(self).await
+    }
+}
 
 /// A command line, with the variable that is set for it.
 #[derive(Debug, Clone)]
@@ -91,12 +131,8 @@ impl Line {
         line
     }
 
-    async fn run(&self, env: &CommandLine, fixture: &Fixture) -> i32 {
-        let endpoints = format!("MAINSTAY_ENDPOINTS={}", fixture.cluster.endpoints());
-        let words: Vec<_> = self.words.iter().map(|word| fixture.fill(word)).collect();
-        let start = [&endpoints, "MAINSTAY_TIMEOUT=1m"].into_iter().chain(self.variable.as_deref());
-        let all: Vec<_> = start.chain([PROGRAM]).chain(words.iter().map(String::as_str)).collect();
-        env.run(&all).await.exit
+    async fn run(&self, target: &mut impl Target) -> i32 {
+        target.run(self.variable.as_deref(), &self.words).await
     }
 
     /// Each misspelt word of the `depth` that name the command, and each misspelt one of its `flags`.
@@ -161,40 +197,57 @@ async fn flags_of(program: &CommandLine, command: &str) -> Vec<String> {
     flags.map(|flag| format!("--{flag}")).collect()
 }
 
-#[tokio::test]
-#[ignore = "second tier"]
-async fn a_command_with_one_mistake_is_rejected_or_has_the_effect_of_the_correct_one() {
-    let (program, env) = (CommandLine::new(PROGRAM), CommandLine::new("/usr/bin/env"));
-    let (mut fixture, mut wrong, mut sampled) = (Fixture::start().await, Vec::new(), 0);
+fn is_sample_of(command: &str, sample: &str) -> bool {
+    sample.split(' ').take(command.split(' ').count()).eq(command.split(' '))
+}
+
+/// Runs every sample of `target` with every mistake.
+async fn assert_mistakes_are_harmless<T: Target>(mut target: T) {
+    let program = CommandLine::new(PROGRAM);
+    let (mut wrong, mut sampled) = (Vec::new(), 0);
     for command in changing_commands(&program).await {
-        let (depth, flags) = (command.split(' ').count(), flags_of(&program, &command).await);
-        let is_own = |sample: &&&str| sample.split(' ').take(depth).eq(command.split(' '));
-        let samples: Vec<_> = SAMPLES.iter().filter(is_own).collect();
-        assert!(!samples.is_empty(), "add `{command}` to SAMPLES, or with a reason to EXCLUDED");
+        let is_own = |sample: &&&str| is_sample_of(&command, sample);
+        assert!(
+            SAMPLES.iter().chain(LocalFiles::SAMPLES).any(|sample| is_own(&sample)),
+            "add `{command}` to SAMPLES, or with a reason to EXCLUDED"
+        );
         let mut rng = Rng::derive(seed(), &command, 0);
-        for sample in samples {
+        for sample in T::SAMPLES.iter().filter(is_own) {
             sampled += 1;
+            let (depth, flags) = (command.split(' ').count(), flags_of(&program, &command).await);
             let words = sample.split(' ').map(|word| word.replace('\t', " ")).collect();
             let correct = Line { variable: None, words };
-            let wanted = (correct.run(&env, &fixture).await, fixture.take_effect().await);
+            let wanted = (correct.run(&mut target).await, target.take_effect().await);
             assert_ne!(wanted.0, USAGE, "`{sample}` is not correct");
             for line in correct.misspelt(depth, &flags, &mut rng) {
-                let exit = line.run(&env, &fixture).await;
+                let exit = line.run(&mut target).await;
                 wrong.extend((exit != USAGE).then(|| format!("{line:?}: code {exit}")));
             }
             for line in correct.empty_or_misplaced(depth) {
-                let exit = line.run(&env, &fixture).await;
+                let exit = line.run(&mut target).await;
                 if exit == USAGE {
                     continue;
                 }
-                let outcome = (exit, fixture.take_effect().await);
+                let outcome = (exit, target.take_effect().await);
                 if outcome != wanted && !(REJECTED.contains(&exit) && outcome.1 == json!({})) {
                     wrong.push(format!("{line:?}: {outcome:?} in place of {wanted:?}"));
                 }
             }
-            assert_eq!(fixture.take_effect().await, json!({}), "a rejected `{command}`");
+            assert_eq!(target.take_effect().await, json!({}), "a rejected `{command}`");
         }
     }
     assert!(wrong.is_empty(), "seed {}:\n{}", seed(), wrong.join("\n"));
-    assert_eq!(sampled, SAMPLES.len(), "a sample belongs to no command");
+    assert_eq!(sampled, T::SAMPLES.len(), "a sample belongs to no command");
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_command_with_one_mistake_is_rejected_or_has_the_effect_of_the_correct_one() {
+    assert_mistakes_are_harmless(Fixture::start().await).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_command_on_local_files_with_one_mistake_is_rejected_or_has_the_same_effect() {
+    assert_mistakes_are_harmless(LocalFiles::create().await).await;
 }
