@@ -64,9 +64,12 @@ pub(super) fn next_rules(stored: Option<&PairRules>, facts: &PairFacts) -> Optio
         rules.sites.push(standby);
         rules.failover = rules.failover.or(facts.standby_failover);
     }
-    // A cluster that becomes a pair with automatic failover gets the default of a new pair.
+    // A cluster that becomes a pair with automatic failover gets the default of a new pair, whether its
+    // witness or its standby comes first.
     let fails_over = |it: &PairRules| it.witness.is_some() && it.failover == Some(FailoverMode::On);
-    let is_new_pair = stored.is_some_and(|stored| stored.sites.len() < 2 && !fails_over(stored));
+    let is_new_pair = stored.is_some_and(|stored| {
+        stored.witness.is_none() || (stored.sites.len() < 2 && !fails_over(stored))
+    });
     let has_default = rules.agreed.archive_ack.is_none() && rules.archive_ack == ArchiveAck::Before;
     if is_new_pair && fails_over(&rules) && has_default {
         rules.archive_ack = ArchiveAck::After;

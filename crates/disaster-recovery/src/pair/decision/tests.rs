@@ -146,6 +146,18 @@ fn the_standbys_mode_of_failover_counts_if_the_primary_has_none() {
 }
 
 #[test]
+fn automatic_failover_waits_for_the_archive_also_if_the_standby_came_before_the_witness() {
+    let alone = PairOptions { archive_ack: None, ..lone() };
+    let standby = Some(PairSite { cluster_id: 2, name: "b".to_owned() });
+    let failover = Some(FailoverMode::On);
+    let with_standby = PairFacts { standby, standby_failover: failover, ..facts([&alone; 3]) };
+    let stored = after(&seeded(&alone), &with_standby);
+    assert_eq!((stored.sites.len(), stored.archive_ack), (2, ArchiveAck::Before));
+    let with_witness = PairOptions { archive_ack: None, failover, ..paired() };
+    assert_eq!(after(&stored, &facts([&with_witness; 3])).archive_ack, ArchiveAck::After);
+}
+
+#[test]
 fn a_pair_adopts_only_keys_that_can_read_its_archive() {
     let with_keys = |keys: &[&str]| {
         let archive_keys = Some(keys.iter().map(|key| (*key).to_owned()).collect());
