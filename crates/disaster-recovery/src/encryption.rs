@@ -18,6 +18,7 @@ mod stream;
 pub use key_file::{KeyFile, KeyFileError};
 pub use keys::{CLEAR_ENTRY, EncryptionKeys, KeyId, KeyParseError};
 pub use store::EncryptedStore;
+pub(crate) use store::MissingKey;
 pub use stream::{
     DecryptError, Decryptor, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, Encryptor,
 };

@@ -155,7 +155,8 @@ impl AppState {
             if let Some(pair) = &pair
                 && let Some(in_use) = pair.rules.key_overriding_clear(&backup.keys)
             {
-                backup.keys.sort_by_key(|key| key != in_use);
+                backup.keys.retain(|key| key != in_use);
+                backup.keys.insert(0, in_use.to_owned());
             }
         }
     }

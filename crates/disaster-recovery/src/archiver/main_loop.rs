@@ -51,6 +51,7 @@ use crate::{
         status::ArchiveStatus,
         writer_identity::chain_writer,
     },
+    encryption::MissingKey,
 };
 
 /// The longest time between two steps, each of which checks for newly applied entries.
@@ -79,6 +80,8 @@ enum ArchivingError {
     Log(#[source] AppliedLogError),
     #[error(transparent)]
     Untrusted(#[from] UntrustedState),
+    #[error(transparent)]
+    Key(#[from] MissingKey),
     #[error("segment {number} of the archive is not of this cluster's log")]
     Fork { number: u64 },
     #[error("another node is writing segment {number} at this moment")]
@@ -298,7 +301,7 @@ impl ArchiverLoop {
         if self.replica.gate().rules().obstacle.is_some() {
             // This node's store or keys are not those in use, which its warnings say.
             self.force_search();
-            return Ok(STEP_INTERVAL_MAX);
+            return self.missing_key().map_or(Ok(STEP_INTERVAL_MAX), |missing| Err(missing.into()));
         }
         // A failed call is retried in the next step.
         let archive = self.shared.archive(identity.cluster_id).without_retries();
@@ -382,6 +385,14 @@ impl ArchiverLoop {
         if self.shared.state.send_if_modified(|state| state.status.error.take().is_some()) {
             info!(archive = self.shared.options.store.location(), "the archive can be used again");
         }
+    }
+
+    /// The key in use, if this node lacks it.
+    fn missing_key(&self) -> Option<MissingKey> {
+        let gate = self.replica.gate();
+        let in_use = gate.stored_pair()?.rules.key_in_use()?.to_owned();
+        let is_known = gate.options().pair.archive_keys.iter().flatten().any(|id| *id == in_use);
+        (!is_known).then_some(MissingKey(in_use))
     }
 
     fn record_failure(&self, failure: &ArchivingError) {

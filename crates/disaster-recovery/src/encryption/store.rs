@@ -26,6 +26,14 @@ const MAGIC: &[u8; 12] = b"MAINSTAYEOBJ";
 /// hand-over.
 const INLINE_BYTES_MAX: usize = 64 * 1024;
 
+/// A node lacks the key with this id, which the stored rules name.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the cluster encrypts its backups with the key {0}, which this node lacks; give it with \
+     --archive-key-file, or end the encryption with `mainstay dr pair apply`"
+)]
+pub(crate) struct MissingKey(pub(crate) String);
+
 /// Encrypts the objects of another store.
 pub struct EncryptedStore {
     store: Arc<dyn ObjectStore>,
@@ -42,7 +50,7 @@ impl EncryptedStore {
     }
 
     /// The same for a node that archives. While the rules at its `gate` name a key, it writes nothing
-    /// in the clear, even if its key file begins with `clear`.
+    /// in the clear, even if its key file begins with `clear`, or it has none.
     #[must_use]
     pub fn following(
         store: Arc<dyn ObjectStore>,
@@ -52,12 +60,17 @@ impl EncryptedStore {
         Arc::new(Self { store, keys, gate: Some(gate) })
     }
 
-    fn writing_key(&self) -> Option<&MasterKey> {
-        self.keys.writing_key().or_else(|| {
-            let pair = self.gate.as_ref()?.stored_pair()?;
-            let in_use = pair.rules.key_overriding_clear(&self.keys.names())?;
-            self.keys.keys().find(|key| key.id.to_string() == in_use)
-        })
+    /// `None` if objects are written in the clear.
+    fn writing_key(&self) -> Result<Option<&MasterKey>, MissingKey> {
+        if let Some(key) = self.keys.writing_key() {
+            return Ok(Some(key));
+        }
+        let pair = self.gate.as_ref().and_then(WriteGate::stored_pair);
+        let Some(in_use) = pair.as_ref().and_then(|pair| pair.rules.key_in_use()) else {
+            return Ok(None);
+        };
+        let key = self.keys.keys().find(|key| key.id.to_string() == in_use);
+        key.map(Some).ok_or_else(|| MissingKey(in_use.to_owned()))
     }
 
     /// An object that lacks the magic of an encrypted one.
@@ -81,7 +94,14 @@ impl ObjectStore for EncryptedStore {
     }
 
     fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> BoxFuture<'a, Result<(), ObjectError>> {
-        let Some(key) = self.writing_key() else { return self.store.create(name, bytes) };
+        let key = match self.writing_key() {
+            Ok(Some(key)) => key,
+            Ok(None) => return self.store.create(name, bytes),
+            Err(missing) => {
+                let refusal = ObjectError::new(ObjectErrorKind::Refused, missing.to_string());
+                return Box::pin(std::future::ready(Err(refusal)));
+            }
+        };
         Box::pin(async move {
             let (key, owned) = (key.clone(), name.to_owned());
             let stored = compute(bytes.len(), move || encrypt(&key, &owned, &bytes)).await;

@@ -7,7 +7,8 @@
 //! - In a pair, an option that is not given changes nothing. For an archive alone it proposes its
 //!   default, but never a shorter retention or an earlier acknowledgement: it may have been lost.
 //! - The rules of an archive alone end when no voter has an archive, and an operator applies that.
-//! - A change of roles never ends the encryption, nor do the options that a site had before it.
+//! - A missing key file never ends the encryption, nor does a change of roles, nor do the options that a
+//!   site had before it.
 
 use mainstay_kv::{ArchiveAck, FailoverMode, PairOptions, PairRules, PairSite, PairWitness};
 use mainstay_replica::proposed_options::VoterOptions;
@@ -132,7 +133,9 @@ fn with_agreed_options(stored: &PairRules, facts: &PairFacts) -> PairRules {
         let is_inherited = stored.agreed.archive_keys.as_ref().and_then(|it| it.get(1..))
             == keys.as_deref()
             && is_readable;
-        if !is_inherited && (is_readable || is_moved || !stored.is_paired() || facts.applies_all) {
+        let is_lost = keys.is_none() && in_use != CLEAR_ENTRY;
+        let is_adopted = !is_lost && (is_readable || is_moved || !stored.is_paired());
+        if !is_inherited && (is_adopted || facts.applies_all) {
             agreed.archive_keys = keys;
         }
     }

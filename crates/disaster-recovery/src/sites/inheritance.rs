@@ -17,7 +17,8 @@ impl Sites {
     /// or its rules are missing or damaged.
     ///
     /// # Errors
-    /// The archive does not respond.
+    /// The archive does not respond, or this node lacks its key. The cluster must then neither take
+    /// writes nor archive, because it would drop the encryption and the other rules.
     pub(crate) async fn inherit_rules(&self) -> Result<Option<(RulesRecord, Heir)>, ArchiveError> {
         let chain = self.replica().site().chain;
         if chain.home == 0 {
@@ -25,7 +26,7 @@ impl Sites {
             return Ok(None);
         }
         let record = match RulesRecord::newest(&self.archive(chain.home), chain.home).await {
-            Err(error) if !error.is_outage() => {
+            Err(error @ (ArchiveError::Object { .. } | ArchiveError::Missing { .. })) => {
                 let why = with_causes(&error);
                 warn!(%why, "the rules of the earlier cluster cannot be read, so the options apply");
                 None

@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::{
     PROGRAM,
     cluster::{
-        cli::refused_starts::assert_refused,
+        cli::{doctor::diagnosed, refused_starts::assert_refused},
         disaster_recovery::archive::{archived, wait_until_archived},
         released::unpack,
     },
@@ -164,6 +164,62 @@ async fn a_node_without_the_right_key_names_it_and_leaves_the_archive_as_it_is()
     assert!(!refused.stderr.contains("hunter2"), "{}", refused.stderr);
 }
 
+/// A node that has archived [`SECRET`] with a new key. Also returns the key's file and id.
+async fn encrypting(commands: &CommandLine) -> (Cluster, String, String) {
+    let mut cluster = archived(1, |directory| text(&directory.join("archive"))).await;
+    let (keys, id) = new_key(commands, "keys", &[]).await;
+    restart(&mut cluster, Some(&keys)).await;
+    cluster[0].client().put("secret", SECRET).response().await.expect_status(200);
+    wait_until_archived(&cluster).await;
+    (cluster, keys, id)
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_restored_node_without_the_key_names_it_and_archives_nothing_in_plain_text() {
+    let commands = CommandLine::new(PROGRAM);
+    let (mut cluster, keys, id) = encrypting(&commands).await;
+    cluster.kill_all().await;
+    cluster[0].wipe();
+    let archive = cluster.directory().join("archive");
+    let (from, into) = (text(&archive), text(&cluster[0].plan.data_dir));
+    let restore = ["restore", "--from", &from, "--into", &into, KEY_FILE, &keys, "--yes"];
+    commands.run(&restore).await.expect_exit(0);
+
+    cluster[0].plan.extra.retain(|option| !option.starts_with(KEY_FILE));
+    cluster.start(0);
+    diagnosed(cluster[0].client().url(), "site_alarm", &[&id, KEY_FILE]).await;
+    restart(&mut cluster, Some(&keys)).await;
+    cluster[0].client().put("later", "1").until_available().await.expect_status(200);
+    wait_until_archived(&cluster).await;
+    assert!(!reveals_the_secret(&archive));
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_node_that_has_lost_its_key_option_begins_no_new_archive_in_plain_text_unless_asked() {
+    let commands = CommandLine::new(PROGRAM);
+    let (mut cluster, _keys, id) = encrypting(&commands).await;
+    let (old, new) = (cluster.directory().join("archive"), cluster.directory().join("moved"));
+    for option in &mut cluster[0].plan.extra {
+        *option = option.replace(&text(&old), &text(&new));
+    }
+    restart(&mut cluster, None).await;
+    until("the trouble", async || {
+        let state = get(&cluster, "/v1/backup").await;
+        state["trouble"].as_str().is_some_and(|it| it.contains(&id)).ok_or(state)
+    })
+    .await;
+    let endpoints = cluster.endpoints();
+    let run =
+        async |words: &[&str]| commands.run(&[words, &["--endpoints", &endpoints]].concat()).await;
+    assert_refused(&run(&["snapshot", "save", "-"]).await, FAILED, &[&id, "--unencrypted"]);
+    assert!(!reveals_the_secret(&new));
+
+    run(&["dr", "pair", "apply"]).await.expect_exit(0);
+    until("a backup", async || reveals_the_secret(&new).ok_or("there is none yet")).await;
+}
+
 #[tokio::test]
 async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated() {
     let commands = CommandLine::new(PROGRAM);
@@ -207,9 +263,7 @@ async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated(
 #[tokio::test]
 async fn a_cluster_that_encrypts_its_backups_is_saved_in_plain_text_only_on_request() {
     let commands = CommandLine::new(PROGRAM);
-    let mut cluster = archived(1, |directory| text(&directory.join("archive"))).await;
-    let (keys, id) = new_key(&commands, "keys", &[]).await;
-    restart(&mut cluster, Some(&keys)).await;
+    let (cluster, keys, id) = encrypting(&commands).await;
     let endpoints = cluster.endpoints();
     let save = async |words: &[&str]| {
         commands.run(&[&["snapshot", "save", "--endpoints", &endpoints], words].concat()).await

@@ -172,6 +172,17 @@ fn a_pair_adopts_only_keys_that_can_read_its_archive() {
 }
 
 #[test]
+fn a_missing_key_file_ends_the_encryption_only_when_an_operator_applies_the_options() {
+    let stored = seeded(&PairOptions { archive_keys: Some(vec!["k".to_owned()]), ..lone() });
+    for options in [lone(), PairOptions { archive: Some("/other".to_owned()), ..lone() }] {
+        let mut facts = facts([&options; 3]);
+        assert_eq!(after(&stored, &facts).key_in_use(), Some("k"));
+        facts.applies_all = true;
+        assert_eq!(after(&stored, &facts).key_in_use(), None);
+    }
+}
+
+#[test]
 fn a_change_of_roles_does_not_end_the_encryption_but_new_options_do() {
     let with_keys = |keys: &[&str]| {
         let archive_keys = Some(keys.iter().map(|key| (*key).to_owned()).collect());
