@@ -189,26 +189,25 @@ impl Sites {
             return Err(WitnessError("the rules name none".to_owned()));
         };
         let mut result = client.read(home).await;
-        self.observations.send_modify(|seen| match &mut result {
-            Ok(state) => {
-                seen.read_failure = None;
-                // A new cluster also reads the state of another pair that uses its site name. That
-                // response is not stored.
-                if home == view.chain.home {
-                    seen.note_witness(&configured.endpoints, state.clone());
-                    // `note_witness` has checked whether the witness was restored from a backup.
-                    state.is_outdated = seen.witness.is_outdated;
-                }
+        // Another cluster at its addresses is no sign of life of the witness.
+        let checked =
+            result.as_ref().map_err(Clone::clone).and_then(|state| check_identity(state, view));
+        self.observations.send_modify(|seen| {
+            // A new cluster also reads the state of another pair that uses its site name. That
+            // response is not stored.
+            if let Ok(state) = &mut result
+                && home == view.chain.home
+            {
+                seen.note_witness(&configured.endpoints, state.clone());
+                // `note_witness` has checked whether the witness was restored from a backup.
+                state.is_outdated = seen.witness.is_outdated;
             }
-            Err(error) => {
-                let earlier_failure = seen.read_failure.as_ref();
-                let since = earlier_failure.map_or_else(Instant::now, |failure| failure.since);
-                seen.read_failure = Some(ReadFailure { since, last_error: error.clone() });
-            }
+            let since =
+                seen.read_failure.as_ref().map_or_else(Instant::now, |failure| failure.since);
+            seen.read_failure =
+                checked.clone().err().map(|last_error| ReadFailure { since, last_error });
         });
-        let state = result?;
-        check_identity(&state, view)?;
-        Ok(state)
+        checked.and(result)
     }
 
     /// The witness's last response to this node, without a call. Fails if there is none yet, if a read

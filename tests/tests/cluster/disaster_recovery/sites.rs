@@ -167,6 +167,25 @@ async fn a_cluster_that_is_restored_beside_a_standby_is_fenced_until_it_replaces
 
 #[tokio::test]
 #[ignore = "second tier"]
+async fn a_restored_cluster_replaces_the_primary_after_both_sites_and_the_witness_were_lost() {
+    let mut runner = sites("archive_ack = \"after\"\n").await;
+    runner.succeeds("mainstay put kept 1").await;
+    for name in ["n1", "n2", "n3"] {
+        runner.kill(name).await;
+    }
+    runner.succeeds("cd /var/lib/mainstay && rm -r n1 n2 n3").await;
+    runner.start("n3");
+    runner.succeeds("mainstay health --endpoints 10.0.0.3:2379").await;
+    runner.run("mainstay restore --config /etc/mainstay/n1.toml --yes").await.expect_exit(0);
+    runner.start("n1");
+    runner.succeeds("mainstay dr failover --force --yes --endpoints 10.0.0.1:2379").await;
+    runner.start("n2");
+    runner.succeeds("mainstay dr switchover").await;
+    runner.succeeds("mainstay get kept --endpoints 10.0.0.2:2379").await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
 async fn a_cluster_that_is_recovered_beside_a_standby_is_fenced_until_it_replaces_the_primary() {
     // One node is a majority here, which `recover` otherwise refuses.
     replace_the_primary("mainstay recover --force", "").await;
