@@ -50,7 +50,7 @@ pub enum FoundingObstacle {
          (without a file: --from URL --into DIR), and start it again. To give up the archived data \
          and start anew, set the option start_anew_after to {ids} (variable \
          MAINSTAY_START_ANEW_AFTER). A cluster that has nothing to do with the archived one needs \
-         another site name or archive. See docs/runbook/restored-cluster.md"
+         a site name or an archive of its own. See docs/runbook/restored-cluster.md"
     )]
     Predecessor {
         /// Where the archive is.
@@ -118,7 +118,9 @@ impl Founder {
         let is_predecessor = move |line: &&TimeLine| {
             // Early releases recorded no site name.
             let is_unnamed = line.histories.iter().all(|history| history.sites.is_empty());
-            (is_unnamed || line.has_site(&self.site)) && !(line.is_pair() && starts_fenced)
+            // A node without a site name may have lost that option together with its data.
+            let may_be_own = is_unnamed || self.site.is_empty() || line.has_site(&self.site);
+            may_be_own && !(line.is_pair() && starts_fenced)
         };
         lines.current().filter(is_predecessor).filter_map(|line| Some((line.last_chain?.id, line)))
     }

@@ -185,6 +185,22 @@ async fn a_restored_node_without_a_site_name_does_not_stop_the_named_original() 
 
 #[tokio::test]
 #[ignore = "second tier"]
+async fn a_founder_that_has_lost_its_site_name_waits_beside_the_named_cluster() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    let archive = format!("--archive={}", cluster.directory().join("archive").display());
+    let options = [&archive, "--archive-ack=after", "--site=production"];
+    cluster[0].plan.extra.extend(options.map(str::to_owned));
+    cluster.start(0);
+    cluster[0].client().put("app/k", "old").until_available().await.expect_status(200);
+
+    lose_all_disks(&mut cluster).await;
+    cluster[0].plan.extra.pop();
+    cluster.start(0);
+    waits_with(&cluster[0], "founds no empty cluster").await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
 async fn a_restore_of_a_cluster_that_was_given_up_stops_the_one_that_started_anew() {
     let (mut cluster, archive) = archived_cluster(1).await;
     let old = cluster[0].client().get("app/k").response().await;
