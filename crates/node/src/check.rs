@@ -78,6 +78,9 @@ async fn open_all(config: &Config) -> Result<(), RunError> {
     let net: Arc<dyn Net> = Arc::new(RealNet);
     let tls = NodeTls::open(config, &net)?;
     check_peer_certificate(config)?;
+    for listener in config.security.client.iter().chain(&config.security.peer) {
+        listener.files.check_revocation_lists()?;
+    }
     let mut world = World {
         log_disk: Arc::clone(&disk),
         snapshot_disk: disk,

@@ -24,7 +24,7 @@ pub use self::{
     files::{IssuedCertificate, PUBLIC, SECRET, replace_file},
     record::RecordedCertificate,
 };
-use crate::certificate::Certificate;
+use crate::certificate::{Certificate, OWN_AUTHORITY_NAME};
 
 /// The files of the authority.
 const AUTHORITY: &str = "ca";
@@ -278,7 +278,7 @@ impl Authority {
 fn name(key: &KeyPair) -> String {
     let id = CertificateParams::default().key_identifier(key);
     let id: String = id.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
-    format!("Mainstay authority {id}")
+    format!("{OWN_AUTHORITY_NAME} {id}")
 }
 
 fn authority_parameters(key: &KeyPair) -> Result<CertificateParams, AuthorityError> {

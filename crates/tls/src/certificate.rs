@@ -19,6 +19,9 @@ use x509_cert::{
 
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 
+/// How the name of an authority that this program has made begins.
+pub(crate) const OWN_AUTHORITY_NAME: &str = "Mainstay authority";
+
 /// The bytes of the moduli of 2048 to 8192 bits.
 const RSA_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 

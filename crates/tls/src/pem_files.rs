@@ -1,7 +1,6 @@
 //! The files for TLS, and what is in them.
 
 use std::{
-    hash::{DefaultHasher, Hash, Hasher},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -35,7 +34,7 @@ pub struct Files {
 }
 
 /// The content of [`Files`].
-#[derive(Hash)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct PemContents {
     certificate: Option<Vec<u8>>,
     key: Option<Vec<u8>>,
@@ -63,6 +62,15 @@ impl Files {
             authorities: read(&self.authorities)?,
             revoked: read(&self.revoked)?,
         })
+    }
+
+    /// `contents` with the present revocation lists.
+    pub(crate) fn with_present_lists(
+        &self,
+        contents: &PemContents,
+    ) -> Result<PemContents, TlsError> {
+        let lists = Self { revoked: self.revoked.clone(), ..Self::default() }.read()?;
+        Ok(PemContents { revoked: lists.revoked, ..contents.clone() })
     }
 
     /// The certificate and key of this end, if it has them.
@@ -117,6 +125,35 @@ impl Files {
         let Some(text) = &contents.revoked else { return Ok(None) };
         let lists = RevocationLists::read(text).map_err(|why| unusable(&self.revoked, why))?;
         Ok(Some(Arc::new(lists)))
+    }
+
+    /// Fails if the revocation lists are those of other authorities than the trusted ones.
+    ///
+    /// A node starts with such lists, because they are also what remains when an authority is replaced.
+    ///
+    /// # Errors
+    /// [`TlsError`] names the file that cannot be used.
+    pub fn check_revocation_lists(&self) -> Result<(), TlsError> {
+        self.check_lists_in(&self.read()?)
+    }
+
+    /// The same for lists that are going to replace those in `before`.
+    pub(crate) fn check_new_lists(
+        &self,
+        before: &PemContents,
+        contents: &PemContents,
+    ) -> Result<(), TlsError> {
+        if contents.revoked == before.revoked { Ok(()) } else { self.check_lists_in(contents) }
+    }
+
+    fn check_lists_in(&self, contents: &PemContents) -> Result<(), TlsError> {
+        let trusted = self.authorities(contents)?;
+        if self.revoked(contents)?.is_some_and(|lists| lists.are_all_foreign(&trusted)) {
+            let why = "it is the revocation list of another authority than the trusted one, so it revokes \
+                       nothing; give the file that `mainstay tls revoke` writes for the trusted authority";
+            return Err(unusable(&self.revoked, why));
+        }
+        Ok(())
     }
 
     /// The error for a file of authorities of which none can be read.
@@ -174,13 +211,6 @@ impl PemContents {
         let mut expiring: Vec<_> = chain.first().into_iter().chain(first).cloned().collect();
         expiring.dedup();
         expiring
-    }
-
-    /// A hash that detects changed contents without keeping the private key.
-    pub(crate) fn fingerprint(&self) -> u64 {
-        let mut hasher = DefaultHasher::new();
-        self.hash(&mut hasher);
-        hasher.finish()
     }
 }
 

@@ -44,10 +44,8 @@ pub(crate) struct Reloader<T> {
 }
 
 /// The results of the last polls of the files.
-#[derive(Default)]
 struct ReloadState {
-    /// The fingerprint of the files in force.
-    in_force: Option<u64>,
+    in_force: PemContents,
     /// The last error, and whether it was logged.
     error: Option<(String, bool)>,
 }
@@ -61,7 +59,7 @@ impl<T: Send + Sync + 'static> Reloader<T> {
         let mut reloads = *RELOADS.lock();
         let contents = files.read()?;
         let value = RwLock::new(Arc::new(make(&files, &contents)?));
-        let seen = ReloadState { in_force: Some(contents.fingerprint()), error: None };
+        let seen = ReloadState { in_force: contents, error: None };
         let this = Self { files, make: Box::new(make), value, seen: Mutex::new(seen) };
         let this = Arc::new(this);
         let watched = Arc::downgrade(&this);
@@ -78,21 +76,13 @@ impl<T: Send + Sync + 'static> Reloader<T> {
     /// Reads the files, and replaces the value if they changed and can be used.
     pub(crate) fn refresh(&self) {
         let mut seen = self.seen.lock();
-        let made = self.files.read().and_then(|contents| {
-            let fingerprint = contents.fingerprint();
-            if seen.in_force == Some(fingerprint) {
-                return Ok(None);
-            }
-            Ok(Some(((self.make)(&self.files, &contents)?, fingerprint)))
-        });
-        match made {
-            Ok(None) => seen.error = None,
-            Ok(Some((value, fingerprint))) => {
-                *self.value.write() = Arc::new(value);
-                *seen = ReloadState { in_force: Some(fingerprint), error: None };
-                info!(file = %self.name().display(), "changed certificates are in use");
-            }
+        match self.files.read().and_then(|contents| self.put_in_force(contents, &mut seen)) {
+            Ok(()) => seen.error = None,
             Err(error) => {
+                // A renewal that has gone wrong must not hold up a revocation. If the lists are what
+                // cannot be used, `error` says so.
+                let lists = self.files.with_present_lists(&seen.in_force);
+                let _same_error = lists.and_then(|contents| self.put_in_force(contents, &mut seen));
                 let why = with_causes(&error);
                 // Certificate and key are replaced one after the other, so only an error that lasts
                 // is worth a message.
@@ -108,6 +98,16 @@ impl<T: Send + Sync + 'static> Reloader<T> {
                 seen.error = Some((why, was_logged));
             }
         }
+    }
+
+    fn put_in_force(&self, contents: PemContents, seen: &mut ReloadState) -> Result<(), TlsError> {
+        if contents != seen.in_force {
+            self.files.check_new_lists(&seen.in_force, &contents)?;
+            let value = Arc::new((self.make)(&self.files, &contents)?);
+            (*self.value.write(), seen.in_force) = (value, contents);
+            info!(file = %self.name().display(), "changed certificates are in use");
+        }
+        Ok(())
     }
 
     fn name(&self) -> PathBuf {

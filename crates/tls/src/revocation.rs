@@ -23,6 +23,8 @@ use webpki::{
 };
 use x509_cert::der::{Decode as _, Reader as _, SliceReader, Tag, Tagged as _, asn1::AnyRef};
 
+use crate::certificate::OWN_AUTHORITY_NAME;
+
 /// Issuer and serial number, by which a list names a certificate.
 #[derive(Debug)]
 pub(crate) struct CertificateId {
@@ -70,6 +72,19 @@ impl RevocationLists {
     ) -> Option<RevocationOptions<'a>> {
         let builder = RevocationOptionsBuilder::new(lists).ok()?;
         Some(builder.with_status_policy(UnknownStatusPolicy::Allow).build())
+    }
+
+    /// Whether every list is that of an authority of `mainstay tls` which is not among the `trusted` ones.
+    /// The list of any other authority may be that of an intermediate one, which only clients present.
+    pub(crate) fn are_all_foreign(&self, trusted: &[CertificateDer<'_>]) -> bool {
+        let trusted: Vec<_> =
+            trusted.iter().filter_map(|der| webpki::anchor_from_trusted_cert(der).ok()).collect();
+        let name = OWN_AUTHORITY_NAME.as_bytes();
+        !trusted.is_empty()
+            && self.0.iter().all(|list| {
+                list.issuer().windows(name.len()).any(|part| part == name)
+                    && !trusted.iter().any(|anchor| *anchor.subject == *list.issuer())
+            })
     }
 
     /// Whether a list names a certificate of `chain`.

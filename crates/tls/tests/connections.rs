@@ -347,6 +347,30 @@ fn changed_files_apply_to_new_connections_and_bad_ones_not_at_all() {
 }
 
 #[test]
+fn a_revocation_holds_although_the_nodes_key_is_missing_or_a_foreign_list_is_installed() {
+    run(async {
+        let authority = TestAuthority::open();
+        let (node, ann) =
+            (authority.node(), authority.issue("ann", "localhost", ValidityDays::default()));
+        let revoked = Some(authority.authority.revoke(&[] as &[&str]).expect("an empty list"));
+        let files = Files { revoked, ..authority.files(Some(&node)) };
+        let server = Server::start(Mode::Require, files, Certificates::Required).await;
+        let net = secured(authority.files(Some(&ann)));
+        assert_eq!(request_over(&*net, &server.address).await, "ann");
+
+        fs::remove_file(&node.key).expect("is ours");
+        let list = authority.authority.revoke(&[&ann.certificate]).expect("a list");
+        server.acceptor.refresh();
+        assert!(request_over(&*net, &server.address).await.contains("was revoked"));
+
+        let other = TestAuthority::open();
+        fs::copy(other.authority.revoke(&[] as &[&str]).expect("a list"), list).expect("is ours");
+        server.acceptor.refresh();
+        assert!(request_over(&*net, &server.address).await.contains("was revoked"));
+    });
+}
+
+#[test]
 fn every_revocation_list_of_an_authority_counts_in_pem_and_in_der() {
     run(async {
         let authority = TestAuthority::open();

@@ -47,6 +47,8 @@ pub struct RecordedCertificate {
 struct Revocations {
     /// The serial numbers that this authority has revoked.
     serials: BTreeSet<Vec<u8>>,
+    /// Whether it has a list, even an empty one.
+    has_own_list: bool,
     /// The lists of other authorities, such as the one that this one replaces.
     other_lists: BTreeSet<Vec<u8>>,
 }
@@ -56,6 +58,12 @@ impl Authority {
     #[must_use]
     pub fn revocation_list(&self) -> PathBuf {
         self.directory.join(REVOKED)
+    }
+
+    /// Whether that file has a list of this authority. After a replacement it may have only the former one's.
+    #[must_use]
+    pub fn has_revocation_list(&self) -> bool {
+        self.revocations_in(&[&self.revocation_list()]).is_ok_and(|found| found.has_own_list)
     }
 
     /// All certificates that this authority is known to have issued, oldest first.
@@ -107,11 +115,44 @@ impl Authority {
             let replaced = earlier.filter(|one| one.name == found.name);
             revocations.serials.extend(replaced.chain([&found]).map(|one| one.serial.clone()));
         }
-        let text = self.encode(&revocations)?;
-        for path in [self.directory.join(REVOKED_COPY), self.revocation_list()] {
-            replace_file(&path, text.as_bytes(), PUBLIC)?;
-        }
+        self.write(&revocations)?;
         Ok(self.revocation_list())
+    }
+
+    /// Adds what this authority has revoked according to `copy`, a list that it has published. That is more
+    /// than it knows if its directory was put back from an older backup. A damaged copy counts as none.
+    ///
+    /// # Errors
+    /// [`AuthorityError`]; the list stays as it was.
+    pub fn take_revocations_from(&self, copy: &Path) -> Result<(), AuthorityError> {
+        let _lock = lock(&self.directory)?;
+        let (mut known, published) =
+            (self.revocations()?, self.revocations_in(&[copy]).unwrap_or_default());
+        if !published.serials.is_subset(&known.serials) {
+            known.serials.extend(published.serials);
+            self.write(&known)?;
+        }
+        Ok(())
+    }
+
+    /// Whether `name` has a certificate of an authority that this one is replacing, and that `ca.crt` still
+    /// trusts. Only that authority could revoke it.
+    ///
+    /// # Errors
+    /// [`AuthorityError::File`]
+    pub fn has_certificate_of_predecessor(&self, name: &str) -> Result<bool, AuthorityError> {
+        let mut others = read_certificates(&self.certificate())?;
+        others.retain(|authority| authority.subject != self.own.subject);
+        for file in self.copies()? {
+            let is_trusted = |found: &Certificate| {
+                found.name.as_deref() == Some(name)
+                    && others.iter().any(|it| it.subject == found.issuer)
+            };
+            if read_certificates(&file)?.iter().any(is_trusted) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// How many certificates this authority has revoked.
@@ -158,18 +199,23 @@ impl Authority {
     }
 
     fn revocations(&self) -> Result<Revocations, AuthorityError> {
+        self.revocations_in(&[&self.directory.join(REVOKED_COPY), &self.revocation_list()])
+    }
+
+    fn revocations_in(&self, files: &[&Path]) -> Result<Revocations, AuthorityError> {
         let mut all = Revocations::default();
-        for file in [self.directory.join(REVOKED_COPY), self.revocation_list()] {
-            let text = match fs::read(&file) {
+        for file in files {
+            let text = match fs::read(file) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                text => text.map_err(of_file(&file))?,
+                text => text.map_err(of_file(file))?,
             };
-            let damaged = || of_file(&file)(io::Error::other("its revocation list is damaged"));
+            let damaged = || of_file(file)(io::Error::other("its revocation list is damaged"));
             let lists: Result<Vec<_>, _> =
                 CertificateRevocationListDer::pem_slice_iter(&text).collect();
             for der in lists.ok().filter(|lists| !lists.is_empty()).ok_or_else(damaged)? {
                 let list = CertificateList::<Raw>::from_der(&der).map_err(|_error| damaged())?;
                 if list.tbs_cert_list.issuer == self.own.subject {
+                    all.has_own_list = true;
                     let entries = list.tbs_cert_list.revoked_certificates.into_iter().flatten();
                     all.serials.extend(entries.map(|one| one.serial_number.as_bytes().to_vec()));
                 } else {
@@ -178,6 +224,14 @@ impl Authority {
             }
         }
         Ok(all)
+    }
+
+    fn write(&self, revocations: &Revocations) -> Result<(), AuthorityError> {
+        let text = self.encode(revocations)?;
+        for path in [self.directory.join(REVOKED_COPY), self.revocation_list()] {
+            replace_file(&path, text.as_bytes(), PUBLIC)?;
+        }
+        Ok(())
     }
 
     /// This authority's list in PEM, followed by those of the others.

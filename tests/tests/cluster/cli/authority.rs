@@ -62,6 +62,11 @@ async fn the_revocations_of_a_replaced_authority_stay_in_the_list() {
     )
     .await;
     assert!(!is_accepted(&work, "first") && is_accepted(&work, "tls/bob"));
+
+    // The new authority cannot revoke bob's first certificate, so it does not claim to.
+    work.succeeds("mainstay tls issue --client bob").await;
+    work.refuses("mainstay tls revoke --name bob", "would still be accepted").await;
+    work.succeeds("cp new/ca.crt tls; mainstay tls revoke --name bob").await;
 }
 
 #[tokio::test]

@@ -56,9 +56,30 @@ async fn a_revocation_reaches_the_folders_of_the_nodes() {
 }
 
 #[tokio::test]
+async fn an_older_copy_of_the_administrators_folder_readmits_nobody() {
+    let work = deployment().await;
+    work.succeeds("mainstay tls issue --dir admin/tls --client alice; cp -a admin older").await;
+    work.succeeds("mainstay tls revoke --dir admin/tls --name alice").await;
+    work.succeeds(&format!("rm -r admin; mv older admin; {FIRST_RUN}")).await;
+    work.succeeds("mainstay tls list --dir admin/tls | grep 'alice.revoked'").await;
+    assert_eq!(work.text("n1/revoked.pem"), work.text("admin/tls/revoked.pem"));
+}
+
+#[tokio::test]
+async fn a_key_that_only_the_folder_of_a_node_has_is_not_replaced() {
+    let work = deployment().await;
+    work.succeeds("mainstay backup key add n2/archive.keys").await;
+    work.refuses(FIRST_RUN, "which admin/archive.keys lacks").await;
+    work.succeeds(&format!("cp n2/archive.keys admin; {FIRST_RUN}")).await;
+    assert_eq!(work.text("n1/archive.keys"), work.text("n2/archive.keys"));
+}
+
+#[tokio::test]
 async fn a_mistake_is_refused_and_changes_no_file() {
     let work = deployment().await;
+    work.succeeds("mainstay tls issue --dir admin/tls --client alice").await;
     for (arguments, words) in [
+        ("alice=10.0.0.4", "belongs to the user"),
         ("--dir elsewhere n4=10.0.0.4", "no elsewhere/admin/deployment.toml"),
         ("n4=10.0.0.1", "same port"),
         ("n4=", "write n4=HOST"),
@@ -92,7 +113,9 @@ async fn the_check_finds_a_foreign_peer_certificate_and_an_unusable_archive() {
     let check = "mainstay config check n1/n1.toml";
     work.succeeds(&format!("{check}; test ! -e archive; touch archive")).await;
     work.refuses(check, "the archive at").await;
-    work.succeeds("rm archive; mainstay tls init n1=127.0.0.1").await;
+    work.succeeds("rm archive; cp n1/peers-a-revoked.pem n1/revoked.pem").await;
+    work.refuses(check, "of another authority").await;
+    work.succeeds("cp admin/tls/revoked.pem n1; mainstay tls init n1=127.0.0.1").await;
     work.succeeds("cp tls/n1.crt n1/n1-peer.crt; cp tls/n1.key n1/n1-peer.key").await;
     work.refuses(check, "peers would refuse it").await;
     work.succeeds("head -c 2000000 /dev/zero > n1/n1.toml").await;

@@ -196,6 +196,12 @@ fn usage(authority: &Authority, identities: &Identities) -> String {
 fn revoke(authority: &Authority, names: &[String], files: &[PathBuf]) -> anyhow::Result<String> {
     let mut files = files.to_vec();
     for name in names {
+        ensure!(
+            !authority.has_certificate_of_predecessor(name)?,
+            "{name:?} has a certificate of another authority in ca.crt, which would still be accepted, so \
+             nothing was revoked. Finish replacing the authority, as docs/runbook/rotating-authority.md \
+             says, and then run this command again; or revoke single certificates by their files"
+        );
         let of_name = authority.issued_for(name)?;
         ensure!(
             !of_name.is_empty(),
@@ -205,7 +211,7 @@ fn revoke(authority: &Authority, names: &[String], files: &[PathBuf]) -> anyhow:
         files.extend(of_name);
     }
     // An unset variable leaves no argument.
-    if files.is_empty() && authority.revocation_list().exists() {
+    if files.is_empty() && authority.has_revocation_list() {
         bail!(UsageError(
             "name a certificate's file, or give --name; nothing was revoked".to_owned()
         ));

@@ -38,6 +38,17 @@ pub(super) enum Cluster {
     Witness,
 }
 
+impl Cluster {
+    /// What stands before its nodes on the command line.
+    const fn flag(self) -> &'static str {
+        match self {
+            Self::A => "",
+            Self::B => "--standby ",
+            Self::Witness => "--witness ",
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Node {
@@ -162,9 +173,10 @@ impl Deployment {
             match self.nodes.iter_mut().find(|node| node.name() == name) {
                 Some(node) if node.cluster == cluster => node.address = address.clone(),
                 Some(node) => {
-                    let other = node.cluster;
+                    let (other, flag) = (node.cluster, node.cluster.flag());
                     return Err(UsageError(format!(
-                        "{name} is a node of the cluster {other} already; choose another name"
+                        "{name} is a node of the cluster {other} already; choose another name, or write \
+                         {flag}{name}=HOST to give it another address"
                     )));
                 }
                 None => {

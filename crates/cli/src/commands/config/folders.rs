@@ -10,7 +10,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use mainstay_disaster_recovery::KeyFile;
 use mainstay_tls::authority::{Authority, SECRET, replace_file};
@@ -73,9 +73,15 @@ impl Folders {
         let configurations =
             after.nodes.iter().map(configuration).collect::<Result<Vec<_>, _>>()?;
         self.check_secrets(before)?;
+        for node in &after.nodes {
+            self.check_files_are_replaceable(node)?;
+        }
 
         create_private(&self.admin())?;
         self.create_secrets(after)?;
+        for node in &before.nodes {
+            self.keep_revocations_of(node)?;
+        }
         for node in &before.nodes {
             // A node's folder has both of its keys, so they leak together.
             if after.node(node.name()).is_none() || self.has_revoked_certificate(node)? {
@@ -108,6 +114,18 @@ impl Folders {
             }
         }
         Ok(false)
+    }
+
+    /// The administrator's folder may be an older copy, which must not readmit anybody.
+    fn keep_revocations_of(&self, node: &Node) -> anyhow::Result<()> {
+        for (directory, files) in [
+            (self.client_authority(), TlsFiles::for_clients(node)),
+            (self.peer_authority(node.cluster), TlsFiles::for_peers(node)),
+        ] {
+            Authority::open(&directory)?
+                .take_revocations_from(&self.of(node).join(files.revoked))?;
+        }
+        Ok(())
     }
 
     /// Whether the newest certificate of `node` for clients or for peers was revoked.
@@ -193,6 +211,26 @@ impl Folders {
             }
         }
         Ok(())
+    }
+
+    /// Fails if the files of `node` would replace a user's certificate, or the only copy of a key.
+    fn check_files_are_replaceable(&self, node: &Node) -> anyhow::Result<()> {
+        let (name, clients) = (node.name(), self.client_authority());
+        if Authority::exists(&clients) {
+            Authority::open(&clients)?.check_owner(name, name, &node.address.names.hosts)?;
+        }
+        let (own, kept) = (self.of(node).join(ARCHIVE_KEYS), self.admin().join(ARCHIVE_KEYS));
+        let Ok(copy) = KeyFile::read(&own) else { return Ok(()) };
+        let known = KeyFile::read(&kept)?.keys.names();
+        let lost = copy.keys.names().into_iter().find(|id| !known.contains(id));
+        let Some(id) = lost else { return Ok(()) };
+        bail!(
+            "{own} has the entry {id}, which {kept} lacks, so the nodes' folders were not changed. To \
+             keep that entry, copy the first file over the second; to retire it, delete the first. Then \
+             run `mainstay config init` again",
+            own = own.display(),
+            kept = kept.display(),
+        )
     }
 
     fn create_secrets(&self, deployment: &Deployment) -> anyhow::Result<()> {
@@ -284,7 +322,7 @@ fn shared_secrets(deployment: &Deployment, node: &Node) -> impl Iterator<Item = 
 /// An authority with a revocation list, so that the first revocation needs no restart.
 fn open_with_list(directory: &Path) -> anyhow::Result<Authority> {
     let authority = Authority::open_or_create(directory)?;
-    if !authority.revocation_list().exists() {
+    if !authority.has_revocation_list() {
         authority.revoke(&[] as &[&Path])?;
     }
     Ok(authority)
