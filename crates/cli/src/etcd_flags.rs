@@ -28,7 +28,7 @@ use std::{ffi::OsString, path::Path};
 use mainstay_node::{Config, ConfigError, Options};
 
 use self::{
-    settings::Settings,
+    settings::{Setting, Settings},
     table::{Decision, TABLE},
     translation::Translation,
 };
@@ -101,12 +101,37 @@ fn choose_source(
         flags.take("version");
         return Ok((flags, false));
     };
+    let settings = file::read(&path, warnings)?;
+    check_protections_are_kept(flags.clone(), environment, &settings, &path)?;
     others.extend(flags.iter().map(|setting| setting.source.as_str()));
     if !others.is_empty() {
         let others = others.join(", ");
         warnings.push(format!("ignored {others}: as in etcd, only the file {path} counts"));
     }
-    Ok((file::read(&path, warnings)?, true))
+    Ok((settings, true))
+}
+
+/// Refuses a flag or variable that protects the node, if the `file` that replaces it lacks that setting.
+fn check_protections_are_kept(
+    mut ignored: Settings,
+    environment: &[(OsString, OsString)],
+    file: &Settings,
+    path: &str,
+) -> Result<(), UsageError> {
+    for (name, flag, value) in command_line::variables(environment) {
+        if let Some(Ok(setting)) = flag.map(|flag| command_line::of_variable(name, flag, value)) {
+            ignored.insert(setting);
+        }
+    }
+    let is_on = |setting: &&Setting| !["", "false"].contains(&setting.value.to_string().as_str());
+    let lacking = table::PROTECTIONS.iter().filter(|name| file.get(name).is_none());
+    match lacking.filter_map(|name| ignored.get(name)).find(is_on) {
+        Some(Setting { source, .. }) => Err(UsageError(format!(
+            "{source} would be ignored, because only the file {path} counts, as in etcd; move it into \
+             that file, or remove it"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Applies the decisions of the table, and returns the settings that are mapped. No value is shown,
@@ -161,6 +186,10 @@ fn resolve(
     let (quota_bytes, request_bytes_max) = (given.quota_bytes, given.store.request_bytes_max);
     let mut config = Config::resolve(given, own.over(own_file), defaults)?;
     node_variables::check_empty(&config, environment)?;
+    // A plain URL beside one with TLS is how etcd's clients are moved to certificates.
+    if !config.listen.client.iter().any(|url| url.serves(true)) {
+        config.check_certificates_are_demanded()?;
+    }
     // etcd's operators raise the quota by changing the flag and restarting.
     config.enforced_settings.quota_bytes = quota_bytes;
     // The setting limits each value; etcd's flag limits the whole request.

@@ -1,5 +1,5 @@
-//! Finds environment variables through which a node would lose a protection: empty ones, etcd's, and
-//! unknown ones.
+//! Finds environment variables through which a node would lose a protection: empty ones, also as the value
+//! of a flag, etcd's, and unknown ones.
 
 use std::ffi::OsString;
 
@@ -53,6 +53,22 @@ pub(crate) fn check_empty(
     Ok(())
 }
 
+/// Refuses a flag that an unset variable has left empty, where that would switch a protection off.
+pub(crate) fn check_empty_flags(flags: &Options) -> Result<(), ConfigError> {
+    let joined = |list: &Option<Vec<String>>| list.as_ref().map(|parts| parts.concat());
+    let given = [
+        ("archive", flags.archive.clone()),
+        ("standby_of", flags.standby_of.clone()),
+        ("peer_cert_allowed_cn", joined(&flags.security.peer_cert_allowed_cn)),
+        ("peer_cert_allowed_hostname", joined(&flags.security.peer_cert_allowed_hostname)),
+    ];
+    let empty =
+        given.iter().find(|(_option, text)| text.as_ref().is_some_and(|it| it.trim().is_empty()));
+    let why =
+        "its flag is empty, which would switch a protection off; give it a value, or leave it out";
+    empty.map_or(Ok(()), |(option, _text)| Err(ConfigError::Unusable { option, why }))
+}
+
 /// Refuses a node without TLS for clients if etcd's variables ask for it; `serve` does not read those.
 pub(crate) fn check_tls_of_etcd(
     config: &Config,
@@ -76,6 +92,17 @@ pub(crate) fn check_tls_of_etcd(
 fn lost_protection(config: &Config, variable: &str) -> Option<&'static str> {
     let (client, peer) = (config.security.client.as_ref(), config.security.peer.as_ref());
     let (is_lost, effect) = match variable.strip_prefix(PREFIX)? {
+        "CONFIG" | "DATA_DIR" => (
+            config.data_dir == Config::default_data_dir(&config.name),
+            "the node would keep its data in the current directory",
+        ),
+        "ARCHIVE" => (config.archive.is_none(), "there would be no backups"),
+        "STANDBY_OF" => {
+            (config.archive.is_none(), "the node would found a cluster that takes writes")
+        }
+        "CERT_FILE" => (client.is_none(), "clients would be served without TLS"),
+        "PEER_CERT_FILE" => (peer.is_none(), "peers would be served without TLS"),
+        "REQUIRE_USERS" => (!config.security.requires_users(), "clients might need no user"),
         "ARCHIVE_KEY_FILE" => {
             (config.archive.as_ref()?.key_file.is_none(), "backups would not be encrypted")
         }
@@ -126,6 +153,27 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_flag_does_not_switch_the_backups_off() {
+        let flags = Options { archive: Some(String::new()), ..Options::default() };
+        let error = configuration(flags, None, std::iter::empty()).expect_err("is refused");
+        assert!(error.to_string().contains("its flag is empty"), "{error}");
+    }
+
+    #[test]
+    fn peers_with_a_certificate_listen_in_plain_text_only_on_loopback_or_by_their_mode() {
+        let with = |url, more: &[_]| {
+            let files = ["CERT", "KEY", "TRUSTED_CA"].map(|it| format!("MAINSTAY_PEER_{it}_FILE"));
+            let files = files.iter().map(|name| (name.as_str(), "file"));
+            let all = files.chain([("MAINSTAY_LISTEN_PEER_URLS", url)]).chain(more.iter().copied());
+            start_with(&all.collect::<Vec<_>>())
+        };
+        let error = with("http://10.0.0.1:2380", &[]).expect_err("is refused");
+        assert!(error.contains("in plain text although"), "{error}");
+        assert!(with("http://10.0.0.1:2380", &[("MAINSTAY_PEER_TLS_MODE", "off")]).is_ok());
+        assert!(with("http://127.0.0.1:2380", &[]).is_ok());
+    }
+
+    #[test]
     fn an_empty_variable_is_refused_only_where_it_removes_a_protection() {
         let no_keys = ("MAINSTAY_ARCHIVE_KEY_FILE", "");
         assert!(
@@ -134,6 +182,21 @@ mod tests {
         let error =
             start_with(&[no_keys, ("MAINSTAY_ARCHIVE", "/archive")]).expect_err("is refused");
         assert!(error.contains("would not be encrypted"), "{error}");
+        for name in [
+            "CONFIG",
+            "DATA_DIR",
+            "ARCHIVE",
+            "STANDBY_OF",
+            "CERT_FILE",
+            "PEER_CERT_FILE",
+            "REQUIRE_USERS",
+        ] {
+            let error = start_with(&[(&format!("MAINSTAY_{name}"), "")]).expect_err(name);
+            assert!(error.contains("is empty, so"), "{error}");
+        }
+        assert!(
+            start_with(&[("MAINSTAY_STANDBY_OF", ""), ("MAINSTAY_ARCHIVE", "/archive")]).is_ok()
+        );
         let tls = [
             ("MAINSTAY_CERT_FILE", "a"),
             ("MAINSTAY_KEY_FILE", "b"),

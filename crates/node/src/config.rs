@@ -262,8 +262,7 @@ impl Config {
         }
 
         check_quota(options.quota_bytes)?;
-        let data_dir =
-            options.data_dir.unwrap_or_else(|| PathBuf::from(format!("{name}.mainstay")));
+        let data_dir = options.data_dir.unwrap_or_else(|| Self::default_data_dir(&name));
         check_path("data_dir", &data_dir)?;
         Self {
             data_dir,
@@ -321,10 +320,19 @@ impl Config {
         .checked()
     }
 
+    /// Where the node `name` keeps its data without the option `data_dir`.
+    #[must_use]
+    pub fn default_data_dir(name: &str) -> PathBuf {
+        format!("{name}.mainstay").into()
+    }
+
     /// Checks the options against each other.
     fn checked(mut self) -> Result<Self, ConfigError> {
         self.listen.check(&self)?;
         self.check_joining()?;
+        if let Some(archive) = &self.archive {
+            archive.check_is_outside(&self.data_dir)?;
+        }
         self.warnings.extend(self.security.unlisted_host(&self.advertise_client_urls));
         Ok(self)
     }

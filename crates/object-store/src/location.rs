@@ -50,6 +50,12 @@ pub enum LocationError {
     /// The URL is empty.
     #[error("the URL of the archive is empty; write a directory, or s3://BUCKET/PATH")]
     Empty,
+    /// A relative path that begins nearly as a URL does.
+    #[error(
+        "the URL of the archive lacks :// after its scheme; write s3://BUCKET/PATH, or begin with ./ \
+         if you mean a directory"
+    )]
+    Mistyped,
     /// An unsupported scheme.
     #[error("{scheme}:// is no archive: use file://, s3://, gs:// or az://")]
     Scheme {
@@ -142,6 +148,13 @@ impl Location {
             return Err(LocationError::Empty);
         }
         let Some((scheme, rest)) = text.split_once("://") else {
+            // A mistyped URL would be a directory on the node's own disk.
+            let first = text.split('/').next().unwrap_or_default();
+            let is_url = first.contains(':')
+                || (first != "." && !first.is_empty() && text[first.len()..].starts_with("//"));
+            if is_url {
+                return Err(LocationError::Mistyped);
+            }
             return Ok(Self::Directory(PathBuf::from(text)));
         };
         let service = match scheme.to_ascii_lowercase().as_str() {
@@ -252,6 +265,7 @@ mod tests {
         for (text, path) in [
             ("/a/b", "/a/b"),
             ("backup", "backup"),
+            ("./s3:/a//b", "./s3:/a//b"),
             ("file:///a/b%20c", "/a/b c"),
             (" file://localhost/a ", "/a"),
         ] {
@@ -268,6 +282,9 @@ mod tests {
     fn an_invalid_url_gets_an_error_message_without_secrets() {
         for (text, part) in [
             ("", "is empty"),
+            ("s3:/bucket/path", "lacks ://"),
+            ("s3//bucket/path", "lacks ://"),
+            ("s3:hunter2@bucket", "lacks ://"),
             ("http://x/y", "use file://, s3://"),
             ("file://backup/x", "three slashes"),
             ("s3:///path", "names no bucket"),

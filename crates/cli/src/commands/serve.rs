@@ -109,8 +109,10 @@ pub(crate) fn configuration(
     };
     let variables: Vec<_> = variables.collect();
     let environment = Options::from_environment(variables.iter().cloned().filter_map(text))?;
+    node_variables::check_empty_flags(&flags)?;
     let config = Config::resolve(flags, environment, file)?;
     config.check_certificates_are_demanded()?;
+    config.check_peer_certificate_is_used()?;
     node_variables::check_empty(&config, &variables)?;
     node_variables::check_tls_of_etcd(&config, &variables)?;
     Ok(config)

@@ -102,7 +102,15 @@ impl Reader<'_> {
                 let why = "and a setting for security is never ignored; correct or remove it";
                 return Err(UsageError(format!("{source} is not known, {why}")));
             }
-            let hint = table::suggestion(key).map(|nearest| format!("; did you mean {nearest}?"));
+            let nearest = table::suggestion(key);
+            let matters = |name: &&str| *name == "data-dir" || table::PROTECTIONS.contains(name);
+            if let Some(meant) = nearest.filter(matters) {
+                let why = "so the node would lack its data or a protection";
+                return Err(UsageError(format!(
+                    "{source} is not known, {why}; write etcd's key for --{meant}, or remove it"
+                )));
+            }
+            let hint = nearest.map(|nearest| format!("; did you mean {nearest}?"));
             let hint = hint.unwrap_or_default();
             self.warnings.push(format!("ignored {source}: etcd has no such key{hint}"));
             return Ok(());

@@ -178,6 +178,18 @@ pub(super) fn find(name: &str) -> Option<Flag> {
     flags().find(|flag| flag.name == name)
 }
 
+/// The flags without which a node is open to others.
+pub(super) const PROTECTIONS: [&str; 8] = [
+    "cert-file",
+    "trusted-ca-file",
+    "client-cert-auth",
+    "client-crl-file",
+    "peer-cert-file",
+    "peer-trusted-ca-file",
+    "peer-client-cert-auth",
+    "peer-crl-file",
+];
+
 /// The flag that was probably meant by the unknown `name`.
 pub(super) fn suggestion(name: &str) -> Option<&'static str> {
     let name = name.to_ascii_lowercase().replace('_', "-");

@@ -42,6 +42,29 @@ fn with_file<T>(text: &str, run: impl FnOnce(&str) -> T) -> T {
     run(&format!("--config-file={}", path.display()))
 }
 
+#[test]
+fn a_protection_that_etcd_would_ignore_stops_the_start() {
+    with_file("name: n1", |file| {
+        assert!(refusal(&format!("{file} --client-cert-auth"), &[]).contains("would be ignored"));
+        assert!(refusal(file, &[("ETCD_TRUSTED_CA_FILE", "ca")]).contains("ETCD_TRUSTED_CA_FILE"));
+        config(&format!("{file} --client-cert-auth=false --name=n2"), &[]);
+    });
+    for (text, meant) in
+        [("data_dir: d", "--data-dir"), ("trusted_ca_file: ca", "--trusted-ca-file")]
+    {
+        assert!(with_file(text, |file| refusal(file, &[])).contains(meant));
+    }
+    let line = |urls| {
+        format!(
+            "--cert-file=a --key-file=b --trusted-ca-file=c --client-cert-auth \
+             --listen-client-urls={urls} --advertise-client-urls={urls}"
+        )
+    };
+    assert!(refusal(&line("http://10.0.0.1:2379"), &[]).contains("without the client certificate"));
+    config(&line("http://10.0.0.1:2379,https://10.0.0.1:2479"), &[]);
+    assert!(refusal("--auth-token=simple,tll=5m", &[]).contains("ttl=TIME"));
+}
+
 fn founders(config: &Config) -> Vec<String> {
     let founders = config.birth.founders().iter();
     founders.map(|peer| format!("{}={}", peer.name, peer.peer_address)).collect()
@@ -321,14 +344,14 @@ fn a_file_in_yaml_or_json_means_what_the_flags_do() {
 
 #[test]
 fn a_file_replaces_all_flags_and_variables_and_they_are_named() {
-    let config = with_file("name: a\ndata-dri: d\n", |line| {
+    let config = with_file("name: a\nlog-levle: info\n", |line| {
         let path = line.trim_start_matches("--config-file=");
         config("--name b", &[("ETCD_CONFIG_FILE", path), ("ETCD_NAME", "c")])
     });
     let warnings = config.warnings.concat();
     assert_eq!(config.name, "a");
     assert!(warnings.contains("ignored ETCD_NAME, --name: "), "{warnings}");
-    assert!(warnings.contains("did you mean data-dir?"), "{warnings}");
+    assert!(warnings.contains("did you mean log-level?"), "{warnings}");
 }
 
 #[test]

@@ -1,6 +1,11 @@
 //! The options of the archive.
 
-use std::{ops::RangeInclusive, path::PathBuf, str::FromStr as _, time::Duration};
+use std::{
+    ops::RangeInclusive,
+    path::{Path, PathBuf, absolute},
+    str::FromStr as _,
+    time::Duration,
+};
 
 use croner::Cron;
 use mainstay_disaster_recovery::{
@@ -77,6 +82,19 @@ impl ArchiveConfig {
         Ok(Some(Self { url, retention, interval, log_bytes, drills, key_file }))
     }
 
+    /// Refuses a directory in `data_dir`, which would be lost or emptied together with it.
+    pub(super) fn check_is_outside(&self, data_dir: &Path) -> Result<(), ConfigError> {
+        let Ok(Location::Directory(directory)) = Location::parse(&self.url) else { return Ok(()) };
+        if let (Ok(directory), Ok(data_dir)) = (absolute(directory), absolute(data_dir))
+            && directory.strip_prefix(data_dir).is_ok_and(|rest| !rest.starts_with(".."))
+        {
+            let why = "it is inside data_dir, so the backups would be lost together with the data; \
+                       move it out of that directory";
+            return Err(ConfigError::invalid("archive", &self.url, why));
+        }
+        Ok(())
+    }
+
     pub(crate) fn keys(&self) -> EncryptionKeys {
         self.key_file.as_ref().map(|file| file.keys.clone()).unwrap_or_default()
     }
@@ -100,9 +118,7 @@ impl ArchiveConfig {
     pub(crate) fn whole_url(&self, variable: impl Fn(&str) -> Option<String>) -> String {
         let url = self.url.trim();
         match Location::parse(url) {
-            Ok(Location::Directory(path)) => {
-                std::path::absolute(&path).unwrap_or(path).display().to_string()
-            }
+            Ok(Location::Directory(path)) => absolute(&path).unwrap_or(path).display().to_string(),
             Ok(Location::Cloud(cloud))
                 if cloud.service.scheme() == "s3" && !cloud.settings.contains_key("endpoint") =>
             {

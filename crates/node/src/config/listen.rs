@@ -57,7 +57,6 @@ option_group! {
 
 /// The validated lists. Where one is empty, the option with a single address counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ListenConfig {
     /// For clients. The first is advertised by default.
     pub client: Vec<ListenUrl>,
@@ -71,6 +70,8 @@ pub struct ListenConfig {
     pub metrics: Vec<ListenUrl>,
     /// The permissions of Unix sockets.
     pub unix_socket_mode: u32,
+    /// Whether peers have a certificate, and no mode allows plain text.
+    expects_peer_tls: bool,
 }
 
 impl ListenConfig {
@@ -87,6 +88,7 @@ impl ListenConfig {
             peer: list(PEER, &listen.listen_peer_urls, peer_addr)?,
             metrics: list(METRICS, &listen.listen_metrics_urls, &security.metrics_addr)?,
             unix_socket_mode: unix_socket_mode(listen.unix_socket_mode.as_deref())?,
+            expects_peer_tls: security.peer.cert_file.is_some() && security.peer.mode.is_none(),
         };
         if let Some(url) = this.peer.iter().find(|url| url.unix_path().is_some()) {
             return Err(url.refusal("peers are reached over TCP; write http:// or https://"));
@@ -193,15 +195,13 @@ impl ListenConfig {
 
 impl Config {
     /// Refuses a listener that would serve other machines without the client certificate that the options
-    /// demand. etcd allows that, so this check is not for its flags.
+    /// demand.
     ///
     /// # Errors
     /// [`ConfigError::Invalid`] names the URL.
     pub fn check_certificates_are_demanded(&self) -> Result<(), ConfigError> {
-        let is_open = |url: &&ListenUrl| {
-            url.serves_plain_text && url.unix_path().is_none() && !url.is_loopback()
-        };
-        let open = self.listen.client.iter().chain(&self.listen.client_http).find(is_open);
+        let open =
+            self.listen.client.iter().chain(&self.listen.client_http).find(|url| url.is_open());
         match open.filter(|_url| self.security.client.as_ref().is_some_and(demands_certificates)) {
             Some(url) => Err(url.refusal(
                 "other machines could use it without the client certificate that trusted_ca_file \
@@ -209,6 +209,21 @@ impl Config {
             )),
             None => Ok(()),
         }
+    }
+
+    /// Refuses a listener at which other machines would replicate in plain text, although peers have a
+    /// certificate. etcd's members move to TLS in that way, so this check is not for its flags.
+    ///
+    /// # Errors
+    /// [`ConfigError::Invalid`] names the URL.
+    pub fn check_peer_certificate_is_used(&self) -> Result<(), ConfigError> {
+        let open = self.listen.peer.iter().find(|url| url.is_open());
+        open.filter(|_url| self.listen.expects_peer_tls).map_or(Ok(()), |url| {
+            Err(url.refusal(
+                "peers would use it in plain text although peer_cert_file is set; write https://, or set \
+                 peer_tls_mode to off or allow",
+            ))
+        })
     }
 
     /// The sockets for clients: at least one with gRPC, then those without.

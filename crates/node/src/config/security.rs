@@ -142,6 +142,12 @@ impl Security {
         })
     }
 
+    /// See [`SecurityOptions::require_users`].
+    #[must_use]
+    pub const fn requires_users(&self) -> bool {
+        self.first_users.is_some()
+    }
+
     /// See [`SecurityOptions::join_by_peer_cert`].
     pub(crate) fn joins_by_peer_cert(&self) -> bool {
         self.peer.as_ref().is_some_and(|peer| peer.reports_name)

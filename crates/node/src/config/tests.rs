@@ -249,6 +249,17 @@ fn other_variables_and_empty_ones_are_ignored() {
 }
 
 #[test]
+fn an_archive_inside_the_data_directory_is_refused() {
+    let with = |archive| resolve(&[("DATA_DIR", "data"), ("ARCHIVE", archive)]);
+    for inside in ["data", "./data/archive"] {
+        assert!(with(inside).expect_err(inside).to_string().contains("inside data_dir"));
+    }
+    for outside in ["data.archive", "data/../archive", "."] {
+        assert!(with(outside).is_ok(), "{outside}");
+    }
+}
+
+#[test]
 fn a_file_may_have_empty_values_and_values_that_look_like_flags() {
     let text = "archive = ''\nwebhook_secret_file = ''\nbootstrap = []\nzone = '--help'";
     let config = Config::resolve(Options::default(), Options::default(), file(text).expect(text));

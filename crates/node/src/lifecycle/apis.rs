@@ -98,7 +98,7 @@ fn start_service(
     let service = Service::start(log.clone(), replica.clone(), cluster.clone(), world, limits);
     service.set_token_policy(config.security.auth_token.policy());
     service.set_member_list_public(config.security.is_member_list_public);
-    service.set_users_required(config.security.first_users.is_some());
+    service.set_users_required(config.security.requires_users());
     service.set_protection(config.protection.clone())?;
     let etcd = EtcdApi::new(
         service.clone(),

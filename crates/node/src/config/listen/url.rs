@@ -98,6 +98,11 @@ impl ListenUrl {
         self.address.rsplit_once(':').is_some_and(|(host, _port)| is_unspecified(host))
     }
 
+    /// Whether other machines can use it without TLS.
+    pub(super) fn is_open(&self) -> bool {
+        self.serves_plain_text && self.unix_path().is_none() && !self.is_loopback()
+    }
+
     pub(super) fn is_loopback(&self) -> bool {
         self.bind_address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
     }

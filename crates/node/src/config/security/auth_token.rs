@@ -55,6 +55,9 @@ impl AuthToken {
                 ("priv_key", value) if is_jwt => file = Some(value),
                 // Ignored: the public key is derived from the private key.
                 ("pub_key", _value) if is_jwt => has_public_key = true,
+                (name, _value) if strsim::damerau_levenshtein(name, "ttl") == 1 => {
+                    return Err(invalid("the lifetime of tokens is written ttl=TIME"));
+                }
                 _ => warnings.push(format!(
                     "auth_token ignores {name:?}; it takes ttl, and for jwt priv-key, pub-key and \
                      sign-method"
