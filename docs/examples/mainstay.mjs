@@ -44,12 +44,12 @@ export class Client {
     return { value: pair ? text(pair.value) : null, revision: String(pair?.mod_revision ?? 0) };
   }
 
-  /**
-   * With `ifRevision` from `get`, it fails with compare_failed or exists after a change.
+  /** With `ifRevision` from `get`, it fails with compare_failed or exists after a change.
    * @param {string} key @param {string} value
    * @param {{lease?: Lease, ifRevision?: string | number, ifLock?: Lock}} options
    */
-  async put(key, value, { lease, ifRevision, ifLock } = {}) {
+  async put(key, value, { lease, ifRevision, ifLock, ...unknown } = {}) {
+    if (Object.keys(unknown)[0]) throw new TypeError(`unknown option ${Object.keys(unknown)[0]}`);
     const headers = Object.fromEntries(ifLock ? [["Mainstay-If-Lock", ifLock.guard]] : []);
     if (String(ifRevision) === "0") headers["If-None-Match"] = "*";
     else if (ifRevision) headers["If-Match"] = `"${ifRevision}"`;

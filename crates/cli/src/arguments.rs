@@ -310,22 +310,40 @@ impl Command {
 }
 
 impl Arguments {
-    /// The error for a variable that asks for a dry run of a command that would ignore it and act.
-    pub(crate) fn ignored_dry_run(&self, matches: &ArgMatches) -> Option<clap::Error> {
-        const VARIABLE: &str = "MAINSTAY_DRY_RUN";
-        let value = std::env::var(VARIABLE).ok()?.trim().to_ascii_lowercase();
-        let is_asked = !["", "0", "false", "no", "off"].contains(&value.as_str());
-        let acts = self.command.changes_something()
-            || matches!(self.command, Command::Restore(_) | Command::Recover(_));
+    /// The error for a variable that asks for a dry run or sets a condition, if the command would ignore it
+    /// and act.
+    pub(crate) fn ignored_guard(&self, matches: &ArgMatches) -> Option<clap::Error> {
         let innermost =
             std::iter::successors(Some(matches), |outer| Some(outer.subcommand()?.1)).last()?;
-        let is_dry_run =
-            innermost.try_get_one::<bool>("dry_run").is_ok_and(|flag| flag == Some(&true));
+        let acts = match &self.command {
+            Command::Restore(_) | Command::Recover(_) | Command::Bench(_) => true,
+            Command::Tls(tls) => tls.changes_files(),
+            Command::Config(config) => config.changes_files(),
+            other => other.changes_something(),
+        };
+        let writes_keys = acts
+            && matches!(
+                self.command,
+                Command::Put(_) | Command::Del(_) | Command::Txn(_) | Command::RestoreKeys(_)
+            );
+        let is_read = |flag: &str| {
+            innermost.ids().any(|id| id == flag)
+                && innermost.value_source(flag) != Some(ValueSource::DefaultValue)
+        };
+        let (variable, ..) = [
+            ("MAINSTAY_DRY_RUN", "dry_run", acts),
+            ("MAINSTAY_IF", "conditions", writes_keys),
+            ("MAINSTAY_IF_MATCH", "if_match", writes_keys),
+            ("MAINSTAY_IF_LOCK", "if_lock", writes_keys),
+            ("MAINSTAY_CREATE", "create", writes_keys),
+        ]
+        .into_iter()
+        .find(|(variable, flag, matters)| *matters && is_on(variable) && !is_read(flag))?;
         let message = format!(
-            "this command does not read {VARIABLE}, so nothing was done; unset it, and use --dry-run where a command has it"
+            "this command does not read {variable}, so nothing was done; unset it, and see --help for \
+             the flags that the command has"
         );
-        (is_asked && acts && !is_dry_run)
-            .then(|| command_line().error(ErrorKind::ArgumentConflict, message))
+        Some(command_line().error(ErrorKind::ArgumentConflict, message))
     }
 
     /// The error for a client flag that was given to a command that does not support it.
@@ -339,6 +357,12 @@ impl Arguments {
         let message = format!("'{name}' does not connect to a cluster and has no --{long}");
         Some(all.error(ErrorKind::ArgumentConflict, message))
     }
+}
+
+/// Whether `variable` has a value that does not switch something off.
+fn is_on(variable: &str) -> bool {
+    let value = std::env::var(variable).unwrap_or_default().trim().to_ascii_lowercase();
+    !["", "0", "false", "no", "off"].contains(&value.as_str())
 }
 
 #[cfg(test)]

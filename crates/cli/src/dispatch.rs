@@ -64,6 +64,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
 async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Result<Exit> {
     let client = cluster.client()?;
     let output = cluster.output;
+    if matches!(&command, Command::Put(put) if put.reads_standard_input()) {
+        cluster.check_piped_password(&client).await?;
+    }
     match command {
         Command::Get(get) => get::run(get, &client, output).await,
         Command::Put(put) => put::run(put, &client, output).await,

@@ -55,8 +55,7 @@ pub fn main() -> ExitCode {
         parser.try_get_matches_from_mut(std::env::args_os()).unwrap_or_else(|error| refuse(error));
     let parsed = Arguments::from_arg_matches(&matches);
     let mut arguments = parsed.unwrap_or_else(|error| refuse(error));
-    if let Some(error) =
-        arguments.misplaced(&matches).or_else(|| arguments.ignored_dry_run(&matches))
+    if let Some(error) = arguments.misplaced(&matches).or_else(|| arguments.ignored_guard(&matches))
     {
         error.exit();
     }

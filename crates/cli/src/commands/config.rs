@@ -45,6 +45,13 @@ enum ConfigCommand {
     },
 }
 
+impl ConfigArguments {
+    /// Whether the command may change a deployment.
+    pub(crate) fn changes_files(&self) -> bool {
+        matches!(&self.command, ConfigCommand::Init(init) if *init != InitArguments::default())
+    }
+}
+
 pub(crate) fn run(arguments: &ConfigArguments) -> anyhow::Result<Exit> {
     match &arguments.command {
         ConfigCommand::Init(init) if *init == InitArguments::default() => {

@@ -1,6 +1,11 @@
 //! The flags that all client commands share: endpoints, credentials, timeout and format.
 
-use std::{str::FromStr, sync::Arc, time::Duration};
+use std::{
+    io::{IsTerminal as _, stdin},
+    str::FromStr,
+    sync::Arc,
+    time::Duration,
+};
 
 use anyhow::bail;
 use clap::Args;
@@ -58,6 +63,21 @@ impl ClusterArguments {
     /// A client of the cluster.
     pub(crate) fn client(&self) -> anyhow::Result<Client> {
         Ok(self.client_without_user()?.with_credentials(self.credentials()?))
+    }
+
+    /// For a command that reads data from standard input: fails if the first line was taken for a password
+    /// that the cluster does not check, because it may have been a part of the data.
+    pub(crate) async fn check_piped_password(&self, client: &Client) -> anyhow::Result<()> {
+        let is_piped =
+            self.user.as_ref().is_some_and(|user| !user.has_password()) && !stdin().is_terminal();
+        if is_piped && !client.auth_status().await?.value.enabled {
+            bail!(UsageError(
+                "the first line of standard input would be dropped as the password of --user, which this \
+                 cluster does not need, so nothing was done; leave the user out, or write NAME:PASSWORD"
+                    .to_owned()
+            ));
+        }
+        Ok(())
     }
 
     /// A client of the cluster that ignores `--user`.

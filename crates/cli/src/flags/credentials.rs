@@ -6,7 +6,9 @@
 
 use std::{
     fmt,
-    io::{self, BufRead as _, IsTerminal as _, Read as _},
+    fs::File,
+    io::{self, BufRead as _, BufReader, IsTerminal as _, Read as _},
+    os::fd::AsFd as _,
     str::FromStr,
 };
 
@@ -80,7 +82,9 @@ fn ask(question: &str) -> anyhow::Result<String> {
         return rpassword::prompt_password(question).context("read a password from the terminal");
     }
     let mut line = String::new();
-    let mut input = io::stdin().lock().take(LINE_BYTES_MAX);
+    // Without a buffer, so that the program that `lock` runs gets the rest of the input.
+    let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let mut input = BufReader::with_capacity(1, input).take(LINE_BYTES_MAX);
     input.read_line(&mut line).context("read a password in UTF-8 from standard input")?;
     Ok(decode_text(line.as_bytes())?.trim_end_matches(['\r', '\n']).to_owned())
 }

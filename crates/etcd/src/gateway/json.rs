@@ -2,8 +2,8 @@
 //!
 //! In a request, fields may have the name of the protocol files or its lower camel case form.
 //! `null` is ignored. So are unknown fields and unknown names of enum values, except in a transaction,
-//! where that would drop or invert a condition. In a response, zero and empty fields are absent, on
-//! which some clients rely: a lease that does not exist has no `TTL`.
+//! where that would drop or invert a condition, and in a request that asks for a dry run. In a response,
+//! zero and empty fields are absent, on which some clients rely: a lease that does not exist has no `TTL`.
 
 use bytes::Buf;
 use prost_reflect::{
@@ -33,7 +33,10 @@ fn read_strictly(kind: &MessageDescriptor, document: &[u8]) -> Result<DynamicMes
     let mut json = serde_json::Deserializer::from_slice(document);
     let mut track = serde_path_to_error::Track::new();
     let json = serde_path_to_error::Deserializer::new(&mut json, &mut track);
-    let options = DeserializeOptions::new().deny_unknown_fields(kind.name() == "TxnRequest");
+    // The native API takes `dry_run` in a body. Here the request would take effect.
+    let has_dry_run = document.windows(4).any(|text| text == br#""dry"#);
+    let options =
+        DeserializeOptions::new().deny_unknown_fields(kind.name() == "TxnRequest" || has_dry_run);
     DynamicMessage::deserialize_with_options(kind.clone(), json, &options).map_err(|error| {
         let text = error.to_string();
         if !error.is_data() {

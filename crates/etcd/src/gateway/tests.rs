@@ -152,3 +152,12 @@ fn an_unknown_name_within_a_transaction_is_refused_with_the_known_ones() {
     }
     assert!(json::read(kind("PutRequest"), br#"{"key": "YQ==", "unknown": 1}"#).is_ok());
 }
+
+#[test]
+fn a_request_that_asks_for_a_dry_run_is_refused() {
+    for name in ["dry_run", "dryRun"] {
+        let text = json!({ "key": "YQ==", name: true }).to_string();
+        let error = json::read(kind("DeleteRangeRequest"), text.as_bytes()).expect_err(name);
+        assert!(error.contains(name), "{error}");
+    }
+}

@@ -183,6 +183,13 @@ mod long_run {
 }
 
 #[tokio::test]
+async fn a_check_with_an_empty_token_does_not_say_that_the_lock_is_held() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let check = cluster[0].client().request("GET", "/v1/locks/jobs?token=");
+    check.response().await.expect_problem(400, "bad_parameter");
+}
+
+#[tokio::test]
 async fn a_list_that_has_no_room_for_a_blocked_lock_says_that_there_are_more() {
     let cluster = Cluster::one(PROGRAM).await;
     let client = cluster[0].client();

@@ -98,6 +98,14 @@ impl KeysArguments {
                 "the key is empty, so nothing was changed; for all keys, write '' --prefix --force";
             return Err(UsageError(why.to_owned()));
         }
+        if let Some(end @ ("prefix" | "from-key")) = self.range_end.as_deref()
+            && !self.force
+        {
+            return Err(UsageError(format!(
+                "{end} would be the end of a range, so nothing was changed; write --{end}, or add --force \
+                 if you mean that range"
+            )));
+        }
         if self.prefix && !key.is_empty() {
             return Ok(KeyRange::prefix(key));
         }

@@ -75,6 +75,13 @@ struct Identities {
     nodes: Vec<NodeHosts>,
 }
 
+impl TlsArguments {
+    /// Whether the command may change the authority.
+    pub(crate) const fn changes_files(&self) -> bool {
+        !matches!(self.command, TlsCommand::List)
+    }
+}
+
 fn user_name(text: &str) -> Result<String, &'static str> {
     let is_file_name = !text.is_empty() && !text.starts_with('.') && !text.contains('/');
     is_file_name

@@ -24,7 +24,7 @@ use mainstay_process::Signal;
 use mainstay_world::{BoxFuture, sleep};
 
 use crate::{
-    exit::{Exit, Interrupted},
+    exit::{Exit, Interrupted, UsageError},
     output::{
         Output,
         error_report::note,
@@ -144,6 +144,7 @@ pub(crate) async fn lock(
     if list {
         return list::run(name, client, output).await;
     }
+    check_name(&name)?;
     let request =
         LockRequest { ttl: options.ttl, patience: options.wait, ..LockRequest::new(name.clone()) };
     let waiting =
@@ -157,6 +158,7 @@ pub(crate) async fn elect(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let ElectArguments { name, value, listen, options } = arguments;
+    check_name(&name)?;
     if listen {
         return follow(name, options.limit, client, output).await;
     }
@@ -169,6 +171,12 @@ pub(crate) async fn elect(
         client.campaign_for_one_of(request, options.limit).await.map(HeldLock::Leadership)
     });
     hold(&name, waiting, &options, output).await
+}
+
+/// An unset variable gives an empty name, whose lock does not exclude the holder of the intended one.
+fn check_name(name: &str) -> Result<(), UsageError> {
+    let why = "the name is empty, so nothing was done; check the variable that it comes from";
+    (!name.is_empty()).ok_or_else(|| UsageError(why.to_owned()))
 }
 
 /// Prints the winners of an election, a line for each change; never returns without an error.

@@ -73,15 +73,23 @@ impl WriteArguments {
     }
 }
 
+impl PutArguments {
+    /// Whether the value comes from standard input.
+    pub(crate) fn reads_standard_input(&self) -> bool {
+        self.value.as_deref().is_none_or(|text| text == "-")
+    }
+}
+
 pub(crate) async fn run(
     arguments: PutArguments,
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
     let client = &arguments.write.client(client);
-    let value = match arguments.value {
-        Some(text) if text != "-" => Bytes::from(text),
-        _dash_or_none => piped_value(output)?,
+    let value = if arguments.reads_standard_input() {
+        piped_value(output)?
+    } else {
+        Bytes::from(arguments.value.unwrap_or_default())
     };
     let condition = match arguments.if_match {
         Some(revision) => Some(Condition::ModRevision(revision)),

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, sync::Arc};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::Args;
 use mainstay_disaster_recovery::{KeptWrites, ProgressReporter};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
@@ -10,7 +10,7 @@ use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use crate::{
     commands::recovery::{backup::KeyFileArgument, progress_bar::RecoveryProgressBar},
     exit::{CommandRefused, Exit},
-    output::stdio::{line, note},
+    output::stdio::line,
 };
 
 #[derive(Debug, Args)]
@@ -45,14 +45,13 @@ pub(crate) async fn run(arguments: LostWritesArguments) -> anyhow::Result<Exit> 
         );
         return Err(CommandRefused(why).into());
     };
-    if writes.is_incomplete {
-        note(
-            "earlier writes may be lost, too, which are no longer in this log; mainstay recover \
-             makes a cluster with the whole state of this directory",
-        );
-    }
     while let Some(lines) = writes.next_lines().await.with_context(failed)? {
         lines.iter().try_for_each(|write| line(write))?;
     }
+    ensure!(
+        !writes.is_incomplete,
+        "the list may be incomplete: earlier writes, which are no longer in this log, may be lost, too; \
+         mainstay recover makes a cluster with the whole state of this directory"
+    );
     Ok(Exit::Done)
 }

@@ -201,7 +201,8 @@ fn done(new: &NewCluster, destination: &Destination, is_configured: bool) -> Str
              mainstay serve --name NAME --data-dir DIR --client-addr HOST:PORT --peer-addr HOST:PORT \
              --join URL\n\
              Give each the other options that it had, such as those of TLS and the archive. With\n\
-             authentication enabled, a node also needs --join-user-file to join.\n",
+             authentication enabled, a node also needs --join-user-file to join.\n\
+             With the original's archive it stops the original, so start a copy for a test without that.\n",
             path.display(),
         )
     };

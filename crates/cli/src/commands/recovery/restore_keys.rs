@@ -55,7 +55,7 @@ pub(crate) struct RestoreKeysArguments {
     exclude: Vec<String>,
     /// Put them back as they were at this revision
     #[arg(long, value_name = "REVISION", required_unless_present = "time")]
-    #[arg(conflicts_with = "time")]
+    #[arg(conflicts_with = "time", value_parser = clap::value_parser!(u64).range(1..))]
     revision: Option<u64>,
     /// Put them back as they were at this time, such as '10m ago'
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::{body::Body, extract::State};
-use http::StatusCode;
+use http::{StatusCode, Uri};
 use mainstay_api::{Deleted, ErrorCode, LockGranted, LockHolder, LockList, LockStatus, TookEffect};
 use mainstay_kv::{KeyRange, KeyValue, lock_key::LIMIT_MAX};
 use mainstay_service::{
@@ -16,7 +16,7 @@ use crate::{
     extract::{
         Context, Json, Query, StoreResult,
         lock::LockPath,
-        query::{Base64Bytes, BoundedNumber, Consistency, RawBytes},
+        query::{self, Base64Bytes, BoundedNumber, Consistency, RawBytes},
     },
     problem::Problem,
     response::ResponseRevision,
@@ -118,8 +118,13 @@ pub(super) async fn get(
     State(state): State<SharedState>,
     Context(context): Context,
     Query(GetQuery { name_base64, after, token, limit, wait_ms }): Query<GetQuery>,
+    uri: Uri,
     path: LockPath,
 ) -> StoreResult<LockStatus> {
+    // Status 200 tells a holder that it still has the lock.
+    if query::parameters(&uri).any(|parameter| parameter == ("token", "")) {
+        return Err(Problem::bad_parameter("token", "has no value; give one, or leave it out"));
+    }
     let wait = LockWait {
         after: after.unwrap_or_default(),
         token,
