@@ -25,7 +25,8 @@ impl Sites {
             // This cluster has no predecessor.
             return Ok(None);
         }
-        let record = match RulesRecord::newest(&self.archive(chain.home), chain.home).await {
+        let archive = self.archive(chain.home);
+        let record = match RulesRecord::newest(&archive, chain.home).await {
             Err(error @ (ArchiveError::Object { .. } | ArchiveError::Missing { .. })) => {
                 let why = with_causes(&error);
                 warn!(%why, "the rules of the earlier cluster cannot be read, so the options apply");
@@ -33,7 +34,17 @@ impl Sites {
             }
             read => read?,
         };
-        let Some(record) = record else { return Ok(None) };
+        let Some(record) = record else {
+            // An early release, or a cluster in its first second, has recorded no rules. Reading a base
+            // fails if the archive is encrypted nevertheless.
+            if self.replica().gate().options().pair.archive_keys.is_none()
+                && let Some(name) = archive.bases().await?.pop()
+                && let Err(error @ ArchiveError::Store { .. }) = archive.base(&name).await
+            {
+                return Err(error);
+            }
+            return Ok(None);
+        };
         // The stored chain id is 0 until the cluster's role first changes, as replacing a primary
         // does.
         let has_changed_role = chain.id != 0;

@@ -10,7 +10,10 @@ use crate::{
     PROGRAM,
     cluster::{
         cli::{doctor::diagnosed, refused_starts::assert_refused},
-        disaster_recovery::archive::{archived, wait_until_archived},
+        disaster_recovery::{
+            archive::{archived, wait_until_archived},
+            pair_rules::until_rule,
+        },
         released::unpack,
     },
 };
@@ -170,6 +173,7 @@ async fn encrypting(commands: &CommandLine) -> (Cluster, String, String) {
     let (keys, id) = new_key(commands, "keys", &[]).await;
     restart(&mut cluster, Some(&keys)).await;
     cluster[0].client().put("secret", SECRET).response().await.expect_status(200);
+    until_rule(cluster[0].client(), "stored", true.into()).await;
     wait_until_archived(&cluster).await;
     (cluster, keys, id)
 }
@@ -177,11 +181,27 @@ async fn encrypting(commands: &CommandLine) -> (Cluster, String, String) {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn a_restored_node_without_the_key_names_it_and_archives_nothing_in_plain_text() {
+    for has_recorded_rules in [true, false] {
+        restore_and_start_without_the_key(has_recorded_rules).await;
+    }
+}
+
+async fn restore_and_start_without_the_key(has_recorded_rules: bool) {
     let commands = CommandLine::new(PROGRAM);
     let (mut cluster, keys, id) = encrypting(&commands).await;
+    let archive = cluster.directory().join("archive");
+    let records = || {
+        let list =
+            |path: &Path| fs::read_dir(path).into_iter().flatten().flatten().map(|it| it.path());
+        let files = list(&archive).flat_map(|chain| list(&chain.join("sites")));
+        files.filter(|file| text(file).contains("/sites/rules-")).collect::<Vec<_>>()
+    };
+    until("the record of the rules", async || (!records().is_empty()).ok_or("there is none")).await;
     cluster.kill_all().await;
     cluster[0].wipe();
-    let archive = cluster.directory().join("archive");
+    if !has_recorded_rules {
+        records().iter().for_each(|file| fs::remove_file(file).expect("is ours"));
+    }
     let (from, into) = (text(&archive), text(&cluster[0].plan.data_dir));
     let restore = ["restore", "--from", &from, "--into", &into, KEY_FILE, &keys, "--yes"];
     commands.run(&restore).await.expect_exit(0);
