@@ -108,6 +108,15 @@ pub enum LocationError {
 const SETTINGS: [&str; 5] = ["account", "credentials", "endpoint", "path_style", "region"];
 
 impl CloudProvider {
+    fn of_scheme(scheme: &str) -> Option<Self> {
+        match scheme.to_ascii_lowercase().as_str() {
+            "s3" | "s3a" => Some(Self::S3),
+            "gs" => Some(Self::Google),
+            "az" | "azure" => Some(Self::Azure),
+            _ => None,
+        }
+    }
+
     /// The scheme of its URLs.
     #[must_use]
     pub const fn scheme(self) -> &'static str {
@@ -149,21 +158,19 @@ impl Location {
         }
         let Some((scheme, rest)) = text.split_once("://") else {
             // A mistyped URL would be a directory on the node's own disk.
-            let first = text.split('/').next().unwrap_or_default();
-            let is_url = first.contains(':')
-                || (first != "." && !first.is_empty() && text[first.len()..].starts_with("//"));
-            if is_url {
+            let is_scheme = |(start, _rest): (&str, &str)| {
+                start.eq_ignore_ascii_case("file") || CloudProvider::of_scheme(start).is_some()
+            };
+            if text.split_once(':').into_iter().chain(text.split_once("//")).any(is_scheme) {
                 return Err(LocationError::Mistyped);
             }
             return Ok(Self::Directory(PathBuf::from(text)));
         };
-        let service = match scheme.to_ascii_lowercase().as_str() {
-            "file" => return directory(rest),
-            "s3" | "s3a" => CloudProvider::S3,
-            "gs" => CloudProvider::Google,
-            "az" | "azure" => CloudProvider::Azure,
-            _ => return Err(LocationError::Scheme { scheme: scheme.to_owned() }),
-        };
+        if scheme.eq_ignore_ascii_case("file") {
+            return directory(rest);
+        }
+        let service = CloudProvider::of_scheme(scheme)
+            .ok_or_else(|| LocationError::Scheme { scheme: scheme.to_owned() })?;
         let (display_url, settings) = rest.split_once('?').unwrap_or((rest, ""));
         let (bucket, directory) = display_url.split_once('/').unwrap_or((display_url, ""));
         if bucket.contains('@') || bucket.contains(':') {
@@ -266,6 +273,8 @@ mod tests {
             ("/a/b", "/a/b"),
             ("backup", "backup"),
             ("./s3:/a//b", "./s3:/a//b"),
+            ("saved-12:00.snapshot", "saved-12:00.snapshot"),
+            ("backups//a", "backups//a"),
             ("file:///a/b%20c", "/a/b c"),
             (" file://localhost/a ", "/a"),
         ] {
