@@ -9,7 +9,8 @@
 //! routes and these types, to which the feature `schema` adds their JSON Schema.
 //!
 //! The modules follow the routes: `store`, `auth`, `cluster`, `node`, `disaster_recovery`, `jobs` and
-//! `doctor`. `report` joins those about one node, `problem` has the errors, `states` the enums for
+//! `doctor`. `report` joins those about one node, `report_part` declares where their fields are shown,
+//! `problem` has the errors, `states` the enums for
 //! roles and causes, and `encoding` the encodings of fields. This crate does no I/O.
 
 /// The OpenAPI document.
@@ -32,6 +33,7 @@ mod jobs;
 mod node;
 mod problem;
 mod report;
+mod report_part;
 mod states;
 mod store;
 mod string_enum;
@@ -83,6 +85,7 @@ pub use node::{
 };
 pub use problem::{ErrorCode, Problem, ReadOnly, TookEffect};
 pub use report::{Fact, Report};
+pub use report_part::{Field, ReportPart, Unit, Value};
 pub use states::{
     cluster::{CancelReason, ElectionCause, MemberChangeKind, MemberRole, ScoreReason},
     node::{

@@ -12,7 +12,10 @@ pub(crate) mod warnings;
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    encoding::{As, Decimal},
+    report_part::report_part,
+};
 
 /// The measurements of a node. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -63,18 +66,22 @@ pub struct Span {
     pub newest: u64,
 }
 
-/// The replicated formats that a node supports.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct FormatReport {
-    /// The oldest.
-    pub oldest: u64,
-    /// The newest.
-    pub newest: u64,
-    /// The format that its store uses.
-    pub in_force: u64,
-    /// On the leader: a newer format that it supports but another member does not.
-    pub held_up: Option<HeldUpFormat>,
+report_part! {
+    /// The replicated formats that a node supports.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct FormatReport {
+        /// The oldest.
+        pub oldest: u64,
+        /// The newest format that it can apply.
+        #[shown(Plain, gauge = "mainstay_format_newest")]
+        pub newest: u64,
+        /// The format that its store uses.
+        #[shown(Plain, gauge = "mainstay_format_in_force")]
+        pub in_force: u64,
+        /// On the leader: a newer format that it supports but another member does not.
+        pub held_up: Option<HeldUpFormat>,
+    }
 }
 
 /// A format that cannot be activated yet.
@@ -89,64 +96,81 @@ pub struct HeldUpFormat {
     pub by: Vec<String>,
 }
 
-/// The state of a node's disk.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct DiskReport {
-    /// The number of syncs of the log since the node started.
-    #[serde(with = "As::<Decimal>")]
-    pub syncs: u64,
-    /// The 99th percentile of the last 1,000 syncs; `None` before the first.
-    pub sync_p99_ms: Option<f64>,
-    /// The age of the oldest unfinished sync.
-    pub oldest_sync_ms: f64,
-    /// The bytes of log after the purge point.
-    #[serde(with = "As::<Decimal>")]
-    pub log_bytes: u64,
-    /// The free space in bytes; `None` if unknown.
-    #[serde(with = "As::<Option<Decimal>>")]
-    pub free_bytes: Option<u64>,
-    /// Whether the disk is nearly full, so that the reserve is in use.
-    pub reserve_in_use: bool,
+report_part! {
+    /// The state of a node's disk.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct DiskReport {
+        /// The number of syncs of the log since the node started.
+        #[serde(with = "As::<Decimal>")]
+        pub syncs: u64,
+        /// The 99th percentile of the last 1,000 syncs.
+        /// `None` before the first.
+        #[shown(Milliseconds, column = "Sync p99")]
+        pub sync_p99_ms: Option<f64>,
+        /// The age of the oldest unfinished sync.
+        #[shown(Milliseconds, gauge = "mainstay_oldest_unfinished_sync_seconds")]
+        pub oldest_sync_ms: f64,
+        /// The bytes of log after the purge point.
+        #[shown(Bytes, column = "Log", gauge = "mainstay_log_bytes")]
+        #[serde(with = "As::<Decimal>")]
+        pub log_bytes: u64,
+        /// The free space in bytes.
+        /// `None` if unknown.
+        #[shown(Bytes, column = "Free disk")]
+        #[serde(with = "As::<Option<Decimal>>")]
+        pub free_bytes: Option<u64>,
+        /// Whether the disk is nearly full, so that the reserve is in use.
+        pub reserve_in_use: bool,
+    }
 }
 
-/// Used space and quota of a node's store.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct StoreReport {
-    /// The logical bytes in use.
-    #[serde(with = "As::<Decimal>")]
-    pub bytes: u64,
-    /// The quota in logical bytes.
-    #[serde(with = "As::<Decimal>")]
-    pub quota_bytes: u64,
-    /// The number of keys.
-    #[serde(with = "As::<Decimal>")]
-    pub keys: u64,
-    /// Whether the warning threshold is reached.
-    pub warning: bool,
-    /// Whether the quota is reached.
-    pub full: bool,
+report_part! {
+    /// Used space and quota of a node's store.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct StoreReport {
+        /// The logical bytes in use.
+        #[shown(Bytes, column = "Store", gauge = "etcd_mvcc_db_total_size_in_bytes")]
+        #[serde(with = "As::<Decimal>")]
+        pub bytes: u64,
+        /// The quota in logical bytes.
+        #[shown(Bytes, column = "Quota", gauge = "etcd_server_quota_backend_bytes")]
+        #[serde(with = "As::<Decimal>")]
+        pub quota_bytes: u64,
+        /// The number of keys.
+        #[shown(Count, column = "Keys", gauge = "etcd_debugging_mvcc_keys_total")]
+        #[serde(with = "As::<Decimal>")]
+        pub keys: u64,
+        /// Whether the warning threshold is reached.
+        pub warning: bool,
+        /// Whether the quota is reached.
+        #[shown(Plain, gauge = "mainstay_quota_reached")]
+        pub full: bool,
+    }
 }
 
-/// The state of a node's connection to a peer.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct PeerReport {
-    /// The peer.
-    #[serde(with = "As::<Decimal>")]
-    pub id: u64,
-    /// Its name; `None` if it is not a member.
-    pub name: Option<String>,
-    /// Whether heartbeats arrive from it.
-    pub healthy: bool,
-    /// Round trip of the newest answered heartbeat.
-    pub round_trip_ms: f64,
-    /// The number of failed calls to it.
-    #[serde(with = "As::<Decimal>")]
-    pub failures: u64,
-    /// The protocol used with it; `None` before the handshake.
-    pub protocol: Option<u64>,
-    /// The replicated formats that it supports.
-    pub formats: Option<Span>,
+report_part! {
+    /// The state of a node's connection to a peer.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct PeerReport {
+        /// The peer.
+        #[serde(with = "As::<Decimal>")]
+        pub id: u64,
+        /// Its name; `None` if it is not a member.
+        pub name: Option<String>,
+        /// Whether heartbeats arrive from it.
+        pub healthy: bool,
+        /// Round trip of the newest answered heartbeat.
+        #[shown(Milliseconds, gauge = "mainstay_peer_round_trip_seconds")]
+        pub round_trip_ms: f64,
+        /// The number of failed calls to it.
+        #[serde(with = "As::<Decimal>")]
+        pub failures: u64,
+        /// The protocol used with it; `None` before the handshake.
+        pub protocol: Option<u64>,
+        /// The replicated formats that it supports.
+        pub formats: Option<Span>,
+    }
 }

@@ -12,7 +12,6 @@ use crate::{
 /// The state of a node at one moment. Most parts are also the response of a route of their own.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Report"))]
-#[non_exhaustive]
 pub struct Report<S = BTreeMap<String, Value>> {
     /// What is wrong with the node or limits it; empty if it has found nothing.
     pub facts: Vec<Fact>,
@@ -39,7 +38,6 @@ pub struct Report<S = BTreeMap<String, Value>> {
 /// Something that a node has found to be the case. Programs decide by `code`; `detail` may change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Fact {
     /// Its kind, such as `quota` or `no_leader`. Later versions add others.
     pub code: String,
@@ -47,25 +45,6 @@ pub struct Fact {
     pub subject: String,
     /// The details, for people.
     pub detail: String,
-}
-
-impl<S> Report<S> {
-    /// A report without facts, in which the other parts are empty.
-    #[must_use]
-    pub fn new(cluster: Cluster<S>, node: NodeReport) -> Self {
-        Self {
-            facts: Vec::new(),
-            cluster,
-            node,
-            detector: None,
-            times: None,
-            backup: Backup::default(),
-            site: None,
-            warnings: Warnings::default(),
-            integrity: Integrity::default(),
-            repairs: Repairs::default(),
-        }
-    }
 }
 
 impl Fact {

@@ -77,7 +77,6 @@ pub use endpoint::{Endpoint, EndpointError};
 pub use error::{CallError, Failure};
 pub use json::{pair_json, txn_from_json, txn_outcome_json};
 pub use kv::{
-    difference,
     keys::{Condition, Consistency, DeleteRequest, GetRequest, PageRequest, Pages, PutRequest},
     session::Session,
     txn::TxnRequest,

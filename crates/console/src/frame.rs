@@ -20,9 +20,10 @@ use http::{
     },
     request::Parts,
 };
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
-use mainstay_http::{Problem, RequestInfo, TrailingSlash};
+use mainstay_http::{ErrorResponse, RequestInfo, TrailingSlash};
 use mainstay_service::{Priority, RequestContext};
 use maud::html;
 
@@ -84,7 +85,7 @@ pub(super) async fn around_page(
 
 /// The response to a request that reaches no handler: a page for a browser, except in the API.
 pub(crate) async fn refuse(request: Request, problem: Problem) -> Response {
-    let (head, mut response) = (request.into_parts().0, problem.into_response());
+    let (head, mut response) = (request.into_parts().0, ErrorResponse(problem).into_response());
     if !wants_page(&head.headers) || head.uri.path().starts_with("/v1/") {
         return response;
     }

@@ -5,9 +5,9 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use mainstay_admin::Node;
 use mainstay_api::Alert;
 use mainstay_consensus::{Cluster, ReadOnlyReason};
-use mainstay_http::AppState;
 use mainstay_world::{History, wall_clock_ms};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -71,7 +71,7 @@ impl Journal {
     }
 
     /// Takes a reading; called once a second.
-    pub(super) fn poll(&self, cluster: &Cluster, node: &AppState) {
+    pub(super) fn poll(&self, cluster: &Cluster, node: &Node) {
         let status = cluster.status();
         let (last, readings) = &mut *self.last.lock();
         // A node that is still joining or replaying its log sees changes of long ago.

@@ -33,9 +33,12 @@ use axum::{
     routing::{get, post},
 };
 use http::Uri;
+use mainstay_admin::{Node, Problem};
 use mainstay_consensus::{Cluster, Log};
 use mainstay_fault_injection::FaultInjector;
-use mainstay_http::{AppState, BoxedHandler, Pages, Path, Problem, SharedState, allowing};
+use mainstay_http::{
+    BoxedHandler, ErrorResponse, Pages, Path, SharedState, allowing, unknown_route,
+};
 use mainstay_service::{Authorized, RequestContext};
 
 use self::{
@@ -57,7 +60,7 @@ static FILES: [(&str, &str, &str); 5] = [
 
 /// The state of the console of one node.
 pub struct Console {
-    node: Arc<AppState>,
+    node: Arc<Node>,
     samples: ChartSamples,
     journal: Journal,
     /// Whether commands are carried out, or only their dry runs.
@@ -71,7 +74,7 @@ pub struct Console {
 impl Console {
     /// The console of a node. Unless it `administers`, it offers only dry runs.
     pub fn new(
-        node: Arc<AppState>,
+        node: Arc<Node>,
         administers: bool,
         cluster_name: String,
         faults: Option<FaultInjector>,
@@ -145,11 +148,11 @@ fn routes() -> Router<SharedState> {
 }
 
 /// `GET /console/{file}`: the files, and the pages of the runbook.
-async fn file(Path(name): Path<String>, uri: Uri) -> Result<Response, Problem> {
+async fn file(Path(name): Path<String>, uri: Uri) -> Result<Response, ErrorResponse> {
     if let Some((_name, content_type, content)) = FILES.iter().find(|(file, ..)| *file == name) {
         return Ok(frame::respond(content_type, *content));
     }
-    Ok(runbook::page(&name).ok_or_else(|| Problem::unknown_route(uri.path()))?.into_response())
+    Ok(runbook::page(&name).ok_or_else(|| unknown_route(uri.path()))?.into_response())
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::{
     Extension,
-    extract::Request,
+    extract::{Request, State},
     response::{IntoResponse, Redirect, Response},
 };
 use http::{
@@ -15,7 +15,7 @@ use http::{
     header::{COOKIE, ORIGIN, SET_COOKIE, WWW_AUTHENTICATE},
 };
 use mainstay_client::diagnosis::Severity;
-use mainstay_http::{Context, Problem, percent_decode};
+use mainstay_http::{Context, ErrorResponse, SharedState, percent_decode};
 use mainstay_kv::auth::Secret;
 use mainstay_service::{Identity, RequestContext};
 use maud::html;
@@ -92,11 +92,12 @@ pub(super) async fn page(Extension(console): Extension<Arc<Console>>) -> Respons
 /// `POST /console/login`. Like every check of a password, it needs no quorum.
 pub(super) async fn log_in(
     Extension(console): Extension<Arc<Console>>,
+    State(state): State<SharedState>,
     Context(context): Context,
     request: Request,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorResponse> {
     let (head, body) = request.into_parts();
-    let body = console.node.read_small_body(body).await?;
+    let body = state.read_small_body(body).await?;
     let text = |name| String::from_utf8_lossy(&field(&body, name)).into_owned();
     let (name, next) = (text("name"), text("next"));
     let password = Secret::new(field(&body, "password").into());

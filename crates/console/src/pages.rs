@@ -12,8 +12,8 @@ pub(super) mod runbook;
 pub(super) mod users;
 
 use http::StatusCode;
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
-use mainstay_http::Problem;
 use mainstay_service::{Denied, ServiceError};
 
 /// An error of authorization that says which `right` a page needs.

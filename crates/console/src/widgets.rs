@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use mainstay_admin::{Column, Table};
+use mainstay_api::{Unit, Value};
 use mainstay_client::diagnosis::Severity;
 use mainstay_consensus::Status;
 use mainstay_service::Freshness;
@@ -9,7 +11,7 @@ use mainstay_world::whole_ms;
 use maud::{Html, ToHtml, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
-use super::format::{duration, legible, rfc3339};
+use super::format::{duration, legible, number, rfc3339, short, size};
 
 /// The age of this node's copy from which a page says so.
 const STALE: Duration = Duration::from_secs(5);
@@ -71,15 +73,43 @@ pub(super) fn table<const N: usize>(
     columns: [&str; N],
     rows: impl IntoIterator<Item = [Html; N]>,
 ) -> Html {
+    grid(&columns.map(|title| (title, "")), rows.into_iter().map(Vec::from).collect())
+}
+
+/// The same for a table of the report.
+pub(super) fn report_table(table: &Table) -> Html {
+    let columns: Vec<_> = table.columns.iter().map(|column| (column.title, column.help)).collect();
+    let row = |at| table.columns.iter().map(|column| cell(column, at)).collect();
+    grid(&columns, (0..table.height()).map(row).collect())
+}
+
+fn cell(column: &Column, row: usize) -> Html {
+    let (value, severity) = &column.cells[row];
+    let text = match (value, column.unit) {
+        (Value::Unknown, _) => return or_dash(None::<&str>),
+        (Value::Whole(at_ms), Unit::Time | Unit::WriteTime) => return time(*at_ms),
+        (Value::Whole(ms), Unit::Milliseconds | Unit::Duration) => duration(*ms),
+        (Value::Whole(bytes), Unit::Bytes) => size(*bytes),
+        (Value::Whole(count), Unit::Count) => number(*count),
+        (Value::Real(ms), Unit::Milliseconds | Unit::Duration) => short(*ms) + " ms",
+        (value, unit) => value.plain(unit),
+    };
+    html! { @if let Some(severity) = severity { (sign(*severity)) " " } (text) }
+}
+
+/// Each column has a title and a help text.
+fn grid(columns: &[(&str, &str)], rows: Vec<Vec<Html>>) -> Html {
     html! {
         table.rows {
-            thead { tr { @for column in columns { th scope="col" { (column) } } } }
+            thead { tr { @for (title, help) in columns {
+                th scope="col" title=[(!help.is_empty()).then_some(help)] { (title) }
+            } } }
             tbody {
                 @for row in rows {
                     tr {
-                        @for (at, (cell, column)) in row.into_iter().zip(columns).enumerate() {
+                        @for (at, (cell, (title, _help))) in row.into_iter().zip(columns).enumerate() {
                             @if at == 0 { th scope="row" { (cell) } }
-                            @else { td data-label=(column) { div { (cell) } } }
+                            @else { td data-label=(title) { div { (cell) } } }
                         }
                     }
                 }

@@ -19,13 +19,14 @@ use http::{
     HeaderMap, HeaderValue, Method,
     header::{ACCESS_CONTROL_REQUEST_METHOD, ALLOW},
 };
+use mainstay_admin::Problem;
 use mainstay_service::Priority;
 
 use crate::{
     boxed_handler::{BoxedHandler, ResponseFuture},
     conditions::Honours,
     key_text::ByteFields,
-    problem::Problem,
+    problem::ErrorResponse,
     response,
     route_layer::RouteRules,
     route_table,
@@ -124,7 +125,7 @@ pub fn allowing(methods: MethodRouter<SharedState>, allow: &str) -> MethodRouter
     let allow = HeaderValue::from_str(allow).expect("methods are tokens");
     methods.fallback(async move |method: Method| match method {
         Method::OPTIONS => response::options(HeaderMap::new(), allow).into_response(),
-        _ => Problem::method_not_allowed(&method, allow).into_response(),
+        _ => ErrorResponse(Problem::method_not_allowed(&method, allow)).into_response(),
     })
 }
 

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use http::StatusCode;
 use http_body::Body;
 use http_body_util::BodyExt as _;
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_service::request_limits::{BodyBudget, JsonLimitScanner, ListLimitError, ListLimits};
-
-use crate::problem::Problem;
 
 /// The limit for bodies that only have a few fields. A larger body is read only after its client is
 /// authenticated.

@@ -4,8 +4,7 @@
 //! for a near miss of such a header.
 
 use http::{HeaderMap, HeaderValue, Method};
-
-use crate::problem::Problem;
+use mainstay_admin::Problem;
 
 const LEAVE_OUT: &str = "a retry of this request cannot be recognised, so leave the header out";
 const GUARD_ELSEWHERE: &str = "a lock guards only PUT and DELETE of /v1/kv/KEY, and POST /v1/txn";

@@ -17,6 +17,7 @@ use http::{
     header::{CONNECTION, CONTENT_LENGTH, DATE},
 };
 use http_body::Body as _;
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::RouteCounts;
@@ -30,7 +31,7 @@ use crate::{
     fast_path,
     origin_policy::OriginPolicy,
     port_policy::PortPolicy,
-    problem::Problem,
+    problem::{self, unknown_route},
     recent_commands::RecentCommands,
     request_body::RequestBody,
     response::{self, ResponseRevision},
@@ -80,7 +81,7 @@ impl Dispatcher {
         let router = routes::routes(router)
             .router
             .fallback(async move |request: axum::extract::Request| {
-                let problem = Problem::unknown_route(request.uri().path());
+                let problem = unknown_route(request.uri().path());
                 refuse(request, problem).await
             })
             .layer(from_fn(move |path, request, next| {
@@ -129,16 +130,17 @@ impl Dispatcher {
             };
             if is_dry_run {
                 native = Box::pin(async move {
-                    let response =
-                        native.await.unwrap_or_else(|it| it.respond(state.port.headers.now()));
+                    let response = native
+                        .await
+                        .unwrap_or_else(|it| problem::respond(it, state.port.headers.now()));
                     Ok(dry_run::mark(response).await.map(Body::full))
                 });
             }
             native.right_future()
         };
         responding.map(move |result| {
-            let mut response =
-                result.unwrap_or_else(|problem| problem.respond(state.port.headers.now()));
+            let mut response = result
+                .unwrap_or_else(|problem| problem::respond(problem, state.port.headers.now()));
             if is_etcd || is_key {
                 let counts = if is_etcd { &self.etcd_counts } else { &self.key_counts };
                 counts.count(&method, &response, started.elapsed());

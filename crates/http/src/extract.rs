@@ -7,28 +7,29 @@ pub(crate) mod lock;
 pub(crate) mod query;
 pub(crate) mod raw_plus;
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, sync::Arc};
 
 use axum::{
     extract::{FromRequest, FromRequestParts, Request, path::ErrorKind, rejection::PathRejection},
     response::{IntoResponse, Response},
 };
 use http::{header::CONTENT_TYPE, request::Parts};
+use mainstay_admin::{Call, Problem};
 use mainstay_api::ErrorCode;
 use mainstay_service::{Priority, RequestContext};
 use mainstay_world::Instant;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    body_reader::SMALL_BODY_BYTES_MAX, json_writer, problem::Problem, response::ResponseRevision,
-    state::SharedState,
+    body_reader::SMALL_BODY_BYTES_MAX, json_writer, problem::ErrorResponse,
+    response::ResponseRevision, state::SharedState,
 };
 
 /// The result of a handler.
-pub(crate) type JsonResult<T> = Result<Json<T>, Problem>;
+pub(crate) type JsonResult<T> = Result<Json<T>, ErrorResponse>;
 
 /// The result of a handler that reads or writes the replicated store.
-pub(crate) type StoreResult<T> = Result<(ResponseRevision, Json<T>), Problem>;
+pub(crate) type StoreResult<T> = Result<(ResponseRevision, Json<T>), ErrorResponse>;
 
 /// What is known about a request before it is routed; one of its extensions.
 #[derive(Debug, Clone)]
@@ -57,11 +58,26 @@ impl RequestInfo {
 pub struct Context(pub RequestContext);
 
 impl<S: Sync> FromRequestParts<S> for Context {
-    type Rejection = Problem;
+    type Rejection = ErrorResponse;
 
-    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, ErrorResponse> {
         let priority = head.extensions.get().copied().unwrap_or(Priority::Urgent);
-        RequestInfo::of(&head.extensions).context(priority, head).map(Self)
+        Ok(Self(RequestInfo::of(&head.extensions).context(priority, head)?))
+    }
+}
+
+/// The request as a call to `mainstay_admin`.
+pub struct Admin(pub Call);
+
+impl FromRequestParts<SharedState> for Admin {
+    type Rejection = ErrorResponse;
+
+    async fn from_request_parts(
+        head: &mut Parts,
+        state: &SharedState,
+    ) -> Result<Self, ErrorResponse> {
+        let Context(context) = Context::from_request_parts(head, state).await?;
+        Ok(Self(Call { node: Arc::clone(&state.node), context }))
     }
 }
 
@@ -69,11 +85,11 @@ impl<S: Sync> FromRequestParts<S> for Context {
 pub struct Path<T>(pub T);
 
 impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T> {
-    type Rejection = Problem;
+    type Rejection = ErrorResponse;
 
-    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, Problem> {
+    async fn from_request_parts(head: &mut Parts, state: &S) -> Result<Self, ErrorResponse> {
         let extracted = axum::extract::Path::from_request_parts(head, state).await;
-        extracted.map(|path| Self(path.0)).map_err(|rejection| bad_path(&rejection))
+        Ok(Self(extracted.map_err(|rejection| bad_path(&rejection))?.0))
     }
 }
 
@@ -98,10 +114,10 @@ fn bad_path(rejection: &PathRejection) -> Problem {
 pub struct Query<T>(pub T);
 
 impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
-    type Rejection = Problem;
+    type Rejection = ErrorResponse;
 
-    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        query::parse(head).map(Self)
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, ErrorResponse> {
+        Ok(Self(query::parse(head)?))
     }
 }
 
@@ -119,11 +135,11 @@ pub(crate) type NoQuery = Query<NoFields>;
 pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: DeserializeOwned> FromRequest<SharedState> for Json<T> {
-    type Rejection = Problem;
+    type Rejection = ErrorResponse;
 
-    async fn from_request(request: Request, state: &SharedState) -> Result<Self, Problem> {
+    async fn from_request(request: Request, state: &SharedState) -> Result<Self, ErrorResponse> {
         let body = state.port.bodies.read(request.into_body(), SMALL_BODY_BYTES_MAX).await?;
-        json::parse(&body).map(Self)
+        Ok(Self(json::parse(&body)?))
     }
 }
 

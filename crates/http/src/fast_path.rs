@@ -14,6 +14,7 @@ use http::{
     request::Parts,
 };
 use http_body::Body as _;
+use mainstay_admin::Problem;
 use mainstay_api::{Deleted, ErrorCode, Written};
 use mainstay_kv::{
     Compare, Delete, KeyRange, KeyValue, Operand, Operation, OperationOutcome, Put, RangeQuery,
@@ -35,7 +36,7 @@ use crate::{
     },
     misplaced_input,
     named_keys::NamedKeys,
-    problem::Problem,
+    problem,
     request_body::RequestBody,
     response,
     response_body::Body,
@@ -175,7 +176,8 @@ fn respond_despite_body(
         if !arrival.dry_run {
             return result;
         }
-        let response = result.unwrap_or_else(|problem| problem.respond(state.port.headers.now()));
+        let response =
+            result.unwrap_or_else(|problem| problem::respond(problem, state.port.headers.now()));
         Ok(dry_run::mark(response).await.map(Body::full))
     })
 }
@@ -199,7 +201,7 @@ async fn get(
         let detail = format!("the key does not exist at revision {at}");
         let problem =
             Problem::new(StatusCode::NOT_FOUND, ErrorCode::NotFound, "No such key", detail);
-        return Ok(problem.respond(headers));
+        return Ok(problem::respond(problem, headers));
     };
     describe(&mut headers, &pair);
     if known.contains(pair.mod_revision) {

@@ -14,6 +14,7 @@ use axum::{
 };
 use bytes::Bytes;
 use http::{HeaderMap, Uri};
+use mainstay_admin::Problem;
 use mainstay_service::{
     RequestContext,
     request_limits::{ListLimitError, ListLimits},
@@ -23,7 +24,7 @@ use serde::de::DeserializeOwned;
 use crate::{
     extract::{json, query},
     misplaced_input,
-    problem::Problem,
+    problem::ErrorResponse,
     route_table::Route,
     state::AppState,
 };
@@ -48,9 +49,9 @@ pub(crate) struct SentJson {
 }
 
 impl<T, S: Sync> FromRequest<S> for LargeJson<T> {
-    type Rejection = Problem;
+    type Rejection = ErrorResponse;
 
-    async fn from_request(mut request: Request, _state: &S) -> Result<Self, Problem> {
+    async fn from_request(mut request: Request, _state: &S) -> Result<Self, ErrorResponse> {
         let large = request.extensions_mut().remove().expect("the route declares a large body");
         Ok(Self(request.into_body(), large, PhantomData))
     }

@@ -26,24 +26,18 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
 mod api_router;
-pub mod archive_listing;
 mod body_reader;
 mod boxed_handler;
 mod conditions;
 mod dispatch;
 mod dry_run;
 mod event_source;
-mod examiner;
 mod extract;
 mod fast_path;
 mod heartbeat;
-mod job_table;
-pub mod jobs;
 mod json_writer;
-mod key_restore;
 mod key_text;
 mod large_json;
-mod members;
 mod misplaced_input;
 mod named_keys;
 mod origin_policy;
@@ -65,13 +59,12 @@ mod state;
 pub use api_router::allowing;
 pub use boxed_handler::BoxedHandler;
 pub use dispatch::{Dispatcher, Pages, TrailingSlash};
-pub use examiner::{Examined, Examiner};
-pub use extract::{Context, Path, Query, RequestInfo, query::percent_decode};
+pub use extract::{Admin, Context, Path, Query, RequestInfo, query::percent_decode};
 pub use origin_policy::OriginPolicy;
 pub use port_policy::PortPolicy;
 pub use probe_listener::ProbeListener;
-pub use problem::Problem;
+pub use problem::{ErrorResponse, unknown_route};
 pub use server::{
     Server, connection::Connections, listener_kind::ListenerKind, starting::reject_while_starting,
 };
-pub use state::{AppState, ArchiveAccess, ClientPortState, SharedState};
+pub use state::{AppState, SharedState};

@@ -8,17 +8,17 @@
 
 mod body_fields;
 
-use mainstay_world::decode_text;
 use std::borrow::Cow;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Uri};
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
+use mainstay_world::decode_text;
 
 use self::body_fields::{BodyField, BodyFields, Syntax};
 use crate::{
     extract::query::{self, percent_decode},
-    problem::Problem,
     route_table::{BodyUse, Route},
 };
 

@@ -11,16 +11,14 @@ mod without_values;
 
 use bytes::Bytes;
 use http::Uri;
+use mainstay_admin::Problem;
 use mainstay_api::{ErrorCode, decode_base64, may_be_plain_text};
 use mainstay_kv::{KeyRange, RangeEnd, RangeQuery, Store, text};
 use mainstay_service::{Access, RequestContext, Service};
 use serde_json::{Map, Value};
 
 use self::without_values::WithoutValues;
-use crate::{
-    extract::query::{self, percent_decode},
-    problem::Problem,
-};
+use crate::extract::query::{self, percent_decode};
 
 /// The end of a range is taken for text if it begins with so many bytes of the range's start.
 const SHARED_BYTES_MIN: usize = 3;

@@ -19,9 +19,8 @@ use http::{
     HeaderMap, HeaderValue, Request, StatusCode,
     header::{ACCEPT_LANGUAGE, HOST, ORIGIN, USER_AGENT},
 };
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
-
-use crate::problem::Problem;
 
 /// How the `User-Agent` of every browser begins.
 const BROWSER: &[u8] = b"Mozilla/";

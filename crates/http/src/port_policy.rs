@@ -17,10 +17,9 @@ use http::{
     },
     uri::Authority,
 };
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_etcd::EtcdApi;
-
-use crate::problem::Problem;
 
 /// The probes, with those below them.
 pub(crate) const STATUS: [&str; 4] = ["/livez", "/readyz", "/health", "/version"];

@@ -17,6 +17,7 @@ use futures_util::FutureExt as _;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
 use tokio::sync::{Mutex, watch};
@@ -25,7 +26,7 @@ use crate::{
     api_router::PROBE_METHODS,
     dispatch::Dispatcher,
     port_policy::{METRICS, STATUS, is_below},
-    problem::Problem,
+    problem,
     request_body::RequestBody,
     response,
     response_body::Body,
@@ -125,7 +126,7 @@ impl ProbeListener {
 
     async fn respond(&self, client: SocketAddr, mut request: Request<Incoming>) -> Response<Body> {
         if let Err(problem) = self.admit(request.method(), request.uri().path()) {
-            return problem.respond(HeaderMap::new());
+            return problem::respond(problem, HeaderMap::new());
         }
         match self.node.get() {
             Some(dispatcher) => {
@@ -135,8 +136,10 @@ impl ProbeListener {
             None if is_below(request.uri().path(), &LIVENESS) => {
                 response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
             }
-            None => starting_problem(self.waiting.get().and_then(|it| it.borrow().clone()))
-                .respond(HeaderMap::new()),
+            None => problem::respond(
+                starting_problem(self.waiting.get().and_then(|it| it.borrow().clone())),
+                HeaderMap::new(),
+            ),
         }
     }
 

@@ -15,6 +15,7 @@ use axum::{
 use bytes::Bytes;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
+use mainstay_admin::Problem;
 use mainstay_kv::Origin;
 use mainstay_service::{Priority, RequestId};
 use mainstay_world::Instant;
@@ -22,8 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
-    body_reader::SMALL_BODY_BYTES_MAX, extract::RequestInfo, problem::Problem, response::Repeated,
-    state::SharedState,
+    body_reader::SMALL_BODY_BYTES_MAX, extract::RequestInfo, response::Repeated, state::SharedState,
 };
 
 /// The most commands that are remembered; the oldest is forgotten first.

@@ -18,6 +18,7 @@ use axum::{
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
+use mainstay_admin::Problem;
 use mainstay_service::Priority;
 use serde::Deserialize;
 
@@ -35,7 +36,7 @@ use crate::{
     large_json::LargeBody,
     misplaced_input,
     named_keys::NamedKeys,
-    problem::Problem,
+    problem::ErrorResponse,
     recent_commands,
     route_table::{BodyUse, Route},
     state::SharedState,
@@ -107,7 +108,7 @@ impl RouteRules {
         route: &'static Route,
         mut request: Request,
         handler: Next,
-    ) -> Result<Response, Problem> {
+    ) -> Result<Response, ErrorResponse> {
         self.honours.check(request.method(), request.headers())?;
         if self.is_lenient {
             return Ok(handler.run(request).await);
@@ -138,7 +139,7 @@ impl RouteRules {
         mut request: Request,
         keys: NamedKeys,
         handler: Next,
-    ) -> Result<Response, Problem> {
+    ) -> Result<Response, ErrorResponse> {
         let Self { has_heartbeat, has_force, .. } = self;
         if !(has_force && query::only::<AllKeysQuery>(request.uri(), "force")?.force) {
             keys.check_not_empty()?;
@@ -158,7 +159,8 @@ impl RouteRules {
         let responding = async move {
             let response = match self.honours {
                 Honours::RetryAtNode => {
-                    Box::pin(recent_commands::run_once(request, handler)).await.into_response()
+                    let once = Box::pin(recent_commands::run_once(request, handler));
+                    once.await.map_err(ErrorResponse).into_response()
                 }
                 _ => handler.run(request).await,
             };

@@ -1,6 +1,7 @@
 //! All routes behind the two fast paths, and the layers that drain them.
 
 mod admin;
+mod handlers;
 mod health;
 mod index;
 #[cfg(test)]
@@ -13,11 +14,12 @@ use axum::{
     middleware::{Next, from_fn, map_response},
     response::Response,
 };
+use mainstay_admin::Problem;
 
 use crate::{
     api_router::{ApiRouter, get},
     extract::RequestInfo,
-    problem::Problem,
+    problem::ErrorResponse,
     site_drain::NoDrainMarker,
     state::SharedState,
 };
@@ -38,9 +40,9 @@ pub(crate) fn routes(console: Router<SharedState>) -> ApiRouter {
         .merge(about_the_node)
 }
 
-async fn refuse_while_stopping(request: Request, next: Next) -> Result<Response, Problem> {
+async fn refuse_while_stopping(request: Request, next: Next) -> Result<Response, ErrorResponse> {
     if RequestInfo::of(request.extensions()).is_stopping {
-        return Err(Problem::shutting_down());
+        return Err(Problem::shutting_down().into());
     }
     Ok(next.run(request).await)
 }

@@ -2,9 +2,7 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `metrics` | the page that Prometheus scrapes |
 //! | `request_counters` | the atomics that every request updates |
-//! | `report` | the node's facts, and its state in the forms of the API |
 //! | `slo` | error and latency budgets |
 //! | `alerts` | the state of alerts, and their webhooks |
 //! | `warnings` | slow voters, and the time until a resource runs out |
@@ -14,21 +12,20 @@
 //! | `reliability` | the state of budgets, alerts and breakers, and its report |
 //! | `monitor` | the background loops that update that state |
 //!
-//! Requests only leave counts here. Nothing in this crate needs a quorum or serves a route.
+//! Requests only leave counts here. Nothing in this crate needs a quorum or serves a route; the
+//! report and the metrics of `mainstay_admin` show what it records.
 //!
-//! Start reading at [`monitor::run`] and [`Metrics`].
+//! Start reading at [`monitor::run`].
 
 mod alerts;
 mod config;
 mod drill_log;
 mod history;
 mod member_names;
-mod metrics;
 pub mod monitor;
 mod outbound;
 pub mod process;
 mod reliability_state;
-pub mod report;
 mod request_counters;
 mod slo;
 mod traces;
@@ -40,16 +37,13 @@ pub use config::{ReliabilityConfig, WebhookFormat};
 pub use drill_log::DrillLog;
 pub use history::SledHistory;
 pub use member_names::MemberNames;
-pub use metrics::{ConnectionCounts, Metrics};
 pub use outbound::{BreakerCommand, Dependency, HttpUrl, ReceiverError};
 pub use reliability_state::{MonitoredNode, Reliability};
-pub use report::{
-    archive_status, integrity_status, pair_status, repairs::repairs_report, site_status,
-};
 pub use request_counters::{
     PlannedRefusal, RequestCounters, RequestTotals, RouteCounts, traffic::ClientTraffic,
 };
 pub use slo::{ledger::record_last_run, percent::Percent};
+pub use warnings::{RESOURCES, option_differences::of as option_differences};
 
 /// The program's version, as reported to peers and clients.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -6,7 +6,7 @@ mod headroom;
 use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join_all};
-use mainstay_api::{Alert, CertificateReport};
+use mainstay_api::{Alert, AllSettings, Report};
 use mainstay_diagnosis::{FactKind, NodeView, alert_conditions};
 use mainstay_world::{
     Attachment, Instant, NodeEvent, restarted, sleep_aligned, sleep_until, wall_clock_ms,
@@ -15,7 +15,6 @@ use tracing::{info, warn};
 
 use crate::{
     alerts::webhooks::Notification,
-    metrics::Metrics,
     reliability_state::{MonitoredNode, wall_clock},
     slo::{
         availability::RequestOutcomes,
@@ -32,8 +31,11 @@ const CHECK_MAX: Duration = Duration::from_secs(5);
 const START_MAX: Duration = Duration::from_secs(5 * 60);
 const START_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Gathers the report from which alerts follow.
+type PresentState<'a> = &'a (dyn Fn() -> Report<AllSettings> + Sync);
+
 /// Checks, collects, alerts and exports until the node stops.
-pub async fn run(node: MonitoredNode<'_>, metrics: &Metrics) {
+pub async fn run(node: MonitoredNode<'_>, report: PresentState<'_>) {
     let reliability = node.reliability;
     node.service.time_writes(true);
     let export = reliability.exporter.as_ref().map(|exporter| {
@@ -50,7 +52,7 @@ pub async fn run(node: MonitoredNode<'_>, metrics: &Metrics) {
     tokio::join!(
         await_start(node),
         restarted("health-checks", || check(node)),
-        restarted("alerts", || collect(node, metrics)),
+        restarted("alerts", || collect(node, report)),
         join_all(notify),
         OptionFuture::from(export),
     );
@@ -114,7 +116,7 @@ fn record(node: MonitoredNode<'_>, event: SloEvent) {
     state.ledger.record(event, requests, wall_clock());
 }
 
-async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> ! {
+async fn collect(node: MonitoredNode<'_>, report: PresentState<'_>) -> ! {
     let mut sample_at = Instant::now();
     loop {
         sleep_aligned(COLLECT_INTERVAL).await;
@@ -123,7 +125,7 @@ async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> ! {
         if let Some(exporter) = &node.reliability.exporter {
             exporter.queue(node.service.take_spans());
         }
-        announce(node, metrics.certificates());
+        announce(node, &report());
         if Instant::now() >= sample_at {
             sample_at = Instant::now() + headroom::SAMPLE_INTERVAL;
             headroom::sample(node).await;
@@ -132,8 +134,8 @@ async fn collect(node: MonitoredNode<'_>, metrics: &Metrics) -> ! {
 }
 
 /// Logs the alerts that begin or end, and queues them for the webhooks.
-fn announce(node: MonitoredNode<'_>, certificates: Vec<CertificateReport>) {
-    let view = NodeView::of(String::new(), &crate::report::present_state(node, certificates, None));
+fn announce(node: MonitoredNode<'_>, report: &Report<AllSettings>) {
+    let view = NodeView::of(String::new(), report);
     let (reliability, conditions) = (node.reliability, alert_conditions(&view, wall_clock_ms()));
     let changes = reliability.state().alerts.update(conditions, wall_clock_ms());
     reliability.buggify.note(|| {

@@ -13,11 +13,10 @@ use std::{
     time::Duration,
 };
 
-use mainstay_api::{CircuitBreaker, ErrorBudget, HealthMonitor, Warnings};
+use mainstay_api::{BudgetKind, CircuitBreaker, ErrorBudget, HealthMonitor, Warnings};
 use mainstay_consensus::{Cluster, Log, Replica};
-use mainstay_disaster_recovery::Sites;
 use mainstay_etcd::EtcdApi;
-use mainstay_repair::Repairs;
+use mainstay_resilience::Counts;
 use mainstay_service::Service;
 use mainstay_world::{Buggify, History, TaskSupervisor, World, task_supervisor, wall_clock_ms};
 use parking_lot::{Mutex, MutexGuard};
@@ -67,14 +66,10 @@ pub struct MonitoredNode<'a> {
     pub replica: &'a Replica,
     /// The members and the leader.
     pub cluster: &'a Cluster,
-    /// The repair of the node.
-    pub repairs: &'a Repairs,
     /// The counters of the native API.
     pub requests: &'a Arc<RequestCounters>,
     /// The etcd API, which counts its own calls.
     pub etcd: &'a EtcdApi,
-    /// The site and its archive, if the node has one.
-    pub sites: Option<&'a Sites>,
 }
 
 /// What the loops of the monitor update.
@@ -173,7 +168,8 @@ impl Reliability {
         self.archive.as_deref().into_iter().chain(webhooks).chain(collector)
     }
 
-    pub(crate) fn breakers(&self) -> Vec<CircuitBreaker> {
+    /// The circuit breakers of those systems.
+    pub fn breakers(&self) -> Vec<CircuitBreaker> {
         self.dependencies().map(Dependency::report).collect()
     }
 
@@ -181,6 +177,11 @@ impl Reliability {
     pub fn error_budgets(&self) -> Vec<ErrorBudget> {
         let ReliabilityConfig { availability_objective, latency_objective, .. } = self.config;
         self.state().ledger.error_budgets(availability_objective, latency_objective, wall_clock())
+    }
+
+    /// The requests that each budget has counted.
+    pub fn counted_requests(&self) -> [(BudgetKind, Counts); 2] {
+        self.state().ledger.recorded()
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, MonitorState> {

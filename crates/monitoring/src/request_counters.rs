@@ -125,7 +125,7 @@ impl RequestCounters {
     }
 
     /// The number of served requests by route, method and status, without zeros.
-    pub(crate) fn responses(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
+    pub fn responses(&self) -> impl Iterator<Item = ([(&'static str, String); 3], u64)> {
         self.routes().into_iter().flat_map(|(route, counts)| {
             counts.responses().into_iter().map(move |(method, status, count)| {
                 let (method, status) = (method.to_owned(), status.to_string());
@@ -160,7 +160,7 @@ impl RequestCounters {
 
     /// The durations on each route that was used: their sum, and the upper bounds of buckets with
     /// their counts, which are not cumulative. Times are in seconds.
-    pub(crate) fn durations(&self) -> impl Iterator<Item = (String, f64, Vec<(f64, u64)>)> {
+    pub fn durations(&self) -> impl Iterator<Item = (String, f64, Vec<(f64, u64)>)> {
         self.routes().into_iter().filter_map(|(route, counts)| {
             let loaded = counts.buckets.iter().map(|count| count.load(Ordering::Relaxed));
             let bounds = BOUNDS_MS.iter().map(|bound| bound / 1_000.0).chain([f64::INFINITY]);

@@ -16,7 +16,7 @@ use self::trend::Trend;
 use crate::{member_names::MemberNames, milliseconds};
 
 /// The resources for which there are forecasts.
-pub(crate) const RESOURCES: [Resource; 3] = [Resource::Quota, Resource::Disk, Resource::Memory];
+pub const RESOURCES: [Resource; 3] = [Resource::Quota, Resource::Disk, Resource::Memory];
 
 /// One sample of a resource, in bytes.
 #[derive(Debug, Clone, Copy)]
@@ -56,13 +56,13 @@ impl Forecaster {
     pub(crate) fn forecasts(&self) -> Vec<Forecast> {
         let forecast = |(resource, (trend, _limit)): (Resource, &(Trend, u64))| {
             let estimate = trend.estimate()?;
-            let mut forecast = Forecast::default();
-            forecast.resource = resource.to_string();
-            forecast.runs_out_in_ms = whole_ms(estimate.runs_out_in);
-            forecast.left_bytes = estimate.left as u64;
-            forecast.bytes_per_hour = estimate.per_hour as u64;
-            forecast.observed_ms = whole_ms(estimate.observed);
-            Some(forecast)
+            Some(Forecast {
+                resource: resource.to_string(),
+                runs_out_in_ms: whole_ms(estimate.runs_out_in),
+                left_bytes: estimate.left as u64,
+                bytes_per_hour: estimate.per_hour as u64,
+                observed_ms: whole_ms(estimate.observed),
+            })
         };
         RESOURCES.into_iter().zip(&self.trends).filter_map(forecast).collect()
     }
@@ -72,20 +72,18 @@ impl Forecaster {
 pub(crate) fn report(replica: &Replica, cluster: &Cluster, forecasts: Vec<Forecast>) -> Warnings {
     let placement = cluster.placement();
     let slow = placement.slow_voters.into_iter().map(|(id, found)| {
-        let mut slow = SlowVoter::default();
-        (slow.id, slow.part) = (id, found.part.as_str().to_owned());
-        [slow.recent_ms, slow.usual_ms, slow.peers_ms] =
-            [found.recent_us, found.usual_us, found.peers_us]
-                .map(|us| milliseconds(Duration::from_micros(us)));
-        slow
+        let [recent_ms, usual_ms, peers_ms] = [found.recent_us, found.usual_us, found.peers_us]
+            .map(|us| milliseconds(Duration::from_micros(us)));
+        SlowVoter { id, part: found.part.as_str().to_owned(), recent_ms, usual_ms, peers_ms }
     });
     let others = placement.voters_with_other_preference.into_iter();
-    let mut warnings = Warnings::default();
-    warnings.slow = slow.collect();
-    warnings.forecasts = forecasts;
-    warnings.options = option_differences::of(replica, cluster);
-    warnings.preferred_zone = placement.preferred_zone;
-    warnings.other_preference =
-        others.filter_map(|id| MemberNames::of(&cluster.status()).owned(id)).collect();
-    warnings
+    Warnings {
+        slow: slow.collect(),
+        forecasts,
+        options: option_differences::of(replica, cluster),
+        preferred_zone: placement.preferred_zone,
+        other_preference: others
+            .filter_map(|id| MemberNames::of(&cluster.status()).owned(id))
+            .collect(),
+    }
 }

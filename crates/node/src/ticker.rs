@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use mainstay_admin::Node;
 use mainstay_consensus::{Cluster, Log};
 use mainstay_console::Console;
-use mainstay_http::AppState;
 use tracing::{info, warn};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A period of read-only mode that begins and ends between two ticks is not logged.
-pub(crate) async fn run(node: &AppState, log: &Log, cluster: &Cluster, console: &Console) -> ! {
+pub(crate) async fn run(node: &Node, log: &Log, cluster: &Cluster, console: &Console) -> ! {
     let mut logged = None;
     loop {
         mainstay_world::sleep_aligned(SECOND).await;

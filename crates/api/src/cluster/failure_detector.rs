@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize, Serializer};
 use crate::{
     cluster::times::Times,
     encoding::{As, Decimal},
+    report_part::report_part,
 };
 
 /// The state of a node's failure detector. Times are in milliseconds.
@@ -24,109 +25,126 @@ pub struct FailureDetector {
     pub times: Option<Times>,
 }
 
-/// The answering node's own health.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct OwnReading {
-    /// The node id.
-    #[serde(with = "As::<Decimal>")]
-    pub id: u64,
-    /// Its name.
-    pub name: Option<String>,
-    /// The leader, if known.
-    #[serde(with = "As::<Option<Decimal>>")]
-    pub leader: Option<u64>,
-    /// The leader's name.
-    pub leader_name: Option<String>,
-    /// How bad the node's own health is, from 0 (healthy) to 8.
-    pub score: u8,
-    /// The cause of the score: `well`, `scheduling_lag`, `sync_age` or `alone`.
-    #[cfg_attr(
-        feature = "schema",
-        schemars(extend("enum" = ["well", "scheduling_lag", "sync_age", "alone"]))
-    )]
-    pub reason: String,
-    /// How late its timers are.
-    pub scheduling_lag_ms: f64,
-    /// The age of its oldest unfinished sync.
-    pub oldest_sync_ms: f64,
-    /// The age of a sync at which a leader hands over.
-    pub stall_budget_ms: f64,
-    /// How many peers are suspected or have failed.
-    pub silent_peers: u64,
-    /// How often a pause of the node was detected.
-    #[serde(with = "As::<Decimal>")]
-    pub local_pauses: u64,
-    /// Heartbeats from nodes that are not watched.
-    #[serde(with = "As::<Decimal>")]
-    pub unknown_heartbeats: u64,
+report_part! {
+    /// The answering node's own health.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct OwnReading {
+        /// The node id.
+        #[serde(with = "As::<Decimal>")]
+        pub id: u64,
+        /// Its name.
+        pub name: Option<String>,
+        /// The leader, if known.
+        #[serde(with = "As::<Option<Decimal>>")]
+        pub leader: Option<u64>,
+        /// The leader's name.
+        pub leader_name: Option<String>,
+        /// How bad the node's own health is, from 0 (healthy) to 8.
+        #[shown(Plain, gauge = "mainstay_health_score")]
+        pub score: u8,
+        /// The cause of the score: `well`, `scheduling_lag`, `sync_age` or `alone`.
+        #[cfg_attr(
+            feature = "schema",
+            schemars(extend("enum" = ["well", "scheduling_lag", "sync_age", "alone"]))
+        )]
+        pub reason: String,
+        /// How late its timers are.
+        #[shown(Milliseconds, gauge = "mainstay_scheduling_lag_seconds")]
+        pub scheduling_lag_ms: f64,
+        /// The age of its oldest unfinished sync.
+        pub oldest_sync_ms: f64,
+        /// The age of a sync at which a leader hands over.
+        #[shown(Milliseconds, gauge = "mainstay_stall_budget_seconds")]
+        pub stall_budget_ms: f64,
+        /// How many peers are suspected or have failed.
+        #[shown(Count, gauge = "mainstay_silent_peers")]
+        pub silent_peers: u64,
+        /// How often a pause of the node was detected.
+        #[shown(Count, counter = "mainstay_local_pauses")]
+        #[serde(with = "As::<Decimal>")]
+        pub local_pauses: u64,
+        /// Heartbeats from nodes that are not watched.
+        #[shown(Count, counter = "mainstay_unknown_heartbeats")]
+        #[serde(with = "As::<Decimal>")]
+        pub unknown_heartbeats: u64,
+    }
 }
 
-/// A node's judgement of a peer.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Peer"))]
-pub struct PeerReading {
-    /// The peer's node id.
-    #[serde(with = "As::<Decimal>")]
-    pub id: u64,
-    /// Its name; `None` if it is not a member any more.
-    pub name: Option<String>,
-    /// `unheard`, `alive`, `suspect` or `failed`.
-    #[cfg_attr(
-        feature = "schema",
-        schemars(extend("enum" = ["unheard", "alive", "suspect", "failed"]))
-    )]
-    pub level: String,
-    /// How unlikely its present silence is, on a logarithmic scale; `None` for a peer that was
-    /// never heard.
-    pub phi: Option<f64>,
-    /// The effective threshold of phi for suspecting it.
-    pub suspect_threshold: f64,
-    /// The effective threshold of phi for regarding it as failed.
-    pub failed_threshold: f64,
-    /// How far the thresholds are raised, from 0 to 8.
-    pub score: u8,
-    /// Why they are raised: `well`, `scheduling_lag`, `sync_age` or `alone`.
-    #[cfg_attr(
-        feature = "schema",
-        schemars(extend("enum" = ["well", "scheduling_lag", "sync_age", "alone"]))
-    )]
-    pub reason: String,
-    /// The mean of its on-time intervals.
-    pub mean_ms: f64,
-    /// The standard deviation of these intervals.
-    pub deviation_ms: f64,
-    /// How much longer than the mean a silence may be without increasing phi.
-    pub acceptable_pause_ms: f64,
-    /// The mean lateness of its late intervals.
-    pub tail_scale_ms: f64,
-    /// The announced period.
-    pub period_ms: f64,
-    /// The time since its last sign of life.
-    pub silence_ms: f64,
-    /// The age of its oldest unfinished sync, as reported.
-    pub oldest_sync_ms: f64,
-    /// How late its timers are, as reported.
-    pub scheduling_lag_ms: f64,
-    /// The share of late intervals, from 0 to 1.
-    pub tail_share: f64,
-    /// The number of measured intervals, at most 200.
-    #[serde(with = "As::<Decimal>")]
-    pub samples: u64,
-    /// Identifies the run of its process.
-    #[serde(with = "As::<Decimal>")]
-    pub incarnation: u64,
-    /// The number of accepted heartbeats.
-    #[serde(with = "As::<Decimal>")]
-    pub heartbeats: u64,
-    /// The number of lost heartbeats.
-    #[serde(with = "As::<Decimal>")]
-    pub missed: u64,
-    /// How often it was suspected but then heard again.
-    #[serde(with = "As::<Decimal>")]
-    pub mistakes: u64,
-    /// The ignored heartbeats.
-    pub ignored: IgnoredHeartbeats,
+report_part! {
+    /// A node's judgement of a peer.
+    #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Peer"))]
+    pub struct PeerReading {
+        /// The peer's node id.
+        #[serde(with = "As::<Decimal>")]
+        pub id: u64,
+        /// Its name; `None` if it is not a member any more.
+        pub name: Option<String>,
+        /// `unheard`, `alive`, `suspect` or `failed`.
+        #[cfg_attr(
+            feature = "schema",
+            schemars(extend("enum" = ["unheard", "alive", "suspect", "failed"]))
+        )]
+        pub level: String,
+        /// How unlikely its present silence is, on a logarithmic scale.
+        /// `None` for a peer that was never heard.
+        #[shown(Plain, gauge = "mainstay_peer_phi")]
+        pub phi: Option<f64>,
+        /// The effective threshold of phi for suspecting it.
+        #[shown(Plain, gauge = "mainstay_peer_suspect_threshold")]
+        pub suspect_threshold: f64,
+        /// The effective threshold of phi for regarding it as failed.
+        pub failed_threshold: f64,
+        /// How far the thresholds are raised, from 0 to 8.
+        pub score: u8,
+        /// Why they are raised: `well`, `scheduling_lag`, `sync_age` or `alone`.
+        #[cfg_attr(
+            feature = "schema",
+            schemars(extend("enum" = ["well", "scheduling_lag", "sync_age", "alone"]))
+        )]
+        pub reason: String,
+        /// The mean of its on-time intervals.
+        pub mean_ms: f64,
+        /// The standard deviation of these intervals.
+        pub deviation_ms: f64,
+        /// How much longer than the mean a silence may be without increasing phi.
+        pub acceptable_pause_ms: f64,
+        /// The mean lateness of its late intervals.
+        pub tail_scale_ms: f64,
+        /// The announced period.
+        pub period_ms: f64,
+        /// The time since its last sign of life.
+        pub silence_ms: f64,
+        /// The age of its oldest unfinished sync, as reported.
+        #[shown(Milliseconds, gauge = "mainstay_peer_oldest_sync_seconds")]
+        pub oldest_sync_ms: f64,
+        /// How late its timers are, as reported.
+        #[shown(Milliseconds, gauge = "mainstay_peer_scheduling_lag_seconds")]
+        pub scheduling_lag_ms: f64,
+        /// The share of late intervals, from 0 to 1.
+        pub tail_share: f64,
+        /// The number of measured intervals, at most 200.
+        #[serde(with = "As::<Decimal>")]
+        pub samples: u64,
+        /// Identifies the run of its process.
+        #[serde(with = "As::<Decimal>")]
+        pub incarnation: u64,
+        /// The number of accepted heartbeats.
+        #[shown(Count, counter = "mainstay_peer_heartbeats")]
+        #[serde(with = "As::<Decimal>")]
+        pub heartbeats: u64,
+        /// The number of lost heartbeats.
+        #[shown(Count, counter = "mainstay_peer_heartbeats_missed")]
+        #[serde(with = "As::<Decimal>")]
+        pub missed: u64,
+        /// How often it was suspected but then heard again.
+        #[shown(Count, counter = "mainstay_peer_mistakes")]
+        #[serde(with = "As::<Decimal>")]
+        pub mistakes: u64,
+        /// The ignored heartbeats.
+        pub ignored: IgnoredHeartbeats,
+    }
 }
 
 /// The number of ignored heartbeats, by reason.

@@ -9,7 +9,6 @@ use crate::encoding::{As, Decimal};
 /// The verdict on the whole deployment. Its first fields are those of the most important condition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ClusterStatus {
     /// The condition to read first; no other is more severe.
     #[serde(flatten)]
@@ -23,7 +22,6 @@ pub struct ClusterStatus {
 /// One root cause, or the absence of any.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct ConditionReport {
     /// `ok`, `notice`, `warning` or `critical`.
     pub severity: String,
@@ -46,7 +44,6 @@ pub struct ConditionReport {
 /// A cluster as the majority of its members sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct SiteSummary {
     /// The name of its site; may be empty.
     pub name: String,
@@ -69,7 +66,6 @@ pub struct SiteSummary {
 /// A member as the majority sees it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct MemberSummary {
     /// Its name.
     pub name: String,
@@ -88,12 +84,21 @@ pub struct MemberSummary {
 /// The responses of all members to the same request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "{T}ByMember"))]
-#[non_exhaustive]
 pub struct MemberResults<T> {
     /// The responses, by the name of the member.
     pub nodes: BTreeMap<String, T>,
     /// The members that gave none, by name, with the reason.
     pub errors: BTreeMap<String, String>,
+}
+
+impl<T> MemberResults<T> {
+    /// Adds the response of the member `name`, or the reason why it gave none.
+    pub fn insert(&mut self, name: String, response: Result<T, String>) {
+        match response {
+            Ok(value) => drop(self.nodes.insert(name, value)),
+            Err(why) => drop(self.errors.insert(name, why)),
+        }
+    }
 }
 
 impl<T> Default for MemberResults<T> {

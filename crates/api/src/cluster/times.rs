@@ -2,35 +2,43 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    encoding::{As, Decimal},
+    report_part::report_part,
+};
 
-/// The times of a node, in milliseconds.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct Times {
-    /// The leader lease in force on this node, which is the least time of a failover.
-    pub lease_ms: f64,
-    /// The usual round trip to each peer that responds.
-    pub round_trips: Vec<RoundTrip>,
-    /// The usual time of its syncs, precise to a heartbeat interval; `None` if there was none lately.
-    pub sync_ms: Option<f64>,
-    /// The longest round trip that is supported.
-    pub round_trip_ms_max: f64,
-    /// The longest sync that is supported.
-    pub sync_ms_max: f64,
+report_part! {
+    /// The times of a node, in milliseconds.
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct Times {
+        /// The leader lease in force on this node, which is the least time of a failover.
+        #[shown(Milliseconds, gauge = "mainstay_leader_lease_seconds")]
+        pub lease_ms: f64,
+        /// The usual round trip to each peer that responds.
+        pub round_trips: Vec<RoundTrip>,
+        /// The usual time of its syncs, precise to a heartbeat interval; `None` if there was none lately.
+        pub sync_ms: Option<f64>,
+        /// The longest round trip that is supported.
+        pub round_trip_ms_max: f64,
+        /// The longest sync that is supported.
+        pub sync_ms_max: f64,
+    }
 }
 
-/// The usual round trip to a peer.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct RoundTrip {
-    /// The peer's node id.
-    #[serde(with = "As::<Decimal>")]
-    pub id: u64,
-    /// The time in milliseconds.
-    pub ms: f64,
+report_part! {
+    /// The usual round trip to a peer.
+    #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct RoundTrip {
+        /// The peer's node id.
+        #[serde(with = "As::<Decimal>")]
+        pub id: u64,
+        /// The smoothed round trip to a peer that responds.
+        /// In milliseconds.
+        #[shown(Milliseconds, gauge = "mainstay_peer_usual_round_trip_seconds")]
+        pub ms: f64,
+    }
 }
 
 impl Times {
@@ -38,13 +46,5 @@ impl Times {
     #[must_use]
     pub fn round_trip_ms(&self, id: u64) -> Option<f64> {
         self.round_trips.iter().find(|round_trip| round_trip.id == id).map(|found| found.ms)
-    }
-}
-
-impl RoundTrip {
-    /// The round trip to the peer `id`.
-    #[must_use]
-    pub const fn new(id: u64, ms: f64) -> Self {
-        Self { id, ms }
     }
 }

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    encoding::{As, Decimal},
+    report_part::report_part,
+};
 
 /// The base backups in an archive. A restore starts from one of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,24 +18,30 @@ pub struct BaseList {
     pub incomplete: Option<String>,
 }
 
-/// A base backup.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
-pub struct ListedBase {
-    /// The revision of the store in it.
-    #[serde(with = "As::<Decimal>")]
-    pub revision: u64,
-    /// The time of its last write, in milliseconds since 1970.
-    #[serde(deserialize_with = "As::<Decimal>::deserialize")]
-    pub last_write_ms: u64,
-    /// Its size.
-    #[serde(with = "As::<Decimal>")]
-    pub bytes: u64,
-    /// The hash of its state, in hexadecimal.
-    pub state_hash: String,
-    /// The directory of its archive chain.
-    pub chain: String,
+report_part! {
+    /// A base backup.
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct ListedBase {
+        /// The revision of the store in it.
+        #[shown(Plain, column = "Revision")]
+        #[serde(with = "As::<Decimal>")]
+        pub revision: u64,
+        /// The time of its last write, in milliseconds since 1970.
+        #[shown(WriteTime, column = "Last write")]
+        #[serde(deserialize_with = "As::<Decimal>::deserialize")]
+        pub last_write_ms: u64,
+        /// Its size.
+        #[shown(Count, column = "Bytes")]
+        #[serde(with = "As::<Decimal>")]
+        pub bytes: u64,
+        /// The hash of its state, in hexadecimal.
+        #[shown(Plain, column = "State hash")]
+        pub state_hash: String,
+        /// The directory of its archive chain.
+        #[shown(Plain, column = "Chain")]
+        pub chain: String,
+    }
 }
 
 /// A page of the writes that former primaries have reported as lost in a failover.

@@ -2,45 +2,58 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    encoding::{As, Decimal},
+    report_part::report_part,
+};
 
-/// A site as one of its nodes sees it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct SiteStatus {
-    /// Its name; may be empty.
-    pub site: String,
-    /// Its cluster.
-    #[serde(with = "As::<Decimal>")]
-    pub cluster_id: u64,
-    /// `primary` or `standby`; during a change `closed`, `filling` or `taking_over`; `fenced`
-    /// while another cluster holds the name of this site.
-    pub role: String,
-    /// Raised by every failover and switchover.
-    #[serde(with = "As::<Decimal>")]
-    pub epoch: u64,
-    /// The revision of this node. A failover to this site keeps every write up to it.
-    #[serde(with = "As::<Decimal>")]
-    pub revision: u64,
-    /// Whether it takes writes.
-    pub open: bool,
-    /// Whether this node leads it, and so knows best.
-    pub leads: bool,
-    /// Automatic failover: `off`, `observe` or `on`; `paused` in place of `on` during a pause.
-    pub failover: String,
-    /// For how long this node may still count on the permit; `None` without a witness, and at a standby.
-    pub permit_ms: Option<u64>,
-    /// At a standby: the age of its state, by the wall clocks of both sites.
-    pub lag_ms: Option<u64>,
-    /// The longest time span of acknowledged writes that a failover would lose now (RPO); `None` if
-    /// no bound is known.
-    pub loss_ms_max: Option<u64>,
-    /// What the other site last told the witness.
-    pub other: Option<OtherSite>,
-    /// What needs attention, as sentences.
-    pub alarms: Vec<String>,
-    /// The newest events, oldest first.
-    pub history: Vec<SiteHistoryEvent>,
+report_part! {
+    /// A site as one of its nodes sees it.
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct SiteStatus {
+        /// Its name; may be empty.
+        pub site: String,
+        /// Its cluster.
+        #[serde(with = "As::<Decimal>")]
+        pub cluster_id: u64,
+        /// `primary` or `standby`.
+        /// During a change `closed`, `filling` or `taking_over`; `fenced` while another cluster holds the
+        /// name of this site.
+        #[shown(Plain, column = "Role")]
+        pub role: String,
+        /// Raised by every failover and switchover.
+        #[shown(Plain, column = "Epoch", gauge = "mainstay_site_epoch")]
+        #[serde(with = "As::<Decimal>")]
+        pub epoch: u64,
+        /// The revision of this node. A failover to this site keeps every write up to it.
+        #[shown(Plain, column = "Revision")]
+        #[serde(with = "As::<Decimal>")]
+        pub revision: u64,
+        /// Whether it takes writes.
+        #[shown(Plain, gauge = "mainstay_site_open")]
+        pub open: bool,
+        /// Whether this node leads it, and so knows best.
+        pub leads: bool,
+        /// Automatic failover: `off`, `observe` or `on`; `paused` in place of `on` during a pause.
+        pub failover: String,
+        /// For how long this node may still count on the permit.
+        /// `None` without a witness, and at a standby.
+        #[shown(Milliseconds, gauge = "mainstay_site_permit_seconds", zero_if_unknown)]
+        pub permit_ms: Option<u64>,
+        /// At a standby: the age of its state, by the wall clocks of both sites.
+        #[shown(Milliseconds, column = "Lag", gauge = "mainstay_site_lag_seconds", zero_if_unknown)]
+        pub lag_ms: Option<u64>,
+        /// The longest time span of acknowledged writes that a failover would lose now (RPO); `None` if
+        /// no bound is known.
+        pub loss_ms_max: Option<u64>,
+        /// What the other site last told the witness.
+        pub other: Option<OtherSite>,
+        /// What needs attention, as sentences.
+        pub alarms: Vec<String>,
+        /// The newest events, oldest first.
+        pub history: Vec<SiteHistoryEvent>,
+    }
 }
 
 /// The last report of the other site.
@@ -61,30 +74,37 @@ pub struct OtherSite {
     pub age_ms: u64,
 }
 
-/// Something that happened to a site.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct SiteHistoryEvent {
-    /// When, in milliseconds since 1970.
-    #[serde(deserialize_with = "As::<Decimal>::deserialize")]
-    pub time_ms: u64,
-    /// What, such as `failover`, `switchover` or `deposed`.
-    pub event: String,
-    /// The epoch after it.
-    #[serde(with = "As::<Decimal>")]
-    pub epoch: u64,
-    /// The revision of the site at that time. For a failover, it is the last revision that was kept
-    /// from the old primary.
-    #[serde(with = "As::<Decimal>")]
-    pub revision: u64,
-    /// The time from the last write that one site acknowledged until the other one could.
-    pub rto_ms: Option<u64>,
-    /// The time span of the lost writes.
-    pub rpo_ms: Option<u64>,
-    /// Whether what was measured is within the targets; `None` if nothing was.
-    pub within_targets: Option<bool>,
-    /// A sentence.
-    pub detail: String,
+report_part! {
+    /// Something that happened to a site.
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct SiteHistoryEvent {
+        /// When, in milliseconds since 1970.
+        #[shown(Time, column = "Time")]
+        #[serde(deserialize_with = "As::<Decimal>::deserialize")]
+        pub time_ms: u64,
+        /// What, such as `failover`, `switchover` or `deposed`.
+        #[shown(Plain, column = "Event")]
+        pub event: String,
+        /// The epoch after it.
+        #[shown(Plain, column = "Epoch")]
+        #[serde(with = "As::<Decimal>")]
+        pub epoch: u64,
+        /// The revision of the site at that time. For a failover, it is the last revision that was kept
+        /// from the old primary.
+        #[serde(with = "As::<Decimal>")]
+        pub revision: u64,
+        /// The time from the last write that one site acknowledged until the other one could.
+        #[shown(Milliseconds, column = "RTO")]
+        pub rto_ms: Option<u64>,
+        /// The time span of the lost writes.
+        #[shown(Milliseconds, column = "RPO")]
+        pub rpo_ms: Option<u64>,
+        /// Whether what was measured is within the targets; `None` if nothing was.
+        pub within_targets: Option<bool>,
+        /// A sentence.
+        pub detail: String,
+    }
 }
 
 /// The options of a switchover, failover, failback or drill.

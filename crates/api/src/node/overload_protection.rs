@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    encoding::{As, Decimal},
+    report_part::report_part,
+};
 
 /// The limits of a node, and what they have done since its start.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,21 +19,27 @@ pub struct Protection {
     pub limits: Vec<LimitReport>,
 }
 
-/// The requests that met a limit.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct LimitReport {
-    /// The limit.
-    pub name: String,
-    /// Those that it refused.
-    #[serde(with = "As::<Decimal>")]
-    pub refused: u64,
-    /// Those that it made wait.
-    #[serde(with = "As::<Decimal>")]
-    pub delayed: u64,
-    /// Those that it would have acted on, had it been enforced.
-    #[serde(with = "As::<Decimal>")]
-    pub observed: u64,
+report_part! {
+    /// The requests that met a limit.
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct LimitReport {
+        /// The limit.
+        #[shown(Plain, column = "Limit")]
+        pub name: String,
+        /// The requests that a limit refused.
+        #[shown(Count, column = "Refused", counter = "mainstay_admission_refused")]
+        #[serde(with = "As::<Decimal>")]
+        pub refused: u64,
+        /// The requests that a limit made wait.
+        #[shown(Count, column = "Delayed", counter = "mainstay_admission_delayed")]
+        #[serde(with = "As::<Decimal>")]
+        pub delayed: u64,
+        /// The requests that a limit would have acted on, had it been enforced.
+        #[shown(Count, column = "Observed", counter = "mainstay_admission_observed")]
+        #[serde(with = "As::<Decimal>")]
+        pub observed: u64,
+    }
 }
 
 /// A change of the limits of a node, which lasts until its restart.

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    encoding::{As, Decimal},
+    report_part::report_part,
+};
 
 /// The reliability of one node. Points in time are in milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -48,119 +51,153 @@ pub struct HealthMonitor {
     pub checks: Vec<MonitorCheck>,
 }
 
-/// The share of health checks that passed.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct Uptime {
-    /// The period, such as `24h`.
-    pub window: String,
-    /// `None` without checks in that period.
-    pub percent: Option<f64>,
+report_part! {
+    /// The share of health checks that passed.
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct Uptime {
+        /// The period, such as `24h`.
+        pub window: String,
+        /// The share of the health checks that passed.
+        /// `None` without checks in that period.
+        #[shown(Percent, gauge = "mainstay_uptime_ratio")]
+        pub percent: Option<f64>,
+    }
 }
 
-/// The result of one health check.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct MonitorCheck {
-    /// When it ended.
-    pub at_ms: u64,
-    /// How long it took.
-    pub took_ms: f64,
-    /// Why it failed; `None` if it passed.
-    pub failure: Option<String>,
+report_part! {
+    /// The result of one health check.
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct MonitorCheck {
+        /// When it ended.
+        pub at_ms: u64,
+        /// How long the health check took.
+        #[shown(Milliseconds, gauge = "mainstay_health_check_duration_seconds")]
+        pub took_ms: f64,
+        /// Why it failed; `None` if it passed.
+        pub failure: Option<String>,
+    }
 }
 
-/// The bad requests of the last 30 days, against those that an objective allows.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct ErrorBudget {
-    /// `availability` counts failed requests, `latency` those over their latency budget.
-    pub name: String,
-    /// The share of requests that should be good.
-    pub objective_percent: f64,
-    /// The share of the budget that is left; negative if it is overspent.
-    pub remaining_percent: f64,
-    /// How fast the budget is being spent.
-    pub burn_rates: Vec<BurnRate>,
-    /// `page` or `ticket` if the burn rates call for it.
-    pub alert: Option<String>,
+report_part! {
+    /// The bad requests of the last 30 days, against those that an objective allows.
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct ErrorBudget {
+        /// `availability` counts failed requests, `latency` those over their latency budget.
+        pub name: String,
+        /// The share of requests that should be good.
+        #[shown(Percent, gauge = "mainstay_error_budget_objective_ratio")]
+        pub objective_percent: f64,
+        /// The share of the budget of 30 days that is left; negative if it is overspent.
+        #[shown(Percent, gauge = "mainstay_error_budget_remaining_ratio")]
+        pub remaining_percent: f64,
+        /// How fast the budget is being spent.
+        pub burn_rates: Vec<BurnRate>,
+        /// `page` or `ticket` if the burn rates call for it.
+        pub alert: Option<String>,
+    }
 }
 
-/// How fast an error budget was spent.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct BurnRate {
-    /// The period, such as `5m`.
-    pub window: String,
-    /// At 1 the budget lasts exactly 30 days.
-    pub rate: f64,
+report_part! {
+    /// How fast an error budget was spent.
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct BurnRate {
+        /// The period, such as `5m`.
+        pub window: String,
+        /// How fast the budget is spent; at 1 it lasts exactly 30 days.
+        #[shown(Plain, gauge = "mainstay_error_budget_burn_rate")]
+        pub rate: f64,
+    }
 }
 
-/// The latency of a sample of the requests of the last 5 to 10 minutes.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct LatencyBudget {
-    /// The kind of requests: `write`.
-    pub name: String,
-    /// The time that a request may take.
-    pub budget_ms: u64,
-    /// The number of requests in the sample.
-    pub samples: u64,
-    /// The median.
-    pub p50_ms: f64,
-    /// The 99th percentile.
-    pub p99_ms: f64,
-    /// The stage that most often took a request over its budget; `None` if all kept it.
-    pub slowest_stage: Option<String>,
-    /// The stages, in the order in which requests pass them.
-    pub stages: Vec<LatencyStage>,
+report_part! {
+    /// The latency of a sample of the requests of the last 5 to 10 minutes.
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct LatencyBudget {
+        /// The kind of requests: `write`.
+        #[shown(Plain, column = "Latency")]
+        pub name: String,
+        /// The time that a request may take.
+        #[shown(Milliseconds, column = "Budget", gauge = "mainstay_latency_budget_seconds")]
+        pub budget_ms: u64,
+        /// The number of requests in the sample.
+        pub samples: u64,
+        /// The median.
+        #[shown(Milliseconds, column = "P50")]
+        pub p50_ms: f64,
+        /// The 99th percentile.
+        #[shown(Milliseconds, column = "P99")]
+        pub p99_ms: f64,
+        /// The stage that most often took a request over its budget; `None` if all kept it.
+        pub slowest_stage: Option<String>,
+        /// The stages, in the order in which requests pass them.
+        pub stages: Vec<LatencyStage>,
+    }
 }
 
-/// The time that requests spent in one stage.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct LatencyStage {
-    /// The stage.
-    pub name: String,
-    /// The median.
-    pub p50_ms: f64,
-    /// The 99th percentile.
-    pub p99_ms: f64,
-    /// The samples that exceeded their budget and spent the longest in this stage.
-    pub over_budget: u64,
+report_part! {
+    /// The time that requests spent in one stage.
+    #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct LatencyStage {
+        /// The stage.
+        pub name: String,
+        /// The median.
+        pub p50_ms: f64,
+        /// The 99th percentile of a stage, over 5 to 10 minutes.
+        #[shown(Milliseconds, gauge = "mainstay_latency_stage_p99_seconds")]
+        pub p99_ms: f64,
+        /// The samples that exceeded their budget and spent the longest in this stage.
+        #[shown(Count, gauge = "mainstay_latency_stage_over_budget")]
+        pub over_budget: u64,
+    }
 }
 
-/// The circuit breaker and the bulkhead of a dependency. Counts are since the start of the node.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct CircuitBreaker {
-    /// `archive`, `traces`, or `webhook-1` and so on.
-    pub name: String,
-    /// Where the dependency is, without credentials.
-    pub target: String,
-    /// `closed`, `open`, `half_open`, `forced_open` or `forced_closed`.
-    pub state: String,
-    /// For how long it has been rejecting calls; `None` if it lets them through.
-    pub open_for_ms: Option<u64>,
-    /// How often it has opened.
-    #[serde(with = "As::<Decimal>")]
-    pub opened: u64,
-    /// The calls that succeeded.
-    #[serde(with = "As::<Decimal>")]
-    pub succeeded: u64,
-    /// The calls that failed.
-    #[serde(with = "As::<Decimal>")]
-    pub failed: u64,
-    /// The calls that were not made, because the breaker was open or the bulkhead full.
-    #[serde(with = "As::<Decimal>")]
-    pub rejected: u64,
-    /// The notifications or spans that were given up.
-    #[serde(with = "As::<Decimal>")]
-    pub dropped: u64,
-    /// The calls that are running.
-    pub running: u32,
-    /// The calls that may run at once.
-    pub running_max: u32,
-    /// The error of the last call that failed.
-    pub last_error: Option<String>,
+report_part! {
+    /// The circuit breaker and the bulkhead of a dependency. Counts are since the start of the node.
+    #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+    #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+    pub struct CircuitBreaker {
+        /// `archive`, `traces`, or `webhook-1` and so on.
+        #[shown(Plain, column = "Breaker")]
+        pub name: String,
+        /// Where the dependency is, without credentials.
+        pub target: String,
+        /// `closed`, `open`, `half_open`, `forced_open` or `forced_closed`.
+        #[shown(Plain, column = "State")]
+        pub state: String,
+        /// For how long it has been rejecting calls; `None` if it lets them through.
+        pub open_for_ms: Option<u64>,
+        /// How often the circuit breaker has opened.
+        #[shown(Count, counter = "mainstay_circuit_breaker_opened")]
+        #[serde(with = "As::<Decimal>")]
+        pub opened: u64,
+        /// The calls that succeeded.
+        #[shown(Count, column = "Succeeded")]
+        #[serde(with = "As::<Decimal>")]
+        pub succeeded: u64,
+        /// The calls that failed.
+        #[shown(Count, column = "Failed")]
+        #[serde(with = "As::<Decimal>")]
+        pub failed: u64,
+        /// The calls that were not made, because the breaker was open or the bulkhead full.
+        #[serde(with = "As::<Decimal>")]
+        pub rejected: u64,
+        /// The notifications or spans that were given up.
+        #[shown(Count, column = "Dropped", counter = "mainstay_dependency_dropped")]
+        #[serde(with = "As::<Decimal>")]
+        pub dropped: u64,
+        /// The calls that are running.
+        #[shown(Count, gauge = "mainstay_dependency_calls_running")]
+        pub running: u32,
+        /// The calls that may run at once.
+        pub running_max: u32,
+        /// The error of the last call that failed.
+        #[shown(Plain, column = "Last error")]
+        pub last_error: Option<String>,
+    }
 }

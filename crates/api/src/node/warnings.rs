@@ -7,7 +7,6 @@ use crate::encoding::{As, Decimal};
 /// The warnings of a node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Warnings {
     /// The voters that are much slower than their peers and than their own past.
     pub slow: Vec<SlowVoter>,
@@ -24,7 +23,6 @@ pub struct Warnings {
 /// An option of a node that differs from a replicated rule, or from that of another voter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct OptionDifference {
     /// The name of the option, or of the setting that it proposes.
     pub option: String,
@@ -41,7 +39,6 @@ pub struct OptionDifference {
 /// A slow part of a voter. Times are medians in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct SlowVoter {
     /// The voter.
     #[serde(with = "As::<Decimal>")]
@@ -59,7 +56,6 @@ pub struct SlowVoter {
 /// When a resource runs out at the present trend.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[non_exhaustive]
 pub struct Forecast {
     /// `quota`, `disk` or `memory`.
     pub resource: String,

@@ -4,20 +4,20 @@
 //! option `console_access` allows that. A form of another site is refused by its `Origin` before it
 //! arrives here.
 
-mod command;
-
 use std::sync::Arc;
 
 use axum::Extension;
 use http::{Method, StatusCode};
+use mainstay_admin::{
+    Problem,
+    operations::{FORMS, Form, FormField},
+};
 use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
-use mainstay_consensus::MemberStatus;
-use mainstay_http::{Context, Problem, Query};
-use mainstay_service::{Access, Authorized, RequestContext};
+use mainstay_http::{Admin, ErrorResponse, Query};
+use mainstay_service::{Access, Authorized};
 use maud::{Html, html};
 
-use self::command::{Command, CommandQuery};
 use super::needing;
 use crate::{
     Console,
@@ -29,11 +29,11 @@ use crate::{
 /// `GET` and `POST /console/admin`.
 pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
-    Context(context): Context,
+    Admin(mut call): Admin,
     method: Method,
-    Query(query): Query<CommandQuery>,
-) -> Result<Page, Problem> {
-    let node = &console.node;
+    Query(fields): Query<Vec<(String, String)>>,
+) -> Result<Page, ErrorResponse> {
+    let (node, context) = (&console.node, call.context.clone());
     console.authorize(&context).await?;
     let authorized = node.service.authorize(&context, "console_admin", Access::Administer).await;
     let authorized = authorized.map_err(|error| needing(error, "the role root"))?;
@@ -41,19 +41,24 @@ pub(crate) async fn page(
     if is_confirmed && !console.administers {
         let detail = "this console only reads, and nothing was done; use the command line, or start \
             the node with --console-access administer";
-        return Err(Problem::new(
-            StatusCode::FORBIDDEN,
-            ErrorCode::NotPermitted,
-            "Not permitted",
-            detail,
-        ));
+        let (status, code) = (StatusCode::FORBIDDEN, ErrorCode::NotPermitted);
+        return Err(Problem::new(status, code, "Not permitted", detail).into());
     }
-    let outcome = match query.command()? {
-        Some(command) if is_confirmed => match command.run(node, &authorized, &context).await {
-            Ok(effect) => verdict(Severity::Ok, "Done", effect, html! {}),
-            Err(why) => verdict(Severity::Critical, "The command failed", why, html! {}),
+    call.context.dry_run = !is_confirmed;
+    let outcome = match named_form(&fields)? {
+        Some((form, value)) => match ((form.submit)(call, value).await, is_confirmed) {
+            (Err(problem), _) if problem.code() == ErrorCode::BadParameter => {
+                return Err(problem.into());
+            }
+            (Ok(effect), true) => verdict(Severity::Ok, "Done", &effect, html! {}),
+            (Ok(effect), false) => dry_run(&console, &effect, &(form.command_line)(value)),
+            (Err(why), true) => {
+                verdict(Severity::Critical, "The command failed", why.detail(), html! {})
+            }
+            (Err(why), false) => {
+                verdict(Severity::Warning, "This would be refused", why.detail(), html! {})
+            }
         },
-        Some(command) => dry_run(&console, &authorized, command, &context).await,
         None if console.administers => Html::default(),
         None => note(
             Severity::Notice,
@@ -71,17 +76,24 @@ pub(crate) async fn page(
     Ok(Page::new("admin", "Administration", content))
 }
 
-async fn dry_run(
-    console: &Console,
-    authorized: &Authorized<'_>,
-    command: Command,
-    context: &RequestContext,
-) -> Html {
-    let in_a_shell = command.in_a_shell();
-    let effect = match command.dry_run(&console.node, authorized, context).await {
-        Ok(effect) => effect,
-        Err(why) => return verdict(Severity::Warning, "This would be refused", why, html! {}),
-    };
+/// The form whose field the query has, with its value.
+fn named_form(fields: &[(String, String)]) -> Result<Option<(&'static Form, &str)>, Problem> {
+    match fields {
+        [] => Ok(None),
+        [(name, value)] => {
+            let form = FORMS.iter().flat_map(|(_heading, forms)| *forms).find(|it| it.name == name);
+            Ok(Some((
+                form.ok_or_else(|| Problem::bad_parameter(name, "is not known here"))?,
+                value,
+            )))
+        }
+        _ => {
+            Err(Problem::bad_request(ErrorCode::BadParameter, "name one command; nothing was done"))
+        }
+    }
+}
+
+fn dry_run(console: &Console, effect: &str, in_a_shell: &str) -> Html {
     let next = html! { div.advice {
         @if console.administers { p { "The same in a shell:" } }
         @else { p { "This console only reads. In a shell:" } }
@@ -95,67 +107,38 @@ async fn dry_run(
     verdict(Severity::Notice, "Dry run: nothing was changed", effect, next)
 }
 
-fn verdict(severity: Severity, title: &str, effect: impl ToString, next: Html) -> Html {
+fn verdict(severity: Severity, title: &str, effect: &str, next: Html) -> Html {
     html! {
         section.verdict.minor.(severity.as_str()) id="verdict" {
             (sign(severity))
-            div { h2 { (title) } p { (sentence(&effect.to_string())) } (next) }
+            div { h2 { (title) } p { (sentence(effect)) } (next) }
         }
     }
 }
 
 fn forms(authorized: &Authorized<'_>) -> Html {
-    let status = authorized.cluster().status();
-    let mut members: Vec<&MemberStatus> = status.members.values().collect();
-    members.sort_by_key(|member| &member.record.name);
-    let (mut followers, learners): (Vec<&MemberStatus>, Vec<_>) =
-        members.iter().partition(|member| member.voter);
-    followers.retain(|member| Some(member.id) != status.leader);
-    let (revision, is_on) =
-        authorized.store(|store| (store.revision(), store.settings().read_only));
-    html! {
-        (card("members", "Members", "", html! {
-            (member_form("leader", "Hand over leadership", "Writes wait for a moment.", &followers))
-            (member_form("promote", "Promote a learner", "It gets a vote.", &learners))
-            (member_form("remove", "Remove a member", "It leaves for good.", &members))
-        }))
-        (card("store", "Store", "", html! {
-            (form("compact", "Compact the history", "Drops earlier revisions.", Some(html! {
-                input id="compact" name="compact" inputmode="numeric" pattern="[0-9]+" required
-                    value=(revision);
-            })))
-            (form("read_only", "Switch read-only mode", "While it is on, writes are refused.", Some(html! {
-                select id="read_only" name="read_only" {
-                    option value=(!is_on) { @if is_on { "off" } @else { "on" } }
-                }
-            })))
-        }))
-        (card("checks", "Checks", "", form("job", "Start a job", "It only reads.", Some(html! {
-            select id="job" name="job" {
-                option value="verify" { "Verify the archive" }
-                option value="scrub" { "Scrub all members" }
-            }
-        }))))
-    }
+    html! { @for (heading, forms) in FORMS {
+        @let content = html! { @for form in forms { (self::form(form, (form.field)(authorized))) } };
+        (card(&heading.to_lowercase(), heading, "", content))
+    } }
 }
 
-/// A form that chooses one of `members`.
-fn member_form(name: &str, label: &str, effect: &str, members: &[&MemberStatus]) -> Html {
-    let field = html! {
-        select id=(name) name=(name) {
-            @for member in members {
-                option value=(member.id) { (member.record.name) @if !member.healthy { " (silent)" } }
+fn form(Form { name, title, effect, .. }: &Form, field: FormField) -> Html {
+    let field = match field {
+        FormField::Linked => return Html::default(),
+        FormField::Choice(choices) if choices.is_empty() => None,
+        FormField::Choice(choices) => Some(html! {
+            select id=(name) name=(name) {
+                @for (value, label) in choices { option value=(value) { (label) } }
             }
-        }
+        }),
+        FormField::Number(value) => Some(html! {
+            input id=(name) name=(name) inputmode="numeric" pattern="[0-9]+" required value=(value);
+        }),
     };
-    form(name, label, effect, (!members.is_empty()).then_some(field))
-}
-
-/// A form with one field, whose id is `name`; without it, there is nothing to choose.
-fn form(name: &str, label: &str, effect: &str, field: Option<Html>) -> Html {
     html! {
         form.command action="admin" {
-            label for=(name) { strong { (label) } small { (effect) } }
+            label for=(name) { strong { (title) } small { (effect) } }
             @match field {
                 Some(field) => { (field) button { "Dry run" } }
                 None => span.quiet { "No member qualifies" },

@@ -5,9 +5,10 @@
 use std::sync::Arc;
 
 use axum::Extension;
+use mainstay_admin::{Call, operations::backup, tables};
 use mainstay_api::{BaseList, Job, JobList, JobState, LostWritePage};
 use mainstay_client::diagnosis::Severity;
-use mainstay_http::{Context, Problem, archive_listing};
+use mainstay_http::{Admin, ErrorResponse};
 use mainstay_service::Access;
 use maud::{Html, html};
 
@@ -16,7 +17,7 @@ use crate::{
     Console,
     format::{label, sentence},
     layout::Page,
-    widgets::{badge, card, empty, heading, note, table, time},
+    widgets::{badge, card, empty, heading, note, report_table, table, time},
 };
 
 /// The most rows of each table.
@@ -28,14 +29,14 @@ const JOBS: usize = 10;
 /// `GET /console/backups`.
 pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
-    Context(context): Context,
-) -> Result<Page, Problem> {
-    let node = &console.node;
-    console.authorize(&context).await?;
-    let authorized = node.service.authorize(&context, "backup", Access::Administer).await;
+    Admin(call): Admin,
+) -> Result<Page, ErrorResponse> {
+    let Call { node, context } = &call;
+    console.authorize(context).await?;
+    let authorized = node.service.authorize(context, "backup", Access::Administer).await;
     authorized.map_err(|error| needing(error, "the role root"))?;
-    let bases = archive_listing::bases(node, &context).await?;
-    let lost = archive_listing::lost_writes(node, &context, None).await?;
+    let bases = backup::bases(call.clone()).await?;
+    let lost = backup::lost_writes(call, None).await?;
     let content = html! {
         (heading("Contents of the archive", "This node has just read them from the archive."))
         @if let Some(why) = &bases.incomplete {
@@ -48,16 +49,8 @@ pub(crate) async fn page(
 }
 
 fn bases(list: &BaseList) -> Html {
-    let rows = list.bases.iter().rev().take(ROWS_MAX).map(|base| {
-        [
-            html! { (base.revision) },
-            time(base.last_write_ms),
-            html! { (base.bytes) },
-            html! { code { (base.chain) } },
-        ]
-    });
     html! {
-        (table(["Revision", "Last write", "Bytes", "Chain"], rows))
+        (report_table(&tables::bases(list.bases.iter().rev().take(ROWS_MAX))))
         @if list.bases.len() > ROWS_MAX { (has_more("mainstay backup list")) }
     }
 }

@@ -5,9 +5,10 @@
 use std::{cmp::Reverse, sync::Arc};
 
 use axum::Extension;
+use mainstay_admin::Examined;
 use mainstay_api::{Election, RepairEvent, RepairStep, SiteEventKind};
 use mainstay_client::diagnosis::Severity;
-use mainstay_http::{Context, Examined, Problem, Query};
+use mainstay_http::{Context, ErrorResponse, Query};
 use mainstay_service::{Access, RefusalQuery, RefusedRequest};
 use maud::{Html, html};
 use serde::Deserialize;
@@ -71,7 +72,7 @@ pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
     Query(EventsQuery { kind }): Query<EventsQuery>,
-) -> Result<Page, Problem> {
+) -> Result<Page, ErrorResponse> {
     let authorized = console.authorize(&context).await?;
     let examined = console.node.examiner.examine(&authorized).await;
     let mut events = of_cluster(&console, &examined, SEARCHED);

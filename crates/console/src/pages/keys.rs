@@ -14,9 +14,10 @@ use http::{
     StatusCode,
     header::{CONTENT_DISPOSITION, X_CONTENT_TYPE_OPTIONS},
 };
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
-use mainstay_http::{Context, Problem, Query};
+use mainstay_http::{Context, ErrorResponse, Query};
 use mainstay_kv::{EventKind, KeyRange, PartlyReadRevision, RangeQuery, Store};
 use mainstay_service::{Access, Authorized, Consistency, PageBounds, Priority};
 use maud::{Html, html};
@@ -62,7 +63,7 @@ pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
     Query(query): Query<KeysQuery>,
-) -> Result<Page, Problem> {
+) -> Result<Page, ErrorResponse> {
     let authorized = console.authorize(&context).await?;
     let (service, context) = (&console.node.service, context.with_priority(Priority::Scan));
     let branch_of_key = || query.key.as_ref().map(tree::branch_of).unwrap_or_default();
@@ -114,7 +115,7 @@ pub(crate) async fn download(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
     Query(KeysQuery { key, revision, .. }): Query<KeysQuery>,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorResponse> {
     console.authorize(&context).await?;
     let (service, context) = (&console.node.service, context.with_priority(Priority::Read));
     let read = service.get(&context, Consistency::Stale, key.unwrap_or_default(), revision).await?;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::Extension;
 use bytes::Bytes;
 use mainstay_client::diagnosis::Severity;
-use mainstay_http::{Context, Problem, Query};
+use mainstay_http::{Context, ErrorResponse, Query};
 use mainstay_kv::{KeyValue, LeaseView, lock_key};
 use mainstay_service::{Access, Consistency, LockState, Priority};
 use maud::{Html, html};
@@ -44,7 +44,7 @@ pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
     Query(LeasesQuery { from }): Query<LeasesQuery>,
-) -> Result<Page, Problem> {
+) -> Result<Page, ErrorResponse> {
     console.authorize(&context).await?;
     let (service, context) = (&console.node.service, context.with_priority(Priority::Scan));
     // Who may list the leases may read all keys.

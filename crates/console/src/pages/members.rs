@@ -4,19 +4,20 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use mainstay_api::{BreakerState, Reliability};
+use mainstay_admin::{Examined, tables};
+use mainstay_api::Reliability;
 use mainstay_client::{
     diagnosis::{Member, MemberState, Severity, Site, SiteRole, text},
     doctor::{Finding, Verdict},
 };
-use mainstay_http::{Context, Examined, Problem};
+use mainstay_http::{Context, ErrorResponse};
 use maud::{Html, html};
 
 use crate::{
     Console,
-    format::{age, counted, duration, label, number, short, size},
+    format::{age, counted, duration, label, number, short},
     layout::Page,
-    widgets::{badge, card, empty, heading, or_dash, table},
+    widgets::{badge, card, empty, heading, or_dash, report_table, table},
 };
 
 const REFRESH_MS: u32 = 2_000;
@@ -25,7 +26,7 @@ const REFRESH_MS: u32 = 2_000;
 pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
-) -> Result<Page, Problem> {
+) -> Result<Page, ErrorResponse> {
     let examined = console.node.examiner.examine(&console.authorize(&context).await?).await;
     let (sites, report) =
         (&examined.examination.deployment.sites, console.node.reliability.report());
@@ -33,6 +34,10 @@ pub(crate) async fn page(
         (heading("Members", "Each node is asked directly, because only it knows its disk and its links."))
         @if sites.is_empty() { div.card { (empty("This node is in no cluster yet.")) } }
         @for site in sites { (self::site(site, &examined)) }
+        @if !sites.is_empty() {
+            @let measured = tables::measurements(examined.observations().map(|it| &it.node));
+            (card("measurements", "Stores and disks", "", report_table(&measured)))
+        }
         @if let Some(site) = examined.own_site().filter(|site| !site.integrity.is_empty()) {
             (integrity(site, examined.examination.deployment.now_ms))
         }
@@ -43,7 +48,8 @@ pub(crate) async fn page(
             (card("reliability", format!("Budgets of {}", report.node), "", budgets(&report)))
         }
         @if !report.breakers.is_empty() {
-            (card("breakers", format!("Dependencies of {}", report.node), "", breakers(&report)))
+            @let breakers = tables::breakers(report.breakers.iter().map(|it| (&report.node, it)));
+            (card("breakers", "Dependencies", "and their circuit breakers", report_table(&breakers)))
         }
         (checks(&examined.examination.findings))
     };
@@ -119,13 +125,10 @@ fn site(site: &Site, examined: &Examined) -> Html {
                 small { "peers " (member.peer_address) }
             },
             or_dash(member.lag.map(number)),
-            or_dash(node.and_then(|it| it.disk.sync_p99_ms).map(|ms| short(ms) + " ms")),
-            or_dash(node.and_then(|it| it.disk.free_bytes).map(size)),
             or_dash(node.map(|it| &it.version)),
         ]
     });
-    let columns =
-        ["Node", "State", "Role", "Address", "Behind", "Sync p99", "Free disk", "Version"];
+    let columns = ["Node", "State", "Role", "Address", "Behind", "Version"];
     let content = match site.responded() {
         true => table(columns, rows),
         false => empty("None of its nodes answers this node."),
@@ -199,23 +202,6 @@ fn budgets(report: &Reliability) -> Html {
         row(label(&budget.name) + " time", duration(budget.budget_ms), now, is_missed)
     });
     table(["Budget", "Objective", "Now"], errors.chain(latencies))
-}
-
-fn breakers(report: &Reliability) -> Html {
-    let rows = report.breakers.iter().map(|breaker| {
-        let severity = match breaker.state() {
-            BreakerState::Closed => Severity::Ok,
-            _ => Severity::Warning,
-        };
-        [
-            html! { (breaker.name) small { (breaker.target) } },
-            badge(severity, label(&breaker.state)),
-            html! { (number(breaker.succeeded)) },
-            html! { (number(breaker.failed)) },
-            or_dash(breaker.last_error.as_ref()),
-        ]
-    });
-    table(["Dependency", "Circuit breaker", "Succeeded", "Failed", "Last error"], rows)
 }
 
 fn checks(findings: &[Finding]) -> Html {

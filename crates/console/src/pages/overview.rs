@@ -6,10 +6,11 @@ mod picture;
 use std::sync::Arc;
 
 use axum::{Extension, response::Response};
+use mainstay_admin::{Examined, Problem};
 use mainstay_client::diagnosis::{Advice, Condition, Severity, Site};
 use mainstay_consensus::Status;
 use mainstay_fault_injection::FaultInjector;
-use mainstay_http::{Context, Examined, Problem};
+use mainstay_http::{Context, ErrorResponse};
 use maud::{Html, html};
 
 use super::{events, runbook};
@@ -34,7 +35,7 @@ pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Extension(base): Extension<Base>,
     context: Context,
-) -> Result<Page, Problem> {
+) -> Result<Page, ErrorResponse> {
     let page = Page::new("overview", "Overview", content(&console, &base, context).await?);
     Ok(page.refreshed(REFRESH_MS).with_script("overview.js"))
 }
@@ -43,7 +44,7 @@ pub(crate) async fn page(
 pub(crate) async fn fragment(
     Extension(console): Extension<Arc<Console>>,
     context: Context,
-) -> Result<Response, Problem> {
+) -> Result<Response, ErrorResponse> {
     Ok(respond(HTML, content(&console, &Base::default(), context).await?.into_string()))
 }
 

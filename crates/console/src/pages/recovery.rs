@@ -3,12 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use axum::Extension;
-use mainstay_api::{BackupPoint, Drill, SiteHistoryEvent};
-use mainstay_client::diagnosis::{Archive, Deployment, Severity, Site, SiteRole};
-use mainstay_http::{
-    Context, Problem,
+use mainstay_admin::{
+    Call,
     jobs::{self, Reach},
+    tables,
 };
+use mainstay_api::{BackupPoint, Drill};
+use mainstay_client::diagnosis::{Archive, Deployment, Severity, Site, SiteRole};
+use mainstay_http::{Context, ErrorResponse};
 use mainstay_service::{Access, RequestContext};
 use mainstay_world::Instant;
 use maud::{Html, html};
@@ -18,7 +20,7 @@ use crate::{
     Console,
     format::{age, duration, label, seconds, sentence, since},
     layout::Page,
-    widgets::{badge, card, empty, heading, note, or_dash, table, time},
+    widgets::{badge, card, empty, heading, note, or_dash, report_table, table, time},
 };
 
 const REFRESH_MS: u32 = 2_000;
@@ -32,7 +34,7 @@ const DRILLS: usize = 10;
 pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
-) -> Result<Page, Problem> {
+) -> Result<Page, ErrorResponse> {
     let authorized = console.authorize(&context).await?;
     let examined = console.node.examiner.examine(&authorized).await;
     let deployment = &examined.examination.deployment;
@@ -40,18 +42,24 @@ pub(crate) async fn page(
     let drills = console.node.reliability.drills.newest(limit);
     let revisions = authorized.store(|store| (store.compact_revision().max(1), store.revision()));
     let own_site = examined.own_site();
-    let history = own_site.and_then(|site| site.status.as_ref()).map_or(&[][..], |it| &it.history);
+    let status = own_site.and_then(|site| site.status.as_ref());
+    let history = tables::site_history(status.iter().flat_map(|status| {
+        let name = tables::site_name(&status.site, status.cluster_id);
+        status.history.iter().rev().map(move |event| (name.clone(), event))
+    }));
     let mut jobs = None;
     if authorized.may(Access::Administer) {
         // The page refreshes itself, so a silent member must not hold it up for long.
         let soon = RequestContext { deadline: Instant::now() + JOBS_WAIT, ..context.clone() };
-        jobs = jobs::list(&console.node, &soon, Reach::Cluster).await.ok();
+        jobs = jobs::list(Call { node: Arc::clone(&console.node), context: soon }, Reach::Cluster)
+            .await
+            .ok();
     }
     let content = html! {
         (heading("Recovery", "What can be brought back, and how long that took when it was tried."))
         (archive(deployment.archive.as_ref(), deployment.now_ms))
         @if own_site.is_some_and(|site| site.role != SiteRole::Single) { (sites(deployment)) }
-        @if !history.is_empty() { (card("history", "Changes of role", "", changes(history))) }
+        @if history.height() > 0 { (card("history", "Changes of role", "", report_table(&history))) }
         @if deployment.archive.is_some() {
             (card("drills", "Restore drills", "of this node", self::drills(&drills)))
         }
@@ -136,42 +144,13 @@ fn sites(deployment: &Deployment) -> Html {
     card("sites", "Sites", witness, content)
 }
 
-fn changes(history: &[SiteHistoryEvent]) -> Html {
-    let rows = history.iter().rev().map(|event| {
-        [
-            html! { (label(&event.event)) small { (event.detail) } },
-            time(event.time_ms),
-            or_dash(event.rto_ms.map(duration)),
-            or_dash(event.rpo_ms.map(duration)),
-            or_dash(event.within_targets.map(|is_met| match is_met {
-                true => badge(Severity::Ok, "Met"),
-                false => badge(Severity::Warning, "Missed"),
-            })),
-        ]
-    });
-    table(["Event", "When", "No writes (RTO)", "Lost (RPO)", "Targets"], rows)
-}
-
 fn drills(drills: &[Drill]) -> Html {
     if drills.is_empty() {
         return empty(html! {
             "None on this node. " code { "mainstay backup drills --start" } " starts one."
         });
     }
-    let rows = drills.iter().map(|drill| {
-        let passed = Some(drill).filter(|drill| drill.error.is_none());
-        [
-            time(drill.started_ms),
-            match &drill.error {
-                None => badge(Severity::Ok, "Restored"),
-                Some(error) => html! { (badge(Severity::Critical, "Failed")) small { (error) } },
-            },
-            html! { (label(&drill.point)) @if passed.is_some() { ", revision " (drill.revision) } },
-            or_dash(passed.map(|drill| duration(drill.restore_ms))),
-            or_dash(passed.map(|drill| duration(drill.lost_ms))),
-        ]
-    });
-    table(["Started", "Result", "Point", "Took (RTO)", "Would lose (RPO)"], rows)
+    report_table(&tables::drills(drills))
 }
 
 /// What the nodes' own data brings back.

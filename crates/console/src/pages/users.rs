@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Extension;
 use mainstay_client::diagnosis::Severity;
-use mainstay_http::{Context, Problem};
+use mainstay_http::{Context, ErrorResponse};
 use mainstay_kv::{
     KeyRange, RangeEnd,
     auth::{Permission, User},
@@ -29,7 +29,7 @@ const ITEMS_MAX: usize = 400;
 pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
-) -> Result<Page, Problem> {
+) -> Result<Page, ErrorResponse> {
     let authorized = console.authorize(&context).await?;
     // The users are replicated data, which a node that is cut off must not show for ever.
     authorized.freshness()?;

@@ -168,9 +168,9 @@ fn a_link_or_disk_beyond_what_is_supported_is_named_with_its_time() {
             let times = view.times.get_or_insert_default();
             (times.round_trip_ms_max, times.sync_ms_max) = (1_000.0, 1_000.0);
             match view.cluster.node.id {
-                1 => times.round_trips.push(mainstay_api::RoundTrip::new(3, there_ms)),
+                1 => times.round_trips.push(mainstay_api::RoundTrip { id: 3, ms: there_ms }),
                 2 => times.sync_ms = Some(sync_ms),
-                _ => times.round_trips.push(mainstay_api::RoundTrip::new(1, back_ms)),
+                _ => times.round_trips.push(mainstay_api::RoundTrip { id: 1, ms: back_ms }),
             }
         });
         model(&views, &[])

@@ -13,11 +13,11 @@ use super::ApiHandler;
 use crate::{
     boxed_handler::ResponseFuture,
     extract::{
-        Context, Json, Path, Query,
+        Admin, Context, Json, Path, Query,
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
     large_json::LargeJson,
-    problem::Problem,
+    problem::ErrorResponse,
     response::{EventStream, Repeated, ResponseRevision, TextResponse},
     state::SharedState,
 };
@@ -208,6 +208,12 @@ impl DescribeInOpenApi for Context {
     }
 }
 
+impl DescribeInOpenApi for Admin {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
+        Context::describe(operation);
+    }
+}
+
 impl<T: JsonSchema> DescribeInOpenApi for Path<T> {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         operation.fields::<T>("path");
@@ -294,7 +300,7 @@ impl DescribeResponseInOpenApi for StatusCode {
     }
 }
 
-impl<T: DescribeResponseInOpenApi> DescribeResponseInOpenApi for Result<T, Problem> {
+impl<T: DescribeResponseInOpenApi> DescribeResponseInOpenApi for Result<T, ErrorResponse> {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         T::describe(operation);
     }

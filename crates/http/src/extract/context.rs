@@ -8,12 +8,11 @@ use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, request::Parts};
+use mainstay_admin::Problem;
 use mainstay_api::{ErrorCode, decode_base64};
 use mainstay_kv::{Origin, auth::Secret};
 use mainstay_service::{Identity, Priority, RequestContext};
 use mainstay_world::Instant;
-
-use crate::problem::Problem;
 
 /// The timeout of a request that does not specify one.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);

@@ -2,11 +2,10 @@
 
 use std::fmt::{self, Write};
 
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_world::{TextDecodeError, decode_text};
 use serde::de::DeserializeOwned;
-
-use crate::problem::Problem;
 
 /// Parses the JSON of a request; an empty body is an empty object.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {

@@ -3,6 +3,7 @@
 use axum::extract::FromRequestParts;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, Uri, request::Parts};
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_service::{LockGuard, LockName};
 
@@ -11,7 +12,7 @@ use crate::{
         context::only,
         query::{Base64Bytes, percent_decode},
     },
-    problem::Problem,
+    problem::ErrorResponse,
 };
 
 const IF_LOCK: HeaderName = HeaderName::from_static("mainstay-if-lock");
@@ -56,9 +57,9 @@ impl LockPath {
 }
 
 impl<S: Sync> FromRequestParts<S> for LockPath {
-    type Rejection = Problem;
+    type Rejection = ErrorResponse;
 
-    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, ErrorResponse> {
         let (_routes, name) = head.uri.path().split_once("/locks/").unwrap_or_default();
         Ok(Self(name.to_owned()))
     }
@@ -80,10 +81,10 @@ impl IfLock {
 }
 
 impl<S: Sync> FromRequestParts<S> for IfLock {
-    type Rejection = Problem;
+    type Rejection = ErrorResponse;
 
-    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
-        Self::take(&mut head.headers)
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, ErrorResponse> {
+        Ok(Self::take(&mut head.headers)?)
     }
 }
 

@@ -9,6 +9,7 @@ use std::{borrow::Cow, cell::Cell, fmt};
 
 use bytes::Bytes;
 use http::{Method, Uri, request::Parts};
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_kv::KeyRange;
 use percent_encoding::percent_decode_str;
@@ -17,7 +18,7 @@ use serde::{
     de::{self, Error as _, IntoDeserializer, Visitor, value::MapDeserializer},
 };
 
-use crate::{extract::raw_plus::RawPlus, problem::Problem};
+use crate::extract::raw_plus::RawPlus;
 
 const DRY_RUN: &str = "dry_run";
 const NOT_A_SWITCH: &str = "is neither true nor false";
@@ -261,6 +262,12 @@ pub(crate) struct ForceQuery {
 pub(crate) struct NewestEntriesQuery {
     /// How many of the newest entries to list.
     pub(crate) limit: BoundedNumber<0, 1_000, 20>,
+}
+
+impl From<NewestEntriesQuery> for usize {
+    fn from(query: NewestEntriesQuery) -> Self {
+        query.limit.0 as Self
+    }
 }
 
 /// What is wrong with a parameter.

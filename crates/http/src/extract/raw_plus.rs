@@ -3,11 +3,10 @@
 //! In a query, `+` stands for itself, but the usual encoders write a blank so. Such a request would
 //! succeed with no keys. This module never serves the other reading in its place.
 
+use mainstay_admin::Problem;
 use mainstay_kv::{KeyRange, RangeQuery};
 use mainstay_service::{Access, Consistency, PageBounds, RequestContext, Service};
 use mainstay_world::BoxFuture;
-
-use crate::problem::Problem;
 
 const ONE_KEY: PageBounds = PageBounds { bytes_max: 1, counted: false };
 

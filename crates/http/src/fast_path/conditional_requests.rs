@@ -4,8 +4,9 @@ use http::{
     HeaderMap,
     header::{IF_MATCH, IF_NONE_MATCH},
 };
+use mainstay_admin::Problem;
 
-use crate::{extract::context::only, problem::Problem};
+use crate::extract::context::only;
 
 /// The condition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,46 +1,45 @@
 //! The routes for operators: the cluster, its users, its archive and sites, and this node.
 
 mod auth;
-mod autopilot;
-mod backup;
-mod capacity;
 mod cluster;
-mod detector;
 mod doctor;
-mod drills;
-mod integrity;
 pub(super) mod jobs;
 mod key_use;
-mod leader;
-mod members;
 mod node;
-mod pair;
-mod protection;
-mod refusals;
-mod reliability;
-mod repairs;
-mod role_change_retries;
+mod recovery;
 mod settings;
-mod sites;
-mod snapshot_download;
-mod warnings;
 
-use mainstay_disaster_recovery::RoleChange;
+use mainstay_admin::{
+    operations::{
+        backup, checks, leader, pair, protection,
+        sites::{self, RoleChange},
+        store,
+    },
+    report::parts,
+};
 use mainstay_service::Priority;
 
-use self::auth::resources;
+use self::{auth::resources, node::ProtectionBody, recovery::DrillsQuery};
+use super::handlers::{plain, with_body, with_query};
 use crate::{
     api_router::{ApiHandler, ApiRouter, RouteOperation, delete, get, post, put},
     conditions::Honours::{Repetition, RetryAtNode},
+    extract::query::NewestEntriesQuery as Newest,
     key_text::OF_KEYS,
 };
 
 /// The routes that a stopping node still serves.
 pub(super) fn status_routes() -> ApiRouter {
-    let cluster = get(cluster::get, "cluster", "Describes the cluster as this node sees it");
-    let detector = get(detector::get, "failureDetector", "Reports on peers and the last elections");
-    let report = get(reliability::get, "reliability", "Reports alerts, budgets and breakers");
-    let whole = get(node::report, "report", "Reports all that this node knows about itself");
+    let cluster =
+        get(plain(parts::cluster), "cluster", "Describes the cluster as this node sees it");
+    let detector = get(
+        with_query::<Newest, _, _, _>(parts::detector),
+        "failureDetector",
+        "Reports on peers and the last elections",
+    );
+    let report =
+        get(plain(parts::reliability), "reliability", "Reports alerts, budgets and breakers");
+    let whole = get(plain(parts::whole), "report", "Reports all that this node knows about itself");
     ApiRouter::default()
         .route("/v1/node/report", [whole])
         .route("/v1/cluster", [cluster])
@@ -51,20 +50,30 @@ pub(super) fn status_routes() -> ApiRouter {
 /// All others.
 pub(super) fn routes() -> ApiRouter {
     let key_use = get(key_use::get, "keyUse", "Reports who wrote a key, and who watches it here");
-    let refusals = get(refusals::get, "listRefusals", "Lists the requests that this node refused");
-    let node = get(node::get, "node", "Reports on the disk, store and connections of this node");
-    let capacity = get(capacity::get, "capacity", "Reports what this node uses of its resources");
-    let repairs = get(repairs::get, "listRepairs", "Lists what this node did about its damage");
-    let warnings = get(warnings::get, "warnings", "Reports slow voters, and what runs out");
+    let refusals = get(node::refusals, "listRefusals", "Lists the requests that this node refused");
+    let node =
+        get(plain(parts::node), "node", "Reports on the disk, store and connections of this node");
+    let capacity =
+        get(plain(parts::capacity), "capacity", "Reports what this node uses of its resources");
+    let repairs = get(
+        with_query::<Newest, _, _, _>(parts::repairs),
+        "listRepairs",
+        "Lists what this node did about its damage",
+    );
+    let warnings =
+        get(plain(parts::warnings), "warnings", "Reports slow voters, and what runs out");
     let doctor = get(doctor::get, "doctor", "Diagnoses the cluster, and recommends actions");
-    let integrity = get(integrity::get, "integrity", "Reports what this node has verified");
-    let scrub = post(integrity::scrub, "scrub", "Verifies the memory and files of this node");
+    let integrity =
+        get(plain(parts::integrity), "integrity", "Reports what this node has verified");
+    let scrub = post(plain(checks::scrub), "scrub", "Verifies the memory and files of this node");
+    let change_node =
+        with_body(|call, body: ProtectionBody| protection::change_node(call, body.into()));
     let protection = [
-        get(protection::get, "protection", "Describes the limits of this node"),
-        put(protection::put, "changeProtection", "Changes limits of this node until its restart")
+        get(plain(protection::of_node), "protection", "Describes the limits of this node"),
+        put(change_node, "changeProtection", "Changes limits of this node until its restart")
             .honours(RetryAtNode),
     ];
-    let reset = post(reliability::reset, "resetBreaker", "Closes a circuit breaker of this node");
+    let reset = post(node::reset_breaker, "resetBreaker", "Closes a circuit breaker of this node");
     let status = get(doctor::status, "status", "Gives the verdict on the cluster, with advice");
     let list_jobs = get(jobs::list, "listJobs", "Lists the jobs of all members");
     let one_job = [
@@ -94,9 +103,10 @@ pub(super) fn routes() -> ApiRouter {
 }
 
 fn snapshot_operations() -> [RouteOperation; 2] {
-    let take = post(cluster::take_snapshot, "takeNodeSnapshot", "Takes a snapshot of this node");
+    let take =
+        post(plain(store::take_snapshot), "takeNodeSnapshot", "Takes a snapshot of this node");
     [
-        get(snapshot_download::get, "saveSnapshot", "Sends the whole state as one file")
+        get(recovery::download_snapshot, "saveSnapshot", "Sends the whole state as one file")
             .priority(Priority::Scan),
         take.honours(RetryAtNode),
     ]
@@ -109,27 +119,41 @@ fn cluster_routes() -> ApiRouter {
             .honours(Repetition),
     ];
     let leader = [
-        get(leader::get, "getLeader", "Describes the leader"),
-        post(leader::transfer, "transferLeadership", "Transfers the leadership").or(&[404, 409]),
+        get(cluster::leader, "getLeader", "Describes the leader"),
+        post(with_body(leader::transfer), "transferLeadership", "Transfers the leadership")
+            .or(&[404, 409]),
     ];
+    let change_all =
+        with_body(|call, body: ProtectionBody| protection::change_cluster(call, body.into()));
     let protection = [
-        get(protection::get_all, "clusterProtection", "Describes the limits of all members"),
-        put(protection::put_all, "changeClusterProtection", "Changes limits of all members")
+        get(
+            plain(protection::of_cluster),
+            "clusterProtection",
+            "Describes the limits of all members",
+        ),
+        put(change_all, "changeClusterProtection", "Changes limits of all members")
             .honours(RetryAtNode),
     ];
-    let drills =
-        get(drills::get_all, "listClusterDrills", "Lists the restore drills of all members");
+    let drills = get(
+        with_query::<DrillsQuery, _, _, _>(parts::cluster_drills),
+        "listClusterDrills",
+        "Lists the restore drills of all members",
+    );
     let scrub = job(jobs::scrub, "scrubCluster", "Starts a job that scrubs all members");
-    let autopilot = get(autopilot::get, "getAutopilot", "Describes automatic membership changes");
+    let autopilot = get(
+        with_query::<Newest, _, _, _>(parts::autopilot),
+        "getAutopilot",
+        "Describes automatic membership changes",
+    );
     let members = [
-        get(members::list, "listMembers", "Lists the members as this node knows them"),
-        post(members::add, "addMember", "Adds a node as a learner").or(&[404, 409]),
+        get(plain(parts::members), "listMembers", "Lists the members as this node knows them"),
+        post(cluster::add, "addMember", "Adds a node as a learner").or(&[404, 409]),
     ];
     let member = [
-        get(members::get, "getMember", "Describes a member"),
-        delete(members::remove, "removeMember", "Removes a member permanently").or(&[409]),
+        get(cluster::member, "getMember", "Describes a member"),
+        delete(cluster::remove, "removeMember", "Removes a member permanently").or(&[409]),
     ];
-    let promote = post(members::promote, "promoteMember", "Makes a learner a voter");
+    let promote = post(cluster::promote, "promoteMember", "Makes a learner a voter");
     ApiRouter::default()
         .route("/settings", settings)
         .route("/leader", leader)
@@ -192,9 +216,10 @@ fn auth_routes() -> ApiRouter {
 }
 
 fn backup_routes() -> ApiRouter {
-    let base = post(backup::archive_base, "archiveBase", "Archives the present state as a base");
-    let bases = get(backup::bases, "listBases", "Lists the base backups in the archive");
-    let lost = get(backup::lost_writes, "listLostWrites", "Lists the writes that failovers lost");
+    let base =
+        post(plain(backup::archive_base), "archiveBase", "Archives the present state as a base");
+    let bases = get(plain(backup::bases), "listBases", "Lists the base backups in the archive");
+    let lost = get(recovery::lost_writes, "listLostWrites", "Lists the writes that failovers lost");
     let verify = job(jobs::verify, "verifyBackup", "Starts a job that verifies the whole archive");
     let restore = job(
         jobs::restore_keys,
@@ -202,13 +227,20 @@ fn backup_routes() -> ApiRouter {
         "Starts a job that puts keys back as they were at a time or revision",
     );
     let drills = [
-        get(drills::get, "listDrills", "Lists the latest restore drills of this node"),
-        post(drills::start, "startDrill", "Starts a restore drill on this node")
+        get(
+            with_query::<DrillsQuery, _, _, _>(parts::drills),
+            "listDrills",
+            "Lists the latest restore drills of this node",
+        ),
+        post(plain(backup::start_drill), "startDrill", "Starts a restore drill on this node")
             .honours(RetryAtNode)
             .or(&[409]),
     ];
     ApiRouter::default()
-        .route("/", [get(backup::get, "backup", "Describes the archive as this node sees it")])
+        .route(
+            "/",
+            [get(plain(parts::backup), "backup", "Describes the archive as this node sees it")],
+        )
         .route("/base", [base.honours(RetryAtNode).or(&[409])])
         .route("/bases", [bases.or(&[409])])
         .route("/lost-writes", [lost.or(&[409])])
@@ -227,31 +259,43 @@ fn job<T: 'static>(
 }
 
 fn site_routes() -> ApiRouter {
-    let change_roles =
-        |change: RoleChange, id, summary| [site_command(sites::order, id, summary).with(change)];
+    let change_roles = |change: RoleChange, id, summary| {
+        [site_command(recovery::change_roles, id, summary).with(change)]
+    };
     let switchover =
         change_roles(RoleChange::Switchover, "switchOver", "Switches over to the standby");
     let failover = change_roles(RoleChange::Failover, "failOver", "Takes over from a lost primary");
     let failback =
         change_roles(RoleChange::Failback, "failBack", "Switches back to the original primary");
     let drill = change_roles(RoleChange::Drill, "drillSites", "Switches over and back");
-    let cancel =
-        site_command(sites::cancel, "cancelFailover", "Cancels a pending switchover or failover");
-    let pause = site_command(sites::pause, "pauseFailover", "Pauses automatic failover");
-    let resume = site_command(sites::resume, "resumeFailover", "Resumes automatic failover");
-    let rules = site_command(pair::set, "setPairRules", "Sets rules of the pair");
-    let apply =
-        site_command(pair::apply, "applyPairOptions", "Takes the rules from the voters' options");
-    let witness =
-        site_command(pair::move_witness, "moveWitness", "Makes both sites use another witness");
+    let cancel = site_command(
+        recovery::cancel,
+        "cancelFailover",
+        "Cancels a pending switchover or failover",
+    );
+    let pause = site_command(with_body(sites::pause), "pauseFailover", "Pauses automatic failover");
+    let resume =
+        site_command(with_body(sites::resume), "resumeFailover", "Resumes automatic failover");
+    let rules = site_command(with_body(pair::set), "setPairRules", "Sets rules of the pair");
+    let apply = site_command(
+        with_body(pair::apply),
+        "applyPairOptions",
+        "Takes the rules from the voters' options",
+    );
+    let witness = site_command(
+        with_body(pair::move_witness),
+        "moveWitness",
+        "Makes both sites use another witness",
+    );
     let check_witness = site_command(
-        pair::check_witness,
+        with_body(pair::check_witness),
         "checkWitness",
         "Says whether this site can use a witness",
     );
-    let leave = site_command(pair::leave, "leavePair", "Continues without a standby or a witness");
+    let leave =
+        site_command(recovery::leave, "leavePair", "Continues without a standby or a witness");
     ApiRouter::default()
-        .route("/", [get(sites::get, "site", "Describes the role of this site").or(&[409])])
+        .route("/", [get(plain(parts::site), "site", "Describes the role of this site").or(&[409])])
         .route("/switchover", switchover)
         .route("/failover", failover)
         .route("/failback", failback)
@@ -260,7 +304,7 @@ fn site_routes() -> ApiRouter {
         .route("/pause", [pause])
         .route("/resume", [resume])
         .route("/pair/rules", [rules])
-        .route("/pair", [get(pair::get, "pair", "Describes the stored rules of the pair")])
+        .route("/pair", [get(plain(parts::pair), "pair", "Describes the stored rules of the pair")])
         .route("/pair/apply", [apply])
         .route("/pair/witness", [witness])
         .route("/pair/witness/check", [check_witness])

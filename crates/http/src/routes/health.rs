@@ -13,18 +13,19 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use http::{StatusCode, Uri, header::CONTENT_TYPE, request::Parts};
+use mainstay_admin::report;
 use mainstay_api::{OPENAPI, Version};
-use mainstay_diagnosis::{FactKind, NodeHealth};
+use mainstay_diagnosis::FactKind;
 use mainstay_etcd::{ETCD_VERSION, STORAGE_VERSION};
-use mainstay_monitoring::{VERSION, report::facts};
+use mainstay_monitoring::VERSION;
 use serde::Deserialize;
 
 use crate::{
     api_router::{ApiRouter, get, probe},
     extract::{Json, NoQuery, Path},
-    problem::Problem,
+    problem::{ErrorResponse, unknown_route},
     response::TextResponse,
-    state::{AppState, SharedState},
+    state::SharedState,
 };
 
 pub(super) fn routes() -> ApiRouter {
@@ -98,10 +99,6 @@ impl IntoResponse for OpenApiDocument {
     }
 }
 
-fn checks(state: &AppState) -> NodeHealth {
-    facts::health(&state.etcd, &state.reliability, state.sites.as_ref())
-}
-
 const fn status_code(passes: bool) -> StatusCode {
     if passes { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }
 }
@@ -112,7 +109,7 @@ async fn health(
 ) -> (StatusCode, Json<mainstay_api::Health>) {
     // As in etcd, `serializable` asks for reads without a quorum.
     let without = query.exclude.split(',').chain(query.serializable.then_some("leader"));
-    let health = checks(&state).without(without);
+    let health = report::health(&state.node).without(without);
     let passes = if state.replaces_etcd { health.passes_as_etcd() } else { health.serves() };
     (status_code(passes), Json(health.report()))
 }
@@ -126,15 +123,15 @@ async fn live_check(
     Path(HealthCheckPath { check }): Path<HealthCheckPath>,
     query: ProbeQuery,
     uri: Uri,
-) -> Result<TextResponse, Problem> {
+) -> Result<TextResponse, ErrorResponse> {
     if check != "serializable_read" {
-        return Err(Problem::unknown_route(uri.path()));
+        return Err(unknown_route(uri.path()).into());
     }
     Ok(TextResponse(if query.verbose { format!("[+]{check} ok\nok\n") } else { "ok\n".to_owned() }))
 }
 
 async fn ready(State(state): State<SharedState>, query: ProbeQuery) -> (StatusCode, TextResponse) {
-    let mut health = checks(&state).without(query.exclude.split(','));
+    let mut health = report::health(&state.node).without(query.exclude.split(','));
     if query.voter {
         // An empty standby carries its quorum, too. If it failed here, a rolling update that
         // corrects the options of its archive would stall at the first node.
@@ -149,9 +146,9 @@ async fn ready_check(
     Path(HealthCheckPath { check }): Path<HealthCheckPath>,
     query: ProbeQuery,
     uri: Uri,
-) -> Result<(StatusCode, TextResponse), Problem> {
-    let result = checks(&state).check(&check, query.verbose);
-    let (passes, text) = result.ok_or_else(|| Problem::unknown_route(uri.path()))?;
+) -> Result<(StatusCode, TextResponse), ErrorResponse> {
+    let result = report::health(&state.node).check(&check, query.verbose);
+    let (passes, text) = result.ok_or_else(|| unknown_route(uri.path()))?;
     Ok((status_code(passes), TextResponse(text)))
 }
 

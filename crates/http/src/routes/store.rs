@@ -1,23 +1,26 @@
 //! The routes of the store: listings, transactions, leases, locks and watches. Single keys take the
 //! fast path.
 
-mod compaction;
 mod cursor;
 mod import;
 mod leases;
 mod listing;
 mod locks;
 mod prefix_deletion;
-mod restore_keys;
 mod txn;
 pub(super) mod watches;
 
+use mainstay_admin::{key_restore, operations::store};
+use mainstay_api::{CompactRequest, Compacted};
 use mainstay_service::Priority::{Read, Scan, Write};
 
+use super::handlers::with_body;
 use crate::{
     api_router::{ApiRouter, delete, get, post, put},
     conditions::Honours::{Guard, Repetition},
+    extract::{Admin, Json, NoQuery, StoreResult},
     key_text::{OF_KEYS, OF_LOCKS, OF_PAIRS},
+    response::ResponseRevision,
 };
 
 /// The routes below `/v1`.
@@ -31,9 +34,12 @@ pub(super) fn routes() -> ApiRouter {
     ];
     let txn = post(txn::post, "txn", "Compares, then runs one of two lists of operations");
     let txn = txn.priority(Write).honours(Guard).with_large_body().with_text(OF_PAIRS);
-    let compact = post(compaction::post, "compact", "Removes old versions of keys");
-    let restore =
-        post(restore_keys::post, "restoreKeys", "Puts keys back as they were at a revision");
+    let compact = post(compact, "compact", "Removes old versions of keys");
+    let restore = post(
+        with_body(key_restore::from_history),
+        "restoreKeys",
+        "Puts keys back as they were at a revision",
+    );
     let watch = get(watches::get, "watch", "Streams changes as server-sent events");
     let session = post(leases::open_session, "openSession", "Opens a session of numbered writes");
     let import = [
@@ -91,4 +97,14 @@ fn lock_routes() -> ApiRouter {
     ApiRouter::default()
         .route("/locks", [list.priority(Scan).with_text(OF_LOCKS)])
         .route("/locks/{*name}", one)
+}
+
+async fn compact(
+    Admin(call): Admin,
+    _: NoQuery,
+    Json(request): Json<CompactRequest>,
+) -> StoreResult<Compacted> {
+    let written = store::compact(call, request.revision).await?;
+    let content = Compacted { revision: written.revision, compact_revision: written.outcome };
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }

@@ -26,13 +26,11 @@ use std::{
 
 use http::StatusCode;
 use http_body::{Body, Frame, SizeHint};
+use mainstay_admin::{ConnectionCounts, Problem};
 use mainstay_api::ErrorCode;
-use mainstay_monitoring::ConnectionCounts;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
-
-use crate::problem::Problem;
 
 /// The most connections, even if the process may open more files: ten thousand watchers and as many
 /// others.

@@ -18,12 +18,13 @@ use http::{
     HeaderMap, HeaderValue, Request, Response, Version,
     header::{CONNECTION, DATE},
 };
+use mainstay_admin::Problem;
 use mainstay_etcd::EtcdApi;
 use mainstay_world::Stream;
 use tokio::sync::{Semaphore, watch};
 
 use crate::{
-    problem::Problem,
+    problem,
     request_body::RequestBody,
     response,
     response_body::Body,
@@ -121,7 +122,7 @@ impl RejectedConnection {
         } else if matches!(request.uri().path().trim_end_matches('/'), "/livez" | "/health/live") {
             response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
         } else {
-            self.problem.clone().respond(HeaderMap::new())
+            problem::respond(self.problem.clone(), HeaderMap::new())
         };
         response
             .headers_mut()

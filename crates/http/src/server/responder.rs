@@ -17,6 +17,7 @@ use crate::{
     dispatch::{Dispatcher, without_body},
     event_source::{ask_to_reconnect, is_watch_of_event_source},
     port_policy::{Admission, Arrival, allow_origin},
+    problem,
     request_body::RequestBody,
     response,
     response_body::Body,
@@ -82,9 +83,9 @@ impl ClientConnection {
                         refused(response::empty(StatusCode::OK, HeaderMap::new()))
                     }
                     Err(problem) if request.method() == Method::HEAD => {
-                        refused(without_body(problem.respond(HeaderMap::new())))
+                        refused(without_body(problem::respond(problem, HeaderMap::new())))
                     }
-                    Err(problem) => refused(problem.respond(HeaderMap::new())),
+                    Err(problem) => refused(problem::respond(problem, HeaderMap::new())),
                 }
             }
         };

@@ -7,14 +7,12 @@
 
 use std::time::Duration;
 
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_world::Listener;
 use tokio::sync::watch;
 
-use crate::{
-    problem::Problem,
-    server::{ACCEPT_PAUSE, reject::ConnectionRejector},
-};
+use crate::server::{ACCEPT_PAUSE, reject::ConnectionRejector};
 
 /// The most concurrent connections; others wait to be accepted. It leaves file descriptors for
 /// opening the log.

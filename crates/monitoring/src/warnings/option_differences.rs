@@ -19,7 +19,8 @@ const OF_KEYS: &str = "To change the keys instead, restart all nodes with a file
     in use; `clear` as its first line ends the encryption.";
 const LOCAL: &str = "Each node follows its own value, so all should have the same.";
 
-pub(crate) fn of(replica: &Replica, cluster: &Cluster) -> Vec<OptionDifference> {
+/// The options of this node that differ from what is in force.
+pub fn of(replica: &Replica, cluster: &Cluster) -> Vec<OptionDifference> {
     let (own, voters) = (replica.gate().options(), cluster.voter_options());
     let mut found = Vec::new();
     let obstacle = cluster.placement().lead_obstacle;

@@ -8,10 +8,10 @@ use std::{
 };
 
 use croner::Cron;
+use mainstay_admin::ArchiveAccess;
 use mainstay_disaster_recovery::{
     ARCHIVE_INTERVAL_DEFAULT, ArchiveReaderOptions, EncryptionKeys, KeyFile, RetentionRule,
 };
-use mainstay_http::ArchiveAccess;
 use mainstay_kv::PairRules;
 use mainstay_object_store::Location;
 

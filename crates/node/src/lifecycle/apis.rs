@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
+use mainstay_admin::{Node, NodeParts};
 use mainstay_consensus::{Cluster, FoundingGate, LocalNode};
 use mainstay_console::Console;
-use mainstay_disaster_recovery::{Archiver, PairHandle, Sites};
+use mainstay_disaster_recovery::{Archiver, Sites};
 use mainstay_etcd::EtcdApi;
-use mainstay_http::{
-    AppState, ClientPortState, Connections, Dispatcher, Examiner, ProbeListener, Server,
-};
-use mainstay_monitoring::{Metrics, MonitoredNode, VERSION};
+use mainstay_http::{AppState, Connections, Dispatcher, ProbeListener, Server};
+use mainstay_monitoring::VERSION;
 use mainstay_service::{InFlightLimits, Service};
 use mainstay_world::World;
 use tracing::info;
@@ -28,19 +27,11 @@ use crate::{
 pub(super) struct ServingNode {
     pub(super) server: Server,
     pub(super) console: Arc<Console>,
-    pub(super) state: Arc<AppState>,
+    pub(super) state: Arc<Node>,
     pub(super) archiver: Option<Archiver>,
     pub(super) consensus: LocalNode,
     pub(super) founding: FoundingGate,
     pub(super) world: World,
-}
-
-impl ServingNode {
-    /// The parts that the monitor reads.
-    pub(super) fn monitored(&self) -> MonitoredNode<'_> {
-        let LocalNode { log, replica, cluster } = &self.consensus;
-        self.state.observed(log, replica, cluster)
-    }
 }
 
 /// Starts the archiver, the site, the service and the server of the client port.
@@ -56,19 +47,21 @@ pub(super) fn start_apis(
         .clone()
         .map(|archiver| sites::start(config, &opened.world, archiver, opened.witness_user.clone()));
     let connections = Arc::new(Connections::new(opened.world.net.connections_max()));
-    let state = Arc::new(start_service(&opened, sites, Arc::clone(&connections), setup)?);
+    let state = start_service(&opened, sites, Arc::clone(&connections), setup)?;
     let console = Console::new(
         Arc::clone(&state),
         config.security.console_administers,
         config.cluster_name.clone(),
         setup.faults.clone(),
     );
-    let dispatcher = Dispatcher::new(
+    let port = AppState::new(
         Arc::clone(&state),
-        console.pages(),
-        config.origin_policy(),
-        config.port_policy(),
+        (&consensus.replica, consensus.cluster.clone()),
+        config.security.metrics_access == MetricsAccess::All,
+        config.etcd_data == EtcdData::Convert,
     );
+    let dispatcher =
+        Dispatcher::new(port, console.pages(), config.origin_policy(), config.port_policy());
     let listener = Box::new(opened.client_listener);
     let server =
         Server::start(listener, Arc::clone(&dispatcher), connections, consensus.replica.clone());
@@ -85,13 +78,13 @@ pub(super) fn start_apis(
     })
 }
 
-/// Starts the service with etcd's API and the metrics on top of it. Returns what requests share.
+/// Starts the service with etcd's API on top of it. Returns what requests share.
 fn start_service(
     opened: &Opened,
     sites: Option<Sites>,
     connections: Arc<Connections>,
     NodeSetup { config, tls, .. }: &NodeSetup<'_>,
-) -> Result<AppState, RunError> {
+) -> Result<Arc<Node>, RunError> {
     let Opened { node, world, reliability, .. } = opened;
     let LocalNode { log, replica, cluster } = &node.consensus;
     let limits = InFlightLimits::default();
@@ -110,40 +103,20 @@ fn start_service(
         config.etcd_request_bytes_max,
     );
     drills::start(config, sites.as_ref(), &reliability.drills);
-    let requests = Arc::default();
-    let monitored = MonitoredNode {
-        reliability,
-        service: &service,
-        log,
-        replica,
-        cluster,
-        repairs: &node.repairs,
-        requests: &requests,
-        etcd: &etcd,
-        sites: sites.as_ref(),
-    };
     let tls = tls.clone();
-    let metrics = Metrics::new(
-        monitored,
-        opened.started_at,
-        move || connections.counts(),
-        move || tls.reports(),
-    );
-    Ok(AppState {
-        port: ClientPortState::new(replica, cluster.clone(), service.body_budget().clone()),
+    let parts = NodeParts {
         service,
-        etcd,
-        requests,
-        metrics,
         repairs: node.repairs.clone(),
-        are_metrics_public: config.security.metrics_access == MetricsAccess::All,
-        replaces_etcd: config.etcd_data == EtcdData::Convert,
-        archive: archive::access(config),
+        etcd,
         reliability: Arc::clone(reliability),
-        examiner: Examiner::new(Arc::clone(&world.net), &cluster.own_record().client_urls),
-        pair: PairHandle::start(log.clone(), replica.clone(), cluster.clone(), sites.clone()),
         sites,
-    })
+        archive: archive::access(config),
+        net: Arc::clone(&world.net),
+        started: opened.started_at,
+        connections: Box::new(move || connections.counts()),
+        certificates: Box::new(move || tls.reports()),
+    };
+    Ok(Node::start(log.clone(), replica.clone(), cluster.clone(), parts))
 }
 
 fn log_start(config: &Config, cluster: &Cluster, addresses: &BoundAddresses) {

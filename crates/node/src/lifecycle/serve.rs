@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use mainstay_admin::report::present_state;
 use mainstay_consensus::{BootstrapMode, Entitlement, LocalNode};
 use mainstay_monitoring::monitor;
 use mainstay_repair::Repairs;
@@ -85,6 +86,7 @@ async fn run_loops(node: &ServingNode, config: &Config) -> ! {
     let ServingNode { state, console, .. } = node;
     let LocalNode { log, replica, cluster } = &node.consensus;
     let switchovers = || drills::run_switchovers(config, state.sites.as_ref(), &state.reliability);
+    let report = || present_state(state);
     tokio::join!(
         biased;
         restarted("scaling-down", || scale_down::run(replica, cluster, config)),
@@ -94,7 +96,7 @@ async fn run_loops(node: &ServingNode, config: &Config) -> ! {
         restarted("sampling", || ticker::run(state, log, cluster, console)),
         founding::ask_archive(config, &node.world, cluster, &node.founding),
         etcd_readiness::log_when_ready(log, cluster, config),
-        monitor::run(node.monitored(), &state.metrics),
+        monitor::run(state.monitored(), &report),
     );
     std::future::pending().await
 }

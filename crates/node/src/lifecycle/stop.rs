@@ -49,7 +49,7 @@ async fn stop_parts(node: &ServingNode, is_restart: bool) {
     if unfinished > 0 {
         warn!(unfinished, "requests were left unfinished after the time to finish them");
     }
-    monitor::finish(node.monitored());
+    monitor::finish(node.state.monitored());
     if let Some(archiver) = &node.archiver {
         archiver.stop().await;
     }

@@ -2,11 +2,11 @@
 
 use std::{path::Path, sync::Arc};
 
+use mainstay_admin::ArchiveAccess;
 use mainstay_consensus::{ArchiveFloor, LocalNode};
 use mainstay_disaster_recovery::{ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_fault_injection::FaultInjector;
-use mainstay_http::ArchiveAccess;
 use mainstay_object_store::{Environment, OpenError, open_with_mount_record};
 use mainstay_repair::ArchivedLog;
 use mainstay_storage::entry_names::ARCHIVE_DEVICE_FILE;

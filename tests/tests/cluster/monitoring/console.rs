@@ -150,7 +150,11 @@ async fn a_command_has_a_dry_run_and_is_carried_out_only_where_the_option_allows
     expect_output("GET", &format!("remove={id}"), "This would be refused").await;
     expect_output("GET", &format!("leader={id}"), "would lead").await;
     expect_output("POST", &format!("leader={id}"), " leads").await;
+    let revision = reading.put("a", "1").response().await.expect_status(200).revision();
     expect_output("POST", "read_only=true", "Read-only mode is on").await;
+    // A dry run is refused for the same reasons as the command.
+    expect_output("GET", &format!("compact={revision}"), "This would be refused").await;
+    expect_output("POST", &format!("compact={revision}"), "The command failed").await;
     allowing.put("a", "2").response().await.expect_problem(503, "read_only");
 }
 

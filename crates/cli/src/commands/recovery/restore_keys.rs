@@ -9,16 +9,16 @@
 mod archive_lag;
 mod report;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use clap::Args;
+use futures_util::{StreamExt as _, stream};
 use jiff::Timestamp;
+use mainstay_admin::key_restore::{Comparison, Difference, KeyPages, KeySelection, Outcome};
 use mainstay_client::{
-    CallError, Client, ErrorCode, JobState, KeyRestoreRequest, KeyRestoreResult, KeyValue,
-    PageRequest, RangeQuery, TxnRequest,
-    command::KeyRange,
-    difference::{Difference, Outcome},
+    CallError, Client, ErrorCode, JobState, KeyRestoreRequest, KeyRestoreResult, PageRequest,
+    RangeQuery, TxnRequest, command::KeyRange,
 };
 use mainstay_disaster_recovery::{
     ArchiveContents, ClusterName, EncryptionKeys, ProgressReporter, RestoredCluster, TimeLines,
@@ -97,21 +97,11 @@ impl RestoreKeysArguments {
         Err(UsageError(why.to_owned()))
     }
 
-    /// The ranges to read.
-    fn prefixes(&self) -> impl Iterator<Item = Bytes> {
-        self.prefix.iter().map(|prefix| Bytes::copy_from_slice(prefix.as_bytes()))
-    }
-
-    /// Adds those of `found` that are not excluded to `pairs`.
-    fn select(&self, found: impl IntoIterator<Item = KeyValue>, pairs: &mut Pairs) {
-        let is_selected = |pair: &KeyValue| {
-            !self.exclude.iter().any(|prefix| pair.key.starts_with(prefix.as_bytes()))
-        };
-        pairs.extend(found.into_iter().filter(is_selected).map(|pair| (pair.key.clone(), pair)));
+    fn keys(&self) -> KeySelection {
+        let bytes = |prefixes: &[String]| prefixes.iter().cloned().map(Bytes::from).collect();
+        KeySelection::new(bytes(&self.prefix), bytes(&self.exclude))
     }
 }
-
-type Pairs = BTreeMap<Bytes, KeyValue>;
 
 /// What would be changed.
 struct Plan {
@@ -151,9 +141,7 @@ pub(crate) async fn run(
         }
         match &plan.difference {
             Some(difference) => {
-                let Outcome { written, skipped } = put_back(difference, client, output).await?;
-                (plan.found.done, plan.found.overtaken) = (written as u64, skipped.len() as u64);
-                plan.found.skipped = skipped;
+                put_back(difference, client, output).await?.add_to(&mut plan.found, usize::MAX);
             }
             None => plan.found = at_node(&arguments, client, Some(&plan.found)).await?,
         }
@@ -168,14 +156,33 @@ async fn plan(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Plan> {
-    let Some((then, revision)) = old_pairs(arguments, client, output).await? else {
+    let keys = arguments.keys();
+    let compare = async |then, revision| {
+        let mut comparison = Comparison::new(&keys, then, cluster_pages(client, &keys, None));
+        let (mut whole, mut found) = (Difference::default(), KeyRestoreResult::default());
+        while let Some(difference) = comparison.next().await? {
+            whole.append(difference);
+        }
+        found.revision = revision;
+        whole.add_to(&mut found);
+        Ok::<_, CallError>(Plan { found, difference: Some(whole) })
+    };
+    if let (Some(revision), None) = (arguments.revision, &arguments.from) {
+        match compare(cluster_pages(client, &keys, Some(revision)), revision).await {
+            Err(error) if error.has_code(ErrorCode::Compacted) => {
+                tracing::debug!(revision, "compacted; looking into the archive");
+            }
+            plan => return Ok(plan?),
+        }
+    }
+    let Some(restored) = restore_from_archive(arguments, client, output).await? else {
         return Ok(Plan { found: at_node(arguments, client, None).await?, difference: None });
     };
-    let difference = Difference::between(&then, &pairs_at(client, arguments, None).await?);
-    let mut found = KeyRestoreResult::default();
-    found.revision = revision;
-    difference.add_to(&mut found);
-    Ok(Plan { found, difference: Some(difference) })
+    let mut pages = Vec::new();
+    for prefix in keys.prefixes() {
+        pages.push(Ok(restored.pairs(&RangeQuery::new(KeyRange::prefix(prefix.clone()))).await?));
+    }
+    Ok(compare(stream::iter(pages).boxed(), restored.summary().revision).await?)
 }
 
 /// Lets a node find the difference, or write the one that it has found and that was `shown`.
@@ -219,21 +226,13 @@ async fn put_back(
     Ok(outcome)
 }
 
-/// The pairs to restore, and the revision at which they were read; `None` if only a node can read them.
-async fn old_pairs(
+/// The old state as the archive has it; `None` if only a node can read that.
+async fn restore_from_archive(
     arguments: &RestoreKeysArguments,
     client: &Client,
     output: Output,
-) -> anyhow::Result<Option<(Pairs, u64)>> {
+) -> anyhow::Result<Option<RestoredCluster>> {
     let RestoreKeysArguments { revision, time, .. } = *arguments;
-    if let (Some(revision), None) = (revision, &arguments.from) {
-        match pairs_at(client, arguments, Some(revision)).await {
-            Err(error) if is_compacted(&error) => {
-                tracing::debug!(revision, "compacted; looking into the archive");
-            }
-            pairs => return Ok(Some((pairs?, revision))),
-        }
-    }
     let keys = arguments.key_file.read()?;
     let source = match &arguments.from {
         Some(from) => Source::Named(from.clone(), keys),
@@ -281,38 +280,20 @@ async fn old_pairs(
             missing";
         note(text, output);
     }
-    pairs_of(&restoration, arguments).await.map(Some)
-}
-
-fn is_compacted(error: &CallError) -> bool {
-    error.has_code(ErrorCode::Compacted)
-}
-
-/// The pairs of a restored state.
-async fn pairs_of(
-    restoration: &RestoredCluster,
-    arguments: &RestoreKeysArguments,
-) -> anyhow::Result<(Pairs, u64)> {
-    let mut pairs = Pairs::new();
-    for prefix in arguments.prefixes() {
-        let found = restoration.pairs(&RangeQuery::new(KeyRange::prefix(prefix))).await?;
-        arguments.select(found, &mut pairs);
-    }
-    Ok((pairs, restoration.summary().revision))
+    Ok(Some(restoration))
 }
 
 /// The pairs in the cluster at a revision, or now.
-async fn pairs_at(
+fn cluster_pages(
     client: &Client,
-    arguments: &RestoreKeysArguments,
+    keys: &KeySelection,
     revision: Option<u64>,
-) -> Result<Pairs, CallError> {
-    let mut pairs = Pairs::new();
-    for prefix in arguments.prefixes() {
-        let mut pages = client.pages(PageRequest { prefix, revision, ..PageRequest::default() });
-        while let Some(page) = pages.next().await? {
-            arguments.select(page.pairs, &mut pairs);
-        }
-    }
-    Ok(pairs)
+) -> KeyPages<'static, CallError> {
+    let of_prefix = |prefix: &Bytes| {
+        let request = PageRequest { prefix: prefix.clone(), revision, ..PageRequest::default() };
+        stream::try_unfold(client.pages(request), async |mut pages| {
+            Ok(pages.next().await?.map(|page| (page.pairs, pages)))
+        })
+    };
+    stream::iter(keys.prefixes().iter().map(of_prefix).collect::<Vec<_>>()).flatten().boxed()
 }

@@ -1,11 +1,11 @@
 //! The picture of a deployment: the nodes of each site by zone with their links, and the archive and
 //! the witness between the sites. Everything keeps its place while roles change.
 
+use mainstay_admin::Examined;
 use mainstay_client::diagnosis::{
     Archive, Condition, Deployment, Member, MemberRole, MemberState, Severity, Site, SiteRole,
     State,
 };
-use mainstay_http::Examined;
 use maud::{Html, html};
 
 use crate::{

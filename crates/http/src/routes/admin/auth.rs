@@ -7,6 +7,7 @@ pub(super) mod resources;
 
 use axum::extract::State;
 use http::StatusCode;
+use mainstay_admin::Problem;
 use mainstay_api::{
     AuthChange, AuthChanged, AuthStatus, ErrorCode, LoggedIn, LoginRequest, Password, Role, Roles,
     Understood, User, Users,
@@ -21,7 +22,6 @@ use serde::Deserialize;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery, Path, StoreResult},
-    problem::Problem,
     response::ResponseRevision,
     state::SharedState,
 };
@@ -89,7 +89,7 @@ pub(super) async fn get_user(
     let auth = state.service.auth(&context, Access::User(&name)).await?;
     match auth.user(&name) {
         Some(stored) => Ok(Json(user(&name, stored))),
-        None => Err(missing(ErrorCode::UserNotFound, "No such user", &name)),
+        None => Err(missing(ErrorCode::UserNotFound, "No such user", &name).into()),
     }
 }
 
@@ -114,7 +114,7 @@ pub(super) async fn get_role(
     let auth = state.service.auth(&context, Access::Role(&name)).await?;
     match auth.role(&name) {
         Some(permissions) => Ok(Json(role(&name, permissions))),
-        None => Err(missing(ErrorCode::RoleNotFound, "No such role", &name)),
+        None => Err(missing(ErrorCode::RoleNotFound, "No such role", &name).into()),
     }
 }
 

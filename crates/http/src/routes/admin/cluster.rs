@@ -1,31 +1,66 @@
-//! `/v1/cluster...`: the cluster as known to this node, and its snapshots.
+//! The parameters of the routes about the leader and the members.
 
-use axum::extract::State;
-use mainstay_api::{AllSettings, Cluster, SnapshotTaken};
-use mainstay_monitoring::report::cluster_status;
-use mainstay_service::Access;
+use mainstay_admin::{operations::members, report::parts};
+use mainstay_api::{Member, MemberChange, NewMember};
+use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoQuery},
-    state::SharedState,
+    extract::{Admin, Json, JsonResult, NoQuery, Path, Query, StoreResult, query::ReadQuery},
+    response::ResponseRevision,
 };
 
-/// `GET /v1/cluster`.
-pub(super) async fn get(
-    State(state): State<SharedState>,
-    Context(context): Context,
-    _: NoQuery,
-) -> JsonResult<Cluster<AllSettings>> {
-    let authorized = state.service.authorize(&context, "cluster", Access::Status).await?;
-    Ok(Json(cluster_status::of(state.observed_by(&authorized), &state.metrics.certificates())))
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct MemberChangeQuery {
+    /// Makes the change even if fewer failures are tolerated afterwards. It may also be given in the
+    /// body.
+    force: bool,
 }
 
-/// `POST /v1/snapshot`.
-pub(super) async fn take_snapshot(
-    State(state): State<SharedState>,
-    Context(context): Context,
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct MemberPath {
+    /// The name or id of a member.
+    id: String,
+}
+
+pub(super) async fn leader(
+    Admin(call): Admin,
+    Query(query): Query<ReadQuery>,
+) -> StoreResult<Member> {
+    let read = parts::leader(call, query.consistency.into()).await?;
+    Ok((ResponseRevision::of_read(&read), Json(read.value)))
+}
+
+pub(super) async fn member(
+    Admin(call): Admin,
     _: NoQuery,
-) -> JsonResult<SnapshotTaken> {
-    let index = state.service.snapshot(&context).await?;
-    Ok(Json(SnapshotTaken { index }))
+    Path(path): Path<MemberPath>,
+) -> JsonResult<Member> {
+    Ok(Json(members::find(call, path.id).await?))
+}
+
+pub(super) async fn add(
+    Admin(call): Admin,
+    Query(query): Query<MemberChangeQuery>,
+    Json(new): Json<NewMember>,
+) -> JsonResult<MemberChange> {
+    Ok(Json(members::add(call, new, query.force).await?))
+}
+
+pub(super) async fn promote(
+    Admin(call): Admin,
+    Query(query): Query<MemberChangeQuery>,
+    Path(path): Path<MemberPath>,
+) -> JsonResult<MemberChange> {
+    Ok(Json(members::promote(call, &path.id, query.force).await?))
+}
+
+pub(super) async fn remove(
+    Admin(call): Admin,
+    Query(query): Query<MemberChangeQuery>,
+    Path(path): Path<MemberPath>,
+) -> JsonResult<MemberChange> {
+    Ok(Json(members::remove(call, &path.id, query.force).await?))
 }

@@ -30,8 +30,8 @@ pub(super) async fn status(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<ClusterStatus> {
-    let authorized = state.authorize_viewer(&context).await?;
-    let examination = &state.examiner.examine(&authorized).await.examination;
+    let authorized = state.node.authorize_viewer(&context).await?;
+    let examination = &state.node.examiner.examine(&authorized).await.examination;
     let mut status = ClusterStatus::default();
     status.main = examination.diagnosis.main.report();
     status.other_conditions = examination.diagnosis.others.iter().map(Condition::report).collect();
@@ -45,8 +45,8 @@ pub(super) async fn get(
     Context(context): Context,
     _: NoQuery,
 ) -> JsonResult<DoctorReport> {
-    let authorized = state.authorize_viewer(&context).await?;
-    let examination = &state.examiner.examine(&authorized).await.examination;
+    let authorized = state.node.authorize_viewer(&context).await?;
+    let examination = &state.node.examiner.examine(&authorized).await.examination;
     let findings = examination.findings.clone();
     let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Ok);
     let findings = findings.into_iter().map(|finding| Finding {

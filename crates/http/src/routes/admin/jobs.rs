@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use axum::{
-    extract::State,
-    response::{IntoResponse, Response},
-};
+use axum::response::{IntoResponse, Response};
 use http::StatusCode;
+use mainstay_admin::{
+    Problem,
+    jobs::{self, JobRequest, Reach},
+};
 use mainstay_api::{ErrorCode, Job, JobList, JobState, KeyRestoreRequest, TookEffect};
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, Path, Query, query::BoundedNumber},
-    jobs::{self, JobRequest, Reach},
-    problem::Problem,
-    state::SharedState,
+    extract::{Admin, Json, JsonResult, Path, Query, query::BoundedNumber},
+    problem::ErrorResponse,
 };
 
 /// The longest wait of one request: an hour.
@@ -56,14 +55,14 @@ pub(super) struct JobPath {
 /// A job with the status of its state, so that a script that checks only the status is not misled.
 pub(crate) struct JobResponse(Job);
 
-type JobResult = Result<JobResponse, Problem>;
+type JobResult = Result<JobResponse, ErrorResponse>;
 
 impl IntoResponse for JobResponse {
     fn into_response(self) -> Response {
         match self.0.state {
             JobState::Succeeded | JobState::NotStarted => Json(self.0).into_response(),
             JobState::Running => (StatusCode::ACCEPTED, Json(self.0)).into_response(),
-            _ => failure(&self.0).into_response(),
+            _ => ErrorResponse(failure(&self.0)).into_response(),
         }
     }
 }
@@ -86,61 +85,53 @@ fn failure(job: &Job) -> Problem {
 
 /// `POST /v1/backup/verify`.
 pub(super) async fn verify(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(call): Admin,
     Query(StartQuery { wait_ms }): Query<StartQuery>,
 ) -> JobResult {
-    jobs::start(&state, &context, JobRequest::Verify, duration(wait_ms.0)).await.map(JobResponse)
+    Ok(JobResponse(jobs::start(call, JobRequest::Verify, duration(wait_ms.0)).await?))
 }
 
 /// `POST /v1/backup/restore-keys`.
 pub(super) async fn restore_keys(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(call): Admin,
     Query(StartQuery { wait_ms }): Query<StartQuery>,
     Json(request): Json<KeyRestoreRequest>,
 ) -> JobResult {
-    jobs::start(&state, &context, JobRequest::RestoreKeys(request), duration(wait_ms.0))
-        .await
-        .map(JobResponse)
+    Ok(JobResponse(jobs::start(call, JobRequest::RestoreKeys(request), duration(wait_ms.0)).await?))
 }
 
 /// `POST /v1/cluster/scrub`.
 pub(super) async fn scrub(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(call): Admin,
     Query(StartQuery { wait_ms }): Query<StartQuery>,
 ) -> JobResult {
-    jobs::start(&state, &context, JobRequest::Scrub, duration(wait_ms.0)).await.map(JobResponse)
+    Ok(JobResponse(jobs::start(call, JobRequest::Scrub, duration(wait_ms.0)).await?))
 }
 
 /// `GET /v1/jobs`.
 pub(super) async fn list(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(call): Admin,
     Query(ReachQuery { local }): Query<ReachQuery>,
 ) -> JsonResult<JobList> {
-    jobs::list(&state, &context, reach(local)).await.map(Json)
+    Ok(Json(jobs::list(call, reach(local)).await?))
 }
 
 /// `GET /v1/jobs/{id}`.
 pub(super) async fn get(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(call): Admin,
     Query(JobQuery { wait_ms, local }): Query<JobQuery>,
     Path(JobPath { id }): Path<JobPath>,
 ) -> JobResult {
-    jobs::find(&state, &context, (&id, reach(local)), duration(wait_ms.0)).await.map(JobResponse)
+    Ok(JobResponse(jobs::find(call, &id, reach(local), duration(wait_ms.0)).await?))
 }
 
 /// `DELETE /v1/jobs/{id}`.
 pub(super) async fn cancel(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(call): Admin,
     Query(ReachQuery { local }): Query<ReachQuery>,
     Path(JobPath { id }): Path<JobPath>,
 ) -> JsonResult<Job> {
-    jobs::cancel(&state, &context, (&id, reach(local))).await.map(Json)
+    Ok(Json(jobs::cancel(call, &id, reach(local)).await?))
 }
 
 const fn reach(is_local: bool) -> Reach {

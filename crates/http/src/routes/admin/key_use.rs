@@ -4,6 +4,7 @@
 
 use axum::extract::State;
 use bytes::Bytes;
+use mainstay_admin::Problem;
 use mainstay_api::{KeyAuthor, KeyUse, KeyWatcher};
 use mainstay_kv::KeyRange;
 use mainstay_service::{Access, Authorized, Consistency, ServiceError, Watcher};
@@ -14,7 +15,6 @@ use crate::{
         Context, Json, JsonResult, Query,
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
-    problem::Problem,
     state::SharedState,
 };
 

@@ -1,55 +1,96 @@
-//! `GET /v1/node` and `/v1/node/report`: the measurements of this node, and all that it says about
-//! itself. It asks no other node.
+//! The parameters of the routes about the limits, circuit breakers and refusals of a node.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use axum::extract::State;
-use mainstay_api::{AllSettings, NodeReport, Report};
-use mainstay_monitoring::report::{self, measurements};
-use mainstay_service::Access;
+use mainstay_admin::{operations::protection, report::parts};
+use mainstay_api::{CircuitBreaker, ProtectionChange, Refusals};
+use mainstay_monitoring::BreakerCommand;
+use mainstay_service::RefusalQuery;
+use serde::Deserialize;
+use serde_json::Value;
 
-use crate::{
-    extract::{Context, Json, JsonResult, NoQuery},
-    state::SharedState,
-};
+use crate::extract::{Admin, Json, JsonResult, Path, Query, query::BoundedNumber};
 
-/// How long a report waits for the disk and for an audit of the archive. A node whose disk or archive
-/// hangs must still be able to say so.
-const WAIT_MAX: Duration = Duration::from_millis(300);
-
-/// `GET /v1/node`.
-pub(super) async fn get(
-    State(state): State<SharedState>,
-    Context(context): Context,
-    _: NoQuery,
-) -> JsonResult<NodeReport> {
-    let authorized = state.service.authorize(&context, "node", Access::Status).await?;
-    let free_bytes = authorized.log().free_bytes().await;
-    Ok(Json(measurements::of(
-        state.observed_by(&authorized),
-        state.metrics.certificates(),
-        free_bytes,
-    )))
+/// A change of the limits of a node, which lasts until its restart.
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ProtectionChange"))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ProtectionBody {
+    /// The settings to change; the value `default` resets one.
+    #[cfg_attr(test, schemars(extend("additionalProperties" = {"type": ["string", "integer"]})))]
+    settings: BTreeMap<String, Value>,
+    /// Ignored, so that a response can be sent back.
+    #[serde(rename = "limits")]
+    _limits: Value,
 }
 
-/// `GET /v1/node/report`.
-pub(super) async fn report(
-    State(state): State<SharedState>,
-    Context(context): Context,
-    _: NoQuery,
-) -> JsonResult<Report<AllSettings>> {
-    let authorized = state.service.authorize(&context, "report", Access::Status).await?;
-    let audit = async {
-        if let Some(archiver) = state.archiver() {
-            archiver.take_inventory().await;
-        }
+/// The settings with their values as text.
+impl From<ProtectionBody> for ProtectionChange {
+    fn from(body: ProtectionBody) -> Self {
+        let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let settings = body.settings.into_iter().map(|(key, to)| (key, text(to)));
+        Self { settings: settings.collect() }
+    }
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(super) struct BreakerPath {
+    /// The name of a circuit breaker.
+    name: String,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct BreakerResetQuery {
+    /// The state that the breaker keeps until the next reset or restart.
+    hold: Option<ForcedBreakerState>,
+}
+
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+enum ForcedBreakerState {
+    Open,
+    Closed,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct RefusalsQuery {
+    /// The earliest time, in milliseconds since 1970.
+    since_ms: Option<u64>,
+    /// The latest time, in milliseconds since 1970.
+    until_ms: Option<u64>,
+    /// Only the requests of this user.
+    user: Option<String>,
+    /// How many of the newest that match to list.
+    limit: BoundedNumber<0, 10_000, 20>,
+}
+
+pub(super) async fn reset_breaker(
+    Admin(call): Admin,
+    Query(query): Query<BreakerResetQuery>,
+    Path(path): Path<BreakerPath>,
+) -> JsonResult<CircuitBreaker> {
+    let command = match query.hold {
+        None => BreakerCommand::Reset,
+        Some(ForcedBreakerState::Open) => BreakerCommand::ForceOpen,
+        Some(ForcedBreakerState::Closed) => BreakerCommand::ForceClosed,
     };
-    let (free_bytes, _audited) = tokio::join!(
-        mainstay_world::timeout(WAIT_MAX, authorized.log().free_bytes()),
-        mainstay_world::timeout(WAIT_MAX, audit),
-    );
-    let (certificates, free_bytes) = (state.metrics.certificates(), free_bytes.ok().flatten());
-    let mut report = report::of(state.observed_by(&authorized), certificates, free_bytes);
-    state.add_archive_access(&mut report.backup);
-    Ok(Json(report))
+    Ok(Json(protection::reset_breaker(call, &path.name, command).await?))
+}
+
+pub(super) async fn refusals(
+    Admin(call): Admin,
+    Query(query): Query<RefusalsQuery>,
+) -> JsonResult<Refusals> {
+    let query = RefusalQuery {
+        wall_ms: query.since_ms.unwrap_or(0)..=query.until_ms.unwrap_or(u64::MAX),
+        principal: query.user,
+        limit: query.limit.0 as usize,
+    };
+    Ok(Json(parts::refusals(call, query).await?))
 }

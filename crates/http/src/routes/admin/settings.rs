@@ -3,19 +3,20 @@
 use std::fmt;
 
 use axum::extract::State;
-use mainstay_api::{AllSettings, As, Decimal, ErrorCode, SettingsChange};
-use mainstay_kv::Settings;
-use mainstay_service::{Access, QUOTA_BYTES_MIN, Unit};
+use mainstay_admin::operations::store;
+use mainstay_api::{AllSettings, As, Decimal, SettingsChange};
+use mainstay_service::Unit;
 use serde::{
     Deserialize, Deserializer,
-    de::value::MapAccessDeserializer,
-    de::{DeserializeSeed, Error as _, IntoDeserializer as _, MapAccess, Visitor},
+    de::{
+        DeserializeSeed, Error as _, IntoDeserializer as _, MapAccess, Visitor,
+        value::MapAccessDeserializer,
+    },
 };
 use serde_json::Value;
 
 use crate::{
-    extract::{Context, Json, NoQuery, Query, StoreResult, query::ReadQuery},
-    problem::Problem,
+    extract::{Admin, Context, Json, NoQuery, Query, StoreResult, query::ReadQuery},
     response::ResponseRevision,
     state::SharedState,
 };
@@ -32,38 +33,12 @@ pub(super) async fn get(
 
 /// `PUT /v1/cluster/settings`.
 pub(super) async fn put(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(call): Admin,
     _: NoQuery,
     Json(SettingsBody { format, change }): Json<SettingsBody>,
 ) -> StoreResult<AllSettings> {
-    let authorized = state.service.authorize(&context, "configure", Access::Status).await?;
-    let settings = authorized.store(|store| store.settings().clone());
-    // Settings that were saved before an upgrade have a lower one.
-    if format
-        .is_some_and(|format| format.0 > settings.format || change == SettingsChange::default())
-    {
-        let detail = "the field format cannot be changed: the cluster raises it when all members \
-            are upgraded; nothing was changed";
-        return Err(Problem::bad_request(ErrorCode::MalformedJson, detail));
-    }
-    // Only a new quota is checked: older versions accepted smaller ones, and the other settings
-    // must remain changeable.
-    if let Some(quota_bytes) = change.quota_bytes
-        && quota_bytes < QUOTA_BYTES_MIN
-        && quota_bytes != settings.quota_bytes
-    {
-        let detail = format!(
-            "the setting quota_bytes cannot be {quota_bytes}: it is at least {QUOTA_BYTES_MIN}, what \
-             one full transaction takes; nothing was changed"
-        );
-        return Err(Problem::bad_request(ErrorCode::BadSetting, detail));
-    }
-    let written = state.service.configure(&context, change.values()).await?;
-    // A follower may not have applied the change yet.
-    let mut settings = Settings::clone(&state.service.settings());
-    change.apply(&mut settings);
-    Ok((ResponseRevision::of_write(&written), Json(AllSettings(settings))))
+    let (written, settings) = store::configure(call, change, format.map(|it| it.0)).await?;
+    Ok((ResponseRevision::of_write(&written), Json(settings)))
 }
 
 /// A change of some settings. A size or a time may also be a string with a unit: `8GiB`, `10m`.

@@ -9,10 +9,11 @@ use http::{
     HeaderMap, StatusCode,
     header::{ACCEPT, CONTENT_TYPE, VARY},
 };
+use mainstay_admin::{MetricsFormat, Problem};
 use mainstay_api::ErrorCode;
 use mainstay_service::Access;
 
-use crate::{extract::Context, problem::Problem, state::SharedState};
+use crate::{extract::Context, problem::ErrorResponse, state::SharedState};
 
 /// The content types of the two formats.
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -32,16 +33,16 @@ pub(super) async fn get(
     State(state): State<SharedState>,
     Context(context): Context,
     headers: HeaderMap,
-) -> Result<MetricsPage, Problem> {
+) -> Result<MetricsPage, ErrorResponse> {
     if !state.are_metrics_public {
         state.service.authorize(&context, "metrics", Access::Status).await?;
     }
-    let (content_type, text) = if prefers_open_metrics(&headers) {
-        (OPEN_METRICS, state.metrics.open_metrics())
+    let (content_type, format) = if prefers_open_metrics(&headers) {
+        (OPEN_METRICS, MetricsFormat::OpenMetrics)
     } else {
-        (PROMETHEUS_TEXT, state.metrics.prometheus_text())
+        (PROMETHEUS_TEXT, MetricsFormat::Prometheus)
     };
-    let text = text.map_err(|_format_error| {
+    let text = format.page(&state.node).map_err(|_format_error| {
         let detail = "the metrics could not be written down";
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, ErrorCode::Internal, "A bug", detail)
     })?;

@@ -5,6 +5,7 @@
 
 use axum::extract::State;
 use http::StatusCode;
+use mainstay_admin::Problem;
 use mainstay_api::{ErrorCode, ImportProgress, ImportRequest, ImportState};
 use mainstay_kv::ENVELOPE_BYTES_MAX;
 use mainstay_service::{
@@ -15,7 +16,6 @@ use mainstay_service::{
 use crate::{
     extract::{Context, Json, NoQuery, StoreResult},
     large_json::LargeJson,
-    problem::Problem,
     response::ResponseRevision,
     state::SharedState,
 };

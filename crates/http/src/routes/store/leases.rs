@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use http::StatusCode;
+use mainstay_admin::Problem;
 use mainstay_api::{
     AtRevision, Deleted, ErrorCode, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened,
 };
@@ -10,7 +11,7 @@ use serde::Deserialize;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery, Path, Query, StoreResult, query::ReadQuery},
-    problem::Problem,
+    problem::ErrorResponse,
     response::ResponseRevision,
     state::SharedState,
 };
@@ -54,14 +55,14 @@ pub(super) async fn get(
     Context(context): Context,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     Path(LeasePath { id }): Path<LeasePath>,
-) -> Result<(ResponseRevision, JsonResult<AtRevision<Lease>>), Problem> {
+) -> Result<(ResponseRevision, JsonResult<AtRevision<Lease>>), ErrorResponse> {
     let read = state.service.lease(&context, consistency.into(), id, true).await?;
     let at = ResponseRevision::of_read(&read);
     let Some(LeaseView { ttl_ms, remaining_ms, keys, .. }) = read.value else {
         let (detail, title) = (format!("there is no lease {id}"), "No such lease");
         return Ok((
             at,
-            Err(Problem::new(StatusCode::NOT_FOUND, ErrorCode::LeaseNotFound, title, detail)),
+            Err(Problem::new(StatusCode::NOT_FOUND, ErrorCode::LeaseNotFound, title, detail).into()),
         ));
     };
     let lease = Lease { id, ttl_ms, remaining_ms, keys };

@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use bytes::Bytes;
+use mainstay_admin::Problem;
 use mainstay_api::Page;
 use mainstay_kv::{KeyRange, RangeOutcome, RangeQuery};
 use mainstay_service::PageBounds;
@@ -12,7 +13,6 @@ use crate::{
         Context, Json, Query, StoreResult,
         query::{Base64Bytes, BoundedNumber, Consistency, RawBytes},
     },
-    problem::Problem,
     response::ResponseRevision,
     routes::store::cursor::PageCursor,
     state::SharedState,

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use axum::{body::Body, extract::State};
-use http::{StatusCode, Uri};
-use mainstay_api::{Deleted, ErrorCode, LockGranted, LockHolder, LockList, LockStatus, TookEffect};
-use mainstay_kv::{KeyRange, KeyValue, lock_key::LIMIT_MAX};
+use http::Uri;
+use mainstay_admin::{Problem, lock_status};
+use mainstay_api::{Deleted, ErrorCode, LockGranted, LockList, LockStatus};
+use mainstay_kv::{KeyRange, lock_key::LIMIT_MAX};
 use mainstay_service::{
-    Freshness, LockError, LockGrant, LockGuard, LockLease, LockRelease, LockRequest, LockState,
-    LockWait, ServiceError,
+    Freshness, LockGrant, LockGuard, LockLease, LockRelease, LockRequest, LockWait,
 };
 use serde::Deserialize;
 
@@ -18,7 +18,6 @@ use crate::{
         lock::LockPath,
         query::{self, Base64Bytes, BoundedNumber, Consistency, RawBytes},
     },
-    problem::Problem,
     response::ResponseRevision,
     state::SharedState,
 };
@@ -99,7 +98,7 @@ pub(super) async fn acquire(
         (None, Some(ttl_ms)) => LockLease::New { ttl_ms },
         _ => {
             let detail = "a lock ends with a lease: give either lease=ID, or ttl_ms for a new one";
-            return Err(Problem::bad_request(ErrorCode::BadParameter, detail));
+            return Err(Problem::bad_request(ErrorCode::BadParameter, detail).into());
         }
     };
     let value = Some(state.read_small_body(body).await?);
@@ -123,7 +122,9 @@ pub(super) async fn get(
 ) -> StoreResult<LockStatus> {
     // Status 200 tells a holder that it still has the lock.
     if query::parameters(&uri).any(|parameter| parameter == ("token", "")) {
-        return Err(Problem::bad_parameter("token", "has no value; give one, or leave it out"));
+        return Err(
+            Problem::bad_parameter("token", "has no value; give one, or leave it out").into()
+        );
     }
     let wait = LockWait {
         after: after.unwrap_or_default(),
@@ -132,7 +133,7 @@ pub(super) async fn get(
         timeout: Duration::from_millis(wait_ms.0.into()),
     };
     let lock = state.service.lock_state(&context, &path.or(name_base64)?, wait).await?;
-    Ok((ResponseRevision::new(lock.revision, Freshness::Linearizable), Json(status(lock))))
+    Ok((ResponseRevision::new(lock.revision, Freshness::Linearizable), Json(lock_status(lock))))
 }
 
 /// `DELETE /v1/locks/{name}`.
@@ -164,70 +165,10 @@ pub(super) async fn list(
         plus.check(&state.service, &context, consistency, 0).await?;
     }
     let mut list = LockList::default();
-    (list.locks, list.more) = (locks.into_iter().map(status).collect(), more);
+    (list.locks, list.more) = (locks.into_iter().map(lock_status).collect(), more);
     Ok((at, Json(list)))
 }
 
 fn written_at(revision: u64, repeated: bool) -> ResponseRevision {
     ResponseRevision { repeated, ..ResponseRevision::new(revision, Freshness::Linearizable) }
-}
-
-fn status(lock: LockState) -> LockStatus {
-    let holder = |KeyValue { key, value, create_revision, lease, .. }| {
-        let mut holder = LockHolder::default();
-        (holder.token, holder.key, holder.value, holder.lease) =
-            (create_revision, key, value, lease);
-        holder
-    };
-    let mut status = LockStatus::default();
-    (status.name, status.revision, status.limit) = (lock.name, lock.revision, lock.limit);
-    (status.waiting, status.blocked_by) = (lock.waiting, lock.plain_key);
-    status.holders = lock.holders.into_iter().map(holder).collect();
-    status
-}
-
-impl From<LockError> for Problem {
-    fn from(error: LockError) -> Self {
-        let detail = error.to_string();
-        let problem = |status, code, title| Self::new(status, code, title, detail.clone());
-        let conflict = |code, title| problem(StatusCode::CONFLICT, code, title);
-        match error {
-            LockError::Service(error) => error.into(),
-            LockError::Interrupted(cause) | LockError::Abandoned { cause, has_left: false } => {
-                Self::from(cause).of_all_steps(TookEffect::Unknown, detail)
-            }
-            LockError::Abandoned { cause, has_left: true } => {
-                Self::from(cause).of_all_steps(TookEffect::No, detail)
-            }
-            LockError::Superseded => {
-                Self::outcome_unknown("").of_all_steps(TookEffect::Unknown, detail)
-            }
-            LockError::GuardExceeds(refusal) => {
-                Self::from(ServiceError::from(refusal)).of_all_steps(TookEffect::No, detail)
-            }
-            LockError::AcquisitionEnded => {
-                conflict(ErrorCode::AcquisitionEnded, "The acquisition is over").repeated(true)
-            }
-            LockError::Held(lock) => {
-                conflict(ErrorCode::Held, "The lock is held").with_members(&status(*lock))
-            }
-            LockError::Blocked { .. } | LockError::TooManyKeys => {
-                conflict(ErrorCode::LockBlocked, "Other keys block the lock")
-            }
-            LockError::LimitDiffers { .. } => {
-                conflict(ErrorCode::LimitDiffers, "The limit differs")
-            }
-            LockError::LeaseEnded { .. } => {
-                problem(StatusCode::NOT_FOUND, ErrorCode::LeaseNotFound, "No such lease")
-            }
-            LockError::Lost { .. } => {
-                problem(StatusCode::NOT_FOUND, ErrorCode::LockLost, "The key is gone")
-            }
-            LockError::NotHeld { .. } => problem(
-                StatusCode::PRECONDITION_FAILED,
-                ErrorCode::LockNotHeld,
-                "The lock is not held",
-            ),
-        }
-    }
 }

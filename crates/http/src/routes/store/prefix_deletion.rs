@@ -1,6 +1,7 @@
 //! `DELETE /v1/kv?prefix=`: deletes all keys with a prefix, in one revision.
 
 use axum::extract::State;
+use mainstay_admin::Problem;
 use mainstay_api::{As, Decimal};
 use mainstay_kv::{Delete, KeyRange, Operation, OperationOutcome, Txn, text};
 use mainstay_service::Consistency::Linearizable;
@@ -12,7 +13,6 @@ use crate::{
         lock::IfLock,
         query::{Base64Bytes, RawBytes},
     },
-    problem::Problem,
     routes::store::txn,
     state::SharedState,
 };
@@ -53,12 +53,12 @@ pub(super) async fn delete(
     let plus = query.prefix.plus("prefix", KeyRange::prefix);
     let Some(prefix) = query.prefix.or(query.prefix_base64, "prefix")? else {
         let why = "is missing, and nothing was done; one key is deleted with DELETE /v1/kv/KEY";
-        return Err(Problem::bad_parameter("prefix", why));
+        return Err(Problem::bad_parameter("prefix", why).into());
     };
     // As when a variable of a script is not set.
     if prefix.is_empty() && !query.force {
         let why = "is empty, and nothing was done; to delete all keys, add force=true";
-        return Err(Problem::bad_parameter("prefix", why));
+        return Err(Problem::bad_parameter("prefix", why).into());
     }
     if let Some(plus) = plus {
         plus.check(&state.service, &context, Linearizable, 0).await?;
@@ -69,7 +69,9 @@ pub(super) async fn delete(
     let deletion = Txn { compares: Vec::new(), success, failure: Vec::new() };
     let (at, done) = txn::run(&state.service, &context, Linearizable, guard, deletion).await?;
     let [OperationOutcome::Deleted(outcome)] = &done.outcome.operations[..] else {
-        return Err(Problem::outcome_unknown("the leader returned no outcome of the deletion"));
+        return Err(
+            Problem::outcome_unknown("the leader returned no outcome of the deletion").into()
+        );
     };
     Ok((at, Json(KeysDeleted { deleted: outcome.deleted, revision: done.revision, understood })))
 }

@@ -2,6 +2,7 @@
 
 use axum::extract::State;
 use bytes::Bytes;
+use mainstay_admin::Problem;
 use mainstay_api::{ErrorCode, TxnForm, TxnResponse, Understood, may_be_plain_text};
 use mainstay_kv::{ENVELOPE_BYTES_MAX, KeyRange, Operation, RangeEnd, Txn, text};
 use mainstay_service::{
@@ -14,7 +15,6 @@ use crate::{
     extract::{Context, Json, Query, StoreResult, lock::IfLock, query::ReadQuery},
     large_json::{LargeJson, SentJson},
     named_keys::NamedKeys,
-    problem::Problem,
     response::ResponseRevision,
     state::SharedState,
 };
@@ -41,7 +41,7 @@ pub(super) async fn post(
         Box::pin(check_as_sent(&state.service, &context, sent, !txn.is_read_only())).await?;
     }
     if let Some(key) = txn.changed_twice() {
-        return Err(changed_twice(key));
+        return Err(changed_twice(key).into());
     }
     let (mut deleted, mut written) = (Vec::new(), Vec::new());
     add_changed_keys(&txn, &mut deleted, &mut written);

@@ -13,6 +13,7 @@ use std::time::Duration;
 use axum::{extract::State, response::AppendHeaders};
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderName, Uri};
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_kv::{KeyRange, RangeEnd, Store};
 use mainstay_service::{Access, Consistency, Freshness, LeaderContact, WatchRequest};
@@ -29,7 +30,7 @@ use crate::{
         Context, Query,
         query::{self, Base64Bytes, BoundedNumber, RawBytes},
     },
-    problem::Problem,
+    problem::ErrorResponse,
     response::{EventStream, ResponseRevision, UNBUFFERED},
     state::SharedState,
 };
@@ -79,11 +80,14 @@ pub(super) async fn get(
     Query(query): Query<WatchQuery>,
     uri: Uri,
     resumption: Resumption,
-) -> Result<(ResponseRevision, AppendHeaders<Vec<(HeaderName, String)>>, EventStream), Problem> {
+) -> Result<(ResponseRevision, AppendHeaders<Vec<(HeaderName, String)>>, EventStream), ErrorResponse>
+{
     let (last, is_event_source) = (resumption.last_revision, resumption.is_event_source);
     let keeps_view = is_event_source && query.initial;
     if query.initial && query.from_revision.is_some() {
-        return Err(Problem::bad_parameter("initial", "and \"from_revision\" exclude each other"));
+        return Err(
+            Problem::bad_parameter("initial", "and \"from_revision\" exclude each other").into()
+        );
     }
     let (has_initial, consistency) = (query.initial && last.is_none(), query.consistency.into());
     // A watch from a future revision reports no progress.
@@ -96,7 +100,7 @@ pub(super) async fn get(
     if consistency != Consistency::Stale && service.leader_contact() == LeaderContact::Lost {
         let detail = "this node has no contact to a leader, so a watch here would miss changes; ask \
                       another node, or allow that with consistency=stale";
-        return Err(Problem::unavailable(ErrorCode::NoLeader, detail));
+        return Err(Problem::unavailable(ErrorCode::NoLeader, detail).into());
     }
     let (from_now, previous) = (wanted.from_revision == 0, wanted.previous);
     let history = HistorySource::of(&authorized);

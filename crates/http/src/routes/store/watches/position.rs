@@ -6,11 +6,12 @@
 
 use axum::extract::FromRequestParts;
 use http::{HeaderName, request::Parts};
+use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_consensus::{Cluster, Replica};
 use mainstay_service::Authorized;
 
-use crate::{event_source::is_event_source, extract::context, problem::Problem};
+use crate::{event_source::is_event_source, extract::context, problem::ErrorResponse};
 
 /// The header of a response that names its history.
 pub(super) const HISTORY_ID: HeaderName = HeaderName::from_static("mainstay-history-id");
@@ -32,9 +33,9 @@ pub(crate) struct Resumption {
 }
 
 impl<S: Sync> FromRequestParts<S> for Resumption {
-    type Rejection = Problem;
+    type Rejection = ErrorResponse;
 
-    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, Problem> {
+    async fn from_request_parts(head: &mut Parts, _state: &S) -> Result<Self, ErrorResponse> {
         let id = context::only(&head.headers, &LAST_EVENT_ID)?;
         let id = id.filter(|id| !id.is_empty() && *id != NO_POSITION);
         let malformed = || Problem::bad_header("Last-Event-ID", "is not a whole number");
