@@ -25,20 +25,18 @@ use crate::{
         serve,
     },
     exit::Exit,
-    flags::cluster::ClusterArguments,
 };
 
 /// Runs the command of the command line.
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
     let cluster = arguments.cluster;
+    let (client, output) = (|| cluster.client(), cluster.output);
     match arguments.command {
-        Command::Dev(dev) => {
-            on_one_thread(local_cluster::run(dev, cluster.credentials()?, cluster.output))
-        }
+        Command::Dev(dev) => on_one_thread(local_cluster::run(dev, cluster.credentials()?, output)),
         Command::Serve(serve) => serve::run(*serve),
         Command::Etcd(arguments) => etcd::run(&arguments.words, VERSION),
         Command::CheckEtcd(check) => on_one_thread(etcd::check::run(check, &cluster)),
-        Command::RevertEtcd(revert) => on_one_thread(etcd::revert::run(revert, cluster.output)),
+        Command::RevertEtcd(revert) => on_one_thread(etcd::revert::run(revert, output)),
         Command::Completion(completion) => completion::run(&completion, command_line()),
         Command::Config(config) => config::run(&config),
         Command::Man(man) => man::run(&man, command_line()),
@@ -47,72 +45,50 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         }
         Command::LostWrites(lost) => on_one_thread(lost_writes::run(lost)),
         Command::Recover(recover) => on_one_thread(recover::run(recover, &cluster)),
-        Command::Restore(restore) => on_all_cores(restore::run(restore, cluster.output)),
+        Command::Restore(restore) => on_all_cores(restore::run(restore, output)),
         Command::RestoreKeys(restore) => {
-            on_all_cores(restore_keys::run(restore, &cluster.client()?, cluster.output))
+            on_all_cores(restore_keys::run(restore, &client()?, output))
         }
-        Command::Backup(backup) => {
-            on_all_cores(backup::run(backup, &cluster.client()?, cluster.output))
-        }
-        Command::ImportEtcd(import) => on_one_thread(Box::pin(import_etcd::run(import, &cluster))),
+        Command::Backup(backup) => on_all_cores(backup::run(backup, &client()?, output)),
+        Command::ImportEtcd(import) => on_one_thread(import_etcd::run(import, &cluster)),
         Command::Canary(canary) => on_one_thread(canary::run(canary, &cluster)),
-        Command::Tls(arguments) => tls::run(&arguments, cluster.output),
-        command => on_one_thread(run_client(command, cluster)),
-    }
-}
-
-async fn run_client(command: Command, cluster: ClusterArguments) -> anyhow::Result<Exit> {
-    let client = cluster.client()?;
-    let output = cluster.output;
-    if matches!(&command, Command::Put(put) if put.reads_standard_input()) {
-        cluster.check_piped_password(&client).await?;
-    }
-    match command {
-        Command::Get(get) => get::run(get, &client, output).await,
-        Command::Put(put) => put::run(put, &client, output).await,
-        Command::Del(del) => del::run(del, &client, output).await,
-        Command::Txn(txn) => txn::run(txn, &client, output).await,
-        Command::Watch(watch) => watch::run(watch, &client, output).await,
-        Command::Explain(explain) => explain::run(explain, &client, output).await,
-        Command::Lock(lock) => lock::lock(lock, &client, output).await,
-        Command::Elect(elect) => lock::elect(elect, &client, output).await,
-        Command::Lease(lease) => lease::run(lease, &client, output).await,
-        Command::Compact(compact) => compact::run(&compact, &client, output).await,
-        Command::ReadOnly(read_only) => read_only::run(&read_only, &client, output).await,
-        Command::Snapshot(snapshot) => snapshot::run(snapshot, &client, output).await,
-        Command::Dr(dr) => dr::run(dr, &client, output).await,
-        Command::Status(status) => status::run(&status, &client, output).await,
-        Command::Member(member) => member::run(&member, &client, output).await,
-        Command::Auth(auth) => enable::run(&auth, &client, output).await,
-        Command::User(user) => user::run(user, &client, output).await,
-        Command::Role(role) => role::run(role, &client, output).await,
-        Command::Leader(leader) => leader::run(&leader, &client, output).await,
-        Command::Detector(detector) => detector::run(&detector, &client, output).await,
-        Command::Scrub(arguments) => scrub::run(&arguments, &client, output).await,
-        Command::Repairs(arguments) => repairs::run(&arguments, &client, output).await,
-        Command::Refusals(arguments) => refusals::run(&arguments, &client, output).await,
-        Command::Reliability(arguments) => reliability::run(&arguments, &client, output).await,
-        Command::Protection(arguments) => protection::run(&arguments, &client, output).await,
-        Command::Health(health) => health::run(&health, &client, output).await,
-        Command::Doctor(doctor) => doctor::run(doctor, &client, output).await,
-        Command::Bench(bench) => Box::pin(bench::run(bench, &client, &cluster)).await,
-        Command::Dev(_)
-        | Command::Serve(_)
-        | Command::Etcd(_)
-        | Command::CheckEtcd(_)
-        | Command::RevertEtcd(_)
-        | Command::Completion(_)
-        | Command::Config(_)
-        | Command::Man(_)
-        | Command::ReadArchive
-        | Command::Recover(_)
-        | Command::LostWrites(_)
-        | Command::Restore(_)
-        | Command::RestoreKeys(_)
-        | Command::ImportEtcd(_)
-        | Command::Canary(_)
-        | Command::Tls(_)
-        | Command::Backup(_) => unreachable!("these commands have runtimes of their own"),
+        Command::Tls(arguments) => tls::run(&arguments, output),
+        Command::Put(put) => on_one_thread(async {
+            let client = client()?;
+            if put.reads_standard_input() {
+                cluster.check_piped_password(&client).await?;
+            }
+            put::run(put, &client, output).await
+        }),
+        Command::Get(get) => on_one_thread(get::run(get, &client()?, output)),
+        Command::Del(del) => on_one_thread(del::run(del, &client()?, output)),
+        Command::Txn(txn) => on_one_thread(txn::run(txn, &client()?, output)),
+        Command::Watch(watch) => on_one_thread(watch::run(watch, &client()?, output)),
+        Command::Explain(explain) => on_one_thread(explain::run(explain, &client()?, output)),
+        Command::Lock(lock) => on_one_thread(lock::lock(lock, &client()?, output)),
+        Command::Elect(elect) => on_one_thread(lock::elect(elect, &client()?, output)),
+        Command::Lease(lease) => on_one_thread(lease::run(lease, &client()?, output)),
+        Command::Compact(compact) => on_one_thread(compact::run(&compact, &client()?, output)),
+        Command::ReadOnly(read_only) => {
+            on_one_thread(read_only::run(&read_only, &client()?, output))
+        }
+        Command::Snapshot(snapshot) => on_one_thread(snapshot::run(snapshot, &client()?, output)),
+        Command::Dr(dr) => on_one_thread(dr::run(dr, &client()?, output)),
+        Command::Status(status) => on_one_thread(status::run(&status, &client()?, output)),
+        Command::Member(member) => on_one_thread(member::run(&member, &client()?, output)),
+        Command::Auth(auth) => on_one_thread(enable::run(&auth, &client()?, output)),
+        Command::User(user) => on_one_thread(user::run(user, &client()?, output)),
+        Command::Role(role) => on_one_thread(role::run(role, &client()?, output)),
+        Command::Leader(leader) => on_one_thread(leader::run(&leader, &client()?, output)),
+        Command::Detector(detector) => on_one_thread(detector::run(&detector, &client()?, output)),
+        Command::Scrub(it) => on_one_thread(scrub::run(&it, &client()?, output)),
+        Command::Repairs(it) => on_one_thread(repairs::run(&it, &client()?, output)),
+        Command::Refusals(it) => on_one_thread(refusals::run(&it, &client()?, output)),
+        Command::Reliability(it) => on_one_thread(reliability::run(&it, &client()?, output)),
+        Command::Protection(it) => on_one_thread(protection::run(&it, &client()?, output)),
+        Command::Health(health) => on_one_thread(health::run(&health, &client()?, output)),
+        Command::Doctor(doctor) => on_one_thread(doctor::run(doctor, &client()?, output)),
+        Command::Bench(bench) => on_one_thread(bench::run(bench, &client()?, &cluster)),
     }
 }
 
@@ -125,5 +101,6 @@ fn on_all_cores<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::R
 
 /// Client commands mostly wait for the network, so one thread is enough.
 fn on_one_thread<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    mainstay_process::on_one_thread(future).context("start the event loop")?
+    // Boxed, so that the event loop is compiled once for all commands.
+    mainstay_process::on_one_thread(future.boxed_local()).context("start the event loop")?
 }

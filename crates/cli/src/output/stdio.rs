@@ -20,9 +20,13 @@ use std::{
 use mainstay_process::{BackgroundWriter, ReportDropped};
 use serde::Serialize;
 
-use crate::output::{
-    Output,
-    format::{legible, legible_json},
+use crate::{
+    exit::Exit,
+    output::{
+        Output,
+        format::{legible, legible_json},
+        table::Table,
+    },
 };
 
 /// Set for processes that must not block on their output.
@@ -151,20 +155,18 @@ pub(crate) fn show_json(document: &impl Serialize) -> anyhow::Result<()> {
     screen.finish()
 }
 
-/// Prints the result of a command: a sentence, a table, or the value as JSON.
+/// Prints the result of a command: plain `text`, a table, or the value as JSON.
 pub(crate) fn show(
     output: Output,
     value: &impl Serialize,
-    sentence: impl FnOnce() -> String,
-    table: impl FnOnce() -> String,
-) -> anyhow::Result<()> {
-    let mut screen = BufferedStdout::new();
+    text: &str,
+    table: Table,
+) -> anyhow::Result<Exit> {
     match output {
-        Output::Simple => writeln!(screen, "{}", sentence())?,
-        Output::Table => screen.write_all(table().as_bytes())?,
-        Output::Json => screen.json(value)?,
+        Output::Table => print(&table.render())?,
+        Output::Simple | Output::Json => show_text(output, value, text)?,
     }
-    screen.finish()
+    Ok(Exit::Done)
 }
 
 /// Prints the result of a command: `text`, which is in the format `output`, or the value as JSON.

@@ -1,9 +1,16 @@
 //! Tables for people. Columns are as wide as their content; lines are cut to the width of a
 //! terminal.
 
-use comfy_table::{ColumnConstraint, Row, Width, presets::NOTHING};
+use std::fmt::Display;
 
-use crate::output::{Output, format::legible_line};
+use bytesize::ByteSize;
+use comfy_table::{ColumnConstraint, Row, Width, presets::NOTHING};
+use mainstay_api::{Unit, Value};
+
+use crate::output::{
+    Output,
+    format::{legible_line, show_ms, show_time, show_write_time},
+};
 
 /// The maximum width of a line, in columns of a terminal.
 const WIDTH_MAX: usize = 100;
@@ -27,6 +34,13 @@ impl Table {
     pub(crate) fn new(head: &[&str]) -> Self {
         let head = head.iter().map(|&name| name.to_owned()).collect();
         Self { head, rows: Vec::new(), has_whole_last_column: false }
+    }
+
+    /// A table of one row, from its titles and cells.
+    pub(crate) fn of_row<const N: usize>(cells: [(&str, &dyn Display); N]) -> Self {
+        let mut table = Self::new(&cells.map(|(title, _cell)| title));
+        table.row(cells.map(|(_title, cell)| cell.to_string()));
+        table
     }
 
     /// Lets lines grow as long as their last cell needs, for reasons and advice.
@@ -86,6 +100,30 @@ impl Table {
         }
         table.trim_fmt() + "\n"
     }
+}
+
+impl From<mainstay_admin::Table> for Table {
+    fn from(report: mainstay_admin::Table) -> Self {
+        let head = report.columns.iter().map(|column| column.title.to_uppercase()).collect();
+        let mut table = Self { head, rows: Vec::new(), has_whole_last_column: true };
+        for at in 0..report.height() {
+            table.row(report.columns.iter().map(|column| {
+                match (&column.cells[at].0, column.unit) {
+                    (Value::Whole(ms), Unit::Time) => show_time(*ms),
+                    (Value::Whole(ms), Unit::WriteTime) => show_write_time(*ms),
+                    (Value::Whole(ms), Unit::Duration) => show_ms(*ms),
+                    (Value::Whole(bytes), Unit::Bytes) => ByteSize(*bytes).to_string(),
+                    (value, unit) => value.plain(unit),
+                }
+            }));
+        }
+        table
+    }
+}
+
+/// A flag as a cell.
+pub(crate) const fn yes_or_no(is_set: bool) -> &'static str {
+    if is_set { "yes" } else { "no" }
 }
 
 fn one_line(cells: impl Into<Row>) -> Row {

@@ -1,7 +1,5 @@
 //! `mainstay auth`: enables and disables authentication.
 
-use std::io::Write as _;
-
 use clap::{Args, Subcommand};
 use mainstay_client::{AuthChange, AuthChanged, CallError, Client, ErrorCode};
 
@@ -9,7 +7,7 @@ use crate::{
     exit::Exit,
     output::{
         Output,
-        stdio::{BufferedStdout, note},
+        stdio::{note, show_text},
     },
 };
 
@@ -50,14 +48,12 @@ pub(crate) async fn run(
         AuthCommand::Disable => AuthChange::Disable {},
         AuthCommand::Status => {
             let status = client.auth_status().await?.value;
-            let mut screen = BufferedStdout::new();
-            if output == Output::Json {
-                screen.json(&status)?;
-            } else {
-                let state = if status.enabled { "enabled" } else { "disabled" };
-                writeln!(screen, "{state}, auth revision {}", status.auth_revision)?;
-            }
-            screen.finish()?;
+            let state = if status.enabled { "enabled" } else { "disabled" };
+            show_text(
+                output,
+                &status,
+                &format!("{state}, auth revision {}", status.auth_revision),
+            )?;
             return Ok(Exit::Done);
         }
     };
@@ -93,13 +89,6 @@ pub(super) async fn add_name(
 }
 
 fn show_change(changed: AuthChanged, output: Output) -> anyhow::Result<Exit> {
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Json => screen.json(&changed)?,
-        Output::Simple | Output::Table => {
-            writeln!(screen, "done, auth revision {}", changed.auth_revision)?;
-        }
-    }
-    screen.finish()?;
+    show_text(output, &changed, &format!("done, auth revision {}", changed.auth_revision))?;
     Ok(Exit::Done)
 }

@@ -1,7 +1,5 @@
 //! `mainstay user`: adds, changes and lists users.
 
-use std::io::Write as _;
-
 use anyhow::ensure;
 use clap::{Args, Subcommand};
 use mainstay_client::{AuthChange, Client, Password, User};
@@ -10,7 +8,12 @@ use crate::{
     commands::auth::enable::{add_name, change_auth},
     exit::{Exit, UsageError},
     flags::credentials::UserArgument,
-    output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
+    output::{
+        Output,
+        format::legible_line,
+        stdio,
+        table::{Table, yes_or_no},
+    },
 };
 
 #[derive(Debug, Args)]
@@ -106,24 +109,10 @@ pub(crate) async fn run(
 }
 
 fn show(users: &[User], output: Output) -> anyhow::Result<Exit> {
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => {
-            for user in users {
-                let (name, roles) = (legible_line(&user.name), legible_line(&user.roles.join(",")));
-                writeln!(screen, "{name}\t{roles}")?;
-            }
-        }
-        Output::Table => {
-            let mut table = Table::new(&["USER", "ROLES", "PASSWORD"]);
-            for user in users {
-                let password = if user.has_password { "yes" } else { "no" };
-                table.row([user.name.clone(), user.roles.join(", "), password.to_owned()]);
-            }
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&users)?,
+    let (mut text, mut table) = (String::new(), Table::new(&["USER", "ROLES", "PASSWORD"]));
+    for User { name, roles, has_password, .. } in users {
+        text += &format!("{}\t{}\n", legible_line(name), legible_line(&roles.join(",")));
+        table.row([name.clone(), roles.join(", "), yes_or_no(*has_password).to_owned()]);
     }
-    screen.finish()?;
-    Ok(Exit::Done)
+    stdio::show(output, &users, &text, table)
 }

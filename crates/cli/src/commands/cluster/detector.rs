@@ -1,7 +1,7 @@
 //! `mainstay detector`: shows the failure detector's state on one node, and the reasons of the last
 //! elections.
 
-use std::{fmt::Write as _, io::Write as _};
+use std::fmt::Write as _;
 
 use clap::Args;
 use mainstay_client::{
@@ -11,7 +11,7 @@ use mainstay_client::{
 
 use crate::{
     exit::Exit,
-    output::{Output, format::show_time, stdio::BufferedStdout, table::Table},
+    output::{Output, format::show_time, stdio, table::Table},
 };
 
 /// What the columns of the tables mean.
@@ -46,33 +46,20 @@ pub(crate) async fn run(
     if output != Output::Json {
         detector.peers.sort_by(|one, other| one.name.cmp(&other.name));
     }
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Json => screen.json(&detector)?,
-        Output::Simple => screen.write_all(lines(&detector).as_bytes())?,
+    let text = match output {
+        Output::Simple | Output::Json => lines(&detector),
         Output::Table if output.is_brief(arguments.verbose) => {
-            screen.write_all(elections_table(&detector.elections, BRIEF_COLUMNS).as_bytes())?;
+            elections_table(&detector.elections, BRIEF_COLUMNS)
         }
         Output::Table => {
-            screen.write_all(headline(&detector.node).as_bytes())?;
-            screen.write_all(
-                detector
-                    .times
-                    .as_ref()
-                    .map(|it| measured(&detector, it))
-                    .unwrap_or_default()
-                    .as_bytes(),
-            )?;
-            screen.write_all(b"\n")?;
-            screen.write_all(peers_table(&detector).as_bytes())?;
-            screen.write_all(b"\n")?;
-            screen.write_all(
-                elections_table(&detector.elections, ELECTION_COLUMNS.len()).as_bytes(),
-            )?;
-            screen.write_all(LEGEND.as_bytes())?;
+            let times =
+                detector.times.as_ref().map(|it| measured(&detector, it)).unwrap_or_default();
+            let (own, peers) = (headline(&detector.node), peers_table(&detector));
+            let elections = elections_table(&detector.elections, ELECTION_COLUMNS.len());
+            format!("{own}{times}\n{peers}\n{elections}{LEGEND}")
         }
-    }
-    screen.finish()?;
+    };
+    stdio::show_text(output, &detector, &text)?;
     Ok(Exit::Done)
 }
 

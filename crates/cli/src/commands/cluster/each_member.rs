@@ -1,90 +1,82 @@
 //! Makes one call on each member, for state that is local to each node.
 
+use std::cell::RefCell;
+
 use anyhow::bail;
-use futures_util::future::join_all;
-use mainstay_client::{CallError, Client};
+use mainstay_admin::members::{self, Member};
+use mainstay_client::{CallError, Client, MemberResults};
+use mainstay_world::with_causes;
 use serde::Serialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::{
     commands::{cluster::diagnosis, node_timeout::NODE_TIMEOUT_MIN},
     exit::{Exit, UsageError},
-    output::stdio::note,
+    output::{Output, stdio},
 };
 
-/// The results of a call on each member.
-pub(crate) struct PerMemberResults<T> {
-    /// The names and the responses of the members that responded, by name.
-    pub(crate) responses: Vec<(String, T)>,
-    /// The names or endpoints of the others, and why.
-    pub(crate) failures: Vec<(String, String)>,
+/// Calls the endpoints of `client` and all members that they know, at once; or only `node`. A member
+/// that cannot be reached is named by its endpoint.
+///
+/// # Errors
+/// If no member responds.
+pub(crate) async fn call<T>(
+    client: &Client,
+    node: Option<&str>,
+    call: impl AsyncFn(&Client) -> Result<T, CallError>,
+) -> anyhow::Result<MemberResults<T>> {
+    // If the cluster is unreachable or requires a login, this fails as every other command does.
+    client.cluster().await?;
+    let endpoints = client.options().endpoints.clone();
+    let examination = diagnosis::examine(client, endpoints, NODE_TIMEOUT_MIN).await;
+    let (mut found, mut silent) = (Vec::<Member>::new(), Vec::new());
+    for asked in examination.probe.probes {
+        match asked.observation.map(|observation| observation.node) {
+            Ok(report) if found.iter().all(|member| member.id != report.id) => {
+                let client = Some(client.only(asked.endpoint.parse()?));
+                found.push(Member {
+                    id: report.id,
+                    name: report.name.unwrap_or(asked.endpoint),
+                    client,
+                });
+            }
+            Ok(_known_already) => {}
+            Err(why) => silent.push((asked.endpoint, why)),
+        }
+    }
+    if let Some(node) = node {
+        found.retain(|member| member.name == node);
+        silent.clear();
+        if found.is_empty() {
+            bail!(UsageError(format!("no member {node:?} answers; see mainstay status")));
+        }
+    }
+    let first_error = RefCell::new(None);
+    let ask = async |member: &Member| {
+        call(member.client.as_ref().expect("each has its endpoint")).await.map_err(|error| {
+            let why = with_causes(&error);
+            first_error.borrow_mut().get_or_insert(error);
+            why
+        })
+    };
+    let mut results = members::ask_all(&members::sorted(found), &ask).await;
+    if let Some(error) = first_error.into_inner().filter(|_error| results.nodes.is_empty()) {
+        return Err(error.into());
+    }
+    results.errors.extend(silent);
+    Ok(results)
 }
 
-impl<T> PerMemberResults<T> {
-    /// Calls the endpoints of `client` and all members that they know, at once; or only `node`.
-    ///
-    /// # Errors
-    /// If no member responds.
-    pub(crate) async fn call(
-        client: &Client,
-        node: Option<&str>,
-        call: impl AsyncFn(&Client) -> Result<T, CallError>,
-    ) -> anyhow::Result<Self> {
-        // If the cluster is unreachable or requires a login, this fails as every other command
-        // does.
-        client.cluster().await?;
-        let endpoints = client.options().endpoints.clone();
-        let examination = diagnosis::examine(client, endpoints, NODE_TIMEOUT_MIN).await;
-        let (mut members, mut failures) = (Vec::new(), Vec::new());
-        for asked in examination.probe.probes {
-            match asked.observation {
-                Ok(status) => {
-                    let member = client.only(asked.endpoint.parse()?);
-                    members.push((
-                        status.node.name.unwrap_or(asked.endpoint),
-                        status.node.id,
-                        member,
-                    ));
-                }
-                Err(why) => failures.push((asked.endpoint, why)),
-            }
-        }
-        members.sort_by_key(|(name, id, _member)| (name.clone(), *id));
-        members.dedup_by_key(|(_name, id, _member)| *id);
-        if let Some(node) = node {
-            members.retain(|(name, ..)| name == node);
-            failures.clear();
-            if members.is_empty() {
-                bail!(UsageError(format!("no member {node:?} answers; see mainstay status")));
-            }
-        }
-        let results = join_all(members.iter().map(|(_name, _id, member)| call(member))).await;
-        let (all_failed, mut responses) = (results.iter().all(Result::is_err), Vec::new());
-        for ((name, ..), result) in members.into_iter().zip(results) {
-            match result {
-                Ok(response) => responses.push((name, response)),
-                Err(error) if all_failed => return Err(error.into()),
-                Err(error) => failures.push((name, format!("{:#}", anyhow::Error::from(error)))),
-            }
-        }
-        Ok(Self { responses, failures })
+/// Prints `text` or the results as JSON, and reports the members that failed. The command has failed if
+/// there are any.
+pub(crate) fn show(
+    output: Output,
+    results: &MemberResults<impl Serialize>,
+    text: &str,
+) -> anyhow::Result<Exit> {
+    stdio::show_text(output, &json!(results), text)?;
+    for (name, why) in &results.errors {
+        stdio::note(&format!("error: {name}: {why}"));
     }
-
-    /// The responses and the errors, by member.
-    pub(crate) fn json(&self) -> Value
-    where
-        T: Serialize,
-    {
-        let nodes: Value = self.responses.iter().map(|(name, it)| (name, json!(it))).collect();
-        let errors: Value = self.failures.iter().cloned().collect();
-        json!({"nodes": nodes, "errors": errors})
-    }
-
-    /// Reports the members that failed; the command has failed if there are any.
-    pub(crate) fn finish(&self) -> Exit {
-        for (name, why) in &self.failures {
-            note(&format!("error: {name}: {why}"));
-        }
-        if self.failures.is_empty() { Exit::Done } else { Exit::Failed }
-    }
+    Ok(if results.errors.is_empty() { Exit::Done } else { Exit::Failed })
 }

@@ -1,6 +1,6 @@
 //! `mainstay health`: asks every endpoint whether it takes writes, and if one does not, says why.
 
-use std::{io::Write, time::Duration};
+use std::time::Duration;
 
 use clap::Args;
 use mainstay_client::{
@@ -12,7 +12,7 @@ use mainstay_world::{Instant, spawn, whole_ms};
 use crate::{
     commands::cluster::diagnosis,
     exit::Exit,
-    output::{Output, error_report::note, stdio::BufferedStdout, table::Table},
+    output::{Output, error_report::note, stdio, table::Table},
 };
 
 /// The timeout, on a fast network, for one call that looks for the cause of a failure.
@@ -75,26 +75,18 @@ pub(crate) async fn run(
     for finding in tasks {
         findings.push(finding.await?);
     }
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple | Output::Table => {
-            screen.write_all(table(&findings).show(output).as_bytes())?;
-        }
-        Output::Json => {
-            let json = |finding: &EndpointHealth| {
-                serde_json::json!({
-                    "endpoint": finding.endpoint.to_string(),
-                    "took_ms": whole_ms(finding.took),
-                    "status": finding.status(),
-                    "health": if finding.takes_writes() { "true" } else { "false" },
-                    "reason": finding.reason(),
-                    "checks": finding.result.as_ref().map(|health| &health.checks).ok(),
-                })
-            };
-            screen.json(&findings.iter().map(json).collect::<Vec<_>>())?;
-        }
-    }
-    screen.finish()?;
+    let json = |finding: &EndpointHealth| {
+        serde_json::json!({
+            "endpoint": finding.endpoint.to_string(),
+            "took_ms": whole_ms(finding.took),
+            "status": finding.status(),
+            "health": finding.takes_writes().to_string(),
+            "reason": finding.reason(),
+            "checks": finding.result.as_ref().map(|health| &health.checks).ok(),
+        })
+    };
+    let documents: Vec<_> = findings.iter().map(json).collect();
+    stdio::show_text(output, &documents, &table(&findings).show(output))?;
     let refusing = findings.iter().filter(|finding| !finding.takes_writes()).count();
     if refusing == 0 {
         return Ok(Exit::Done);

@@ -37,7 +37,7 @@ pub(crate) async fn run(
         }
         Err(error) => return Err(error.into()),
     };
-    stdio::show(output, &change, || describe(&change), || table(&change))?;
+    stdio::show(output, &change, &describe(&change), table(&change))?;
     Ok(exit(&change, node.is_some()))
 }
 
@@ -66,11 +66,11 @@ fn describe(change: &LeaderChange) -> String {
     format!("{leader} leads since term {term}, after {took_ms} ms; it was {from}; {missed}")
 }
 
-fn table(change: &LeaderChange) -> String {
+fn table(change: &LeaderChange) -> Table {
     let [from, leader, wanted] = names(change);
     let mut table = Table::new(&["LEADER", "TERM", "BEFORE", "WANTED", "TOOK MS"]);
     table.row([leader, change.term.to_string(), from, wanted, change.took_ms.to_string()]);
-    table.render()
+    table
 }
 
 /// The names of the previous leader, the current one and the wanted one.

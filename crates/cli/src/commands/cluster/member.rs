@@ -1,6 +1,6 @@
 //! `mainstay member`: lists and changes the members of the cluster.
 
-use std::{fmt::Write as _, io::Write as _, time::Duration};
+use std::{fmt::Write as _, time::Duration};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -12,7 +12,12 @@ use mainstay_world::{Instant, sleep};
 
 use crate::{
     exit::{Exit, MemberChangeOutcomeUnknown},
-    output::{Output, format::legible_line, stdio, stdio::BufferedStdout, table::Table},
+    output::{
+        Output,
+        format::legible_line,
+        stdio,
+        table::{Table, yes_or_no},
+    },
 };
 
 /// How long a change waits for another one to finish, and the pause between its attempts.
@@ -116,8 +121,7 @@ pub(crate) async fn run(
         }
         Err(error) => return Err(error.into()),
     };
-    stdio::show(output, &change, || sentence(&change), || table(&change))?;
-    Ok(Exit::Done)
+    stdio::show(output, &change, &sentence(&change), table(&change))
 }
 
 /// Repeats a change while it is refused because another one is in progress. The cluster makes
@@ -140,18 +144,8 @@ where
 async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let mut cluster = client.cluster().await?.value;
     cluster.members.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => {
-            for member in &cluster.members {
-                writeln!(screen, "{}", line(member))?;
-            }
-        }
-        Output::Table => screen.write_all(members_table(&cluster).as_bytes())?,
-        Output::Json => screen.json(&json(&cluster))?,
-    }
-    screen.finish()?;
-    Ok(Exit::Done)
+    let lines: Vec<_> = cluster.members.iter().map(line).collect();
+    stdio::show(output, &json(&cluster), &lines.join("\n"), members_table(&cluster))
 }
 
 /// The result in one sentence, or the expected result of a dry run.
@@ -186,19 +180,16 @@ fn sentence(change: &MemberChange) -> String {
     text
 }
 
-fn table(change: &MemberChange) -> String {
-    let head = ["CHANGE", "NAME", "ID", "REPLACES", "DRY RUN", "TOLERATED BEFORE", "AFTER"];
-    let mut table = Table::new(&head);
-    table.row([
-        change.change.clone(),
-        change.name.clone(),
-        change.id.to_string(),
-        change.replaces.map_or_else(|| "-".to_owned(), |id| id.to_string()),
-        if change.dry_run { "yes" } else { "no" }.to_owned(),
-        change.failures_tolerated_before.to_string(),
-        change.failures_tolerated_after.to_string(),
-    ]);
-    table.render()
+fn table(change: &MemberChange) -> Table {
+    Table::of_row([
+        ("CHANGE", &change.change),
+        ("NAME", &change.name),
+        ("ID", &change.id),
+        ("REPLACES", &change.replaces.map_or_else(|| "-".to_owned(), |id| id.to_string())),
+        ("DRY RUN", &yes_or_no(change.dry_run)),
+        ("TOLERATED BEFORE", &change.failures_tolerated_before),
+        ("AFTER", &change.failures_tolerated_after),
+    ])
 }
 
 fn line(member: &Member) -> String {
@@ -208,23 +199,22 @@ fn line(member: &Member) -> String {
     cells.map(|cell| legible_line(cell)).join("\t")
 }
 
-fn members_table(cluster: &Cluster) -> String {
+fn members_table(cluster: &Cluster) -> Table {
     let mut table =
         Table::new(&["NAME", "ID", "ROLE", "VOTE", "HEALTHY", "ZONE", "PEERS", "CLIENTS"]);
-    let yes_or_no = |yes: bool| if yes { "yes" } else { "no" }.to_owned();
     for member in &cluster.members {
         table.row([
             member.name.clone(),
             member.id.to_string(),
             member.role.clone(),
-            yes_or_no(member.voter),
-            yes_or_no(member.healthy),
+            yes_or_no(member.voter).to_owned(),
+            yes_or_no(member.healthy).to_owned(),
             member.zone.clone(),
             member.peer_address.clone(),
             member.client_urls.join(","),
         ]);
     }
-    table.render()
+    table
 }
 
 fn json(cluster: &Cluster) -> serde_json::Value {

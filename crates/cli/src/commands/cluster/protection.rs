@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use mainstay_admin::tables;
 use mainstay_client::{Client, Protection, ProtectionChange};
 
 use crate::{
-    commands::cluster::each_member::PerMemberResults,
+    commands::cluster::each_member,
     exit::Exit,
-    output::{Output, stdio, stdio::note, table::Table},
+    output::{Output, stdio::note, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -42,7 +43,7 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let change = ProtectionChange { settings: arguments.settings.iter().cloned().collect() };
-    let each = PerMemberResults::call(client, arguments.node.as_deref(), async |member| {
+    let each = each_member::call(client, arguments.node.as_deref(), async |member| {
         if arguments.changes_something() {
             Ok(member.change_protection(&change).await?.value)
         } else {
@@ -50,17 +51,22 @@ pub(crate) async fn run(
         }
     })
     .await?;
-    let text =
-        settings(&each.responses).show_as("setting", output) + &limits(&each.responses, output);
-    stdio::show_text(output, &each.json(), &text)?;
+    let limits = match tables::limits(&each) {
+        none if none.height() == 0 && output == Output::Table => {
+            "No request has met a limit.".into()
+        }
+        limits => Table::from(limits).show_as("limit", output),
+    };
+    let text = settings(&each.nodes).show_as("setting", output) + &limits;
+    let exit = each_member::show(output, &each, &text)?;
     if arguments.changes_something() {
         note("a node keeps the change until it restarts; its option protection makes it permanent");
     }
-    Ok(each.finish())
+    Ok(exit)
 }
 
 /// One row for each value of a setting, so that a member that differs stands out.
-fn settings(responses: &[(String, Protection)]) -> Table {
+fn settings(responses: &BTreeMap<String, Protection>) -> Table {
     let mut nodes: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for (node, protection) in responses {
         for setting in &protection.settings {
@@ -72,23 +78,4 @@ fn settings(responses: &[(String, Protection)]) -> Table {
         table.row([key.clone(), value.clone(), nodes.join(" ")]);
     }
     table
-}
-
-fn limits(responses: &[(String, Protection)], output: Output) -> String {
-    let mut table = Table::new(&["NODE", "LIMIT", "REFUSED", "DELAYED", "OBSERVED"]);
-    let mut is_empty = true;
-    for (node, protection) in responses {
-        for limit in &protection.limits {
-            let counts = [limit.refused, limit.delayed, limit.observed];
-            if counts != [0; 3] {
-                let [refused, delayed, observed] = counts.map(|count| count.to_string());
-                table.row([node.clone(), limit.name.clone(), refused, delayed, observed]);
-                is_empty = false;
-            }
-        }
-    }
-    if is_empty && output == Output::Table {
-        return "No request has met a limit.\n".to_owned();
-    }
-    table.show_as("limit", output)
 }

@@ -1,13 +1,12 @@
 //! `mainstay read-only`: makes the cluster refuse writes until an operator allows them again.
 
-use std::io::Write;
-
 use clap::{Args, ValueEnum};
 use mainstay_client::{Client, ReadOnly};
+use serde_json::json;
 
 use crate::{
     exit::Exit,
-    output::{Output, stdio::BufferedStdout, table::Table},
+    output::{Output, stdio, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -54,21 +53,10 @@ pub(crate) async fn run(
         Err(_untold) if arguments.switch.is_some() => None,
         Err(error) => return Err(error.into()),
     };
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => writeln!(screen, "{}", sentence(is_on, other.as_deref()))?,
-        Output::Table => {
-            let mut table = Table::new(&["READ-ONLY", "OTHER REASON"]);
-            table.row([is_on.to_string(), other.unwrap_or_default()]);
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&serde_json::json!({
-            "read_only": is_on,
-            "other_reason": other,
-        }))?,
-    }
-    screen.finish()?;
-    Ok(Exit::Done)
+    let table =
+        Table::of_row([("READ-ONLY", &is_on), ("OTHER REASON", &other.as_deref().unwrap_or(""))]);
+    let document = json!({ "read_only": is_on, "other_reason": other });
+    stdio::show(output, &document, &sentence(is_on, other.as_deref()), table)
 }
 
 fn sentence(is_on: bool, other: Option<&str>) -> String {

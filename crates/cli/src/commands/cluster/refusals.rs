@@ -1,15 +1,14 @@
 //! `mainstay refusals`: lists the requests that the members have refused, by time and user.
 
-use std::cmp::Reverse;
-
 use clap::Args;
+use mainstay_admin::tables;
 use mainstay_client::Client;
 
 use crate::{
-    commands::cluster::each_member::PerMemberResults,
+    commands::cluster::each_member,
     exit::Exit,
     flags::point_in_time::parse_point_in_time,
-    output::{Output, format::show_time, stdio, table::Table},
+    output::{Output, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -39,23 +38,9 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let RefusalsArguments { since, until, of_user, limit, node } = arguments;
     let at_ms = since.unwrap_or(0)..=until.unwrap_or(u64::MAX);
-    let members = PerMemberResults::call(client, node.as_deref(), async |member| {
+    let members = each_member::call(client, node.as_deref(), async |member| {
         Ok(member.refusals(at_ms.clone(), of_user.as_deref(), *limit).await?.value)
     });
     let members = members.await?;
-    let responses = members.responses.iter();
-    let mut all: Vec<_> = responses
-        .flat_map(|(node, found)| found.refusals.iter().map(move |it| (node, it)))
-        .collect();
-    all.sort_by_key(|(_node, refusal)| Reverse(refusal.at_ms));
-    let mut table =
-        Table::new(&["TIME", "NODE", "USER", "OPERATION", "WHY"]).with_whole_last_column();
-    for (node, refusal) in all {
-        let user = if refusal.user.is_empty() { "-" } else { &refusal.user };
-        let time = show_time(refusal.at_ms);
-        table
-            .row([&time, node.as_str(), user, &refusal.operation, &refusal.why].map(str::to_owned));
-    }
-    stdio::show_text(output, &members.json(), &table.show(output))?;
-    Ok(members.finish())
+    each_member::show(output, &members, &Table::from(tables::refusals(&members)).show(output))
 }

@@ -1,12 +1,13 @@
 //! `mainstay reliability`: the uptime, budgets, circuit breakers and alerts of every member.
 
 use clap::{Args, Subcommand, ValueEnum};
-use mainstay_client::{CircuitBreaker, Client, ForcedBreakerState, Reliability};
+use mainstay_admin::tables;
+use mainstay_client::{Client, ForcedBreakerState, MemberResults, Reliability};
 
 use crate::{
-    commands::cluster::each_member::PerMemberResults,
+    commands::cluster::each_member,
     exit::Exit,
-    output::{Output, format::show_time, stdio, table::Table},
+    output::{Output, format::show_time, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -58,29 +59,24 @@ pub(crate) async fn run(
             ForcedStateArgument::Closed => ForcedBreakerState::Closed,
         });
         let reset = async |member: &Client| Ok(member.reset_breaker(breaker, force).await?.value);
-        let each = PerMemberResults::call(client, node, reset).await?;
-        let all = each.responses.iter().map(|(node, breaker)| (node, breaker));
-        let text = breakers(all).show_as("breaker", output);
-        stdio::show_text(output, &each.json(), &text)?;
-        return Ok(each.finish());
+        let each = each_member::call(client, node, reset).await?;
+        let text = Table::from(tables::breakers(&each.nodes)).show_as("breaker", output);
+        return each_member::show(output, &each, &text);
     }
     let ask = async |member: &Client| Ok(member.reliability().await?.value);
-    let each = PerMemberResults::call(client, node, ask).await?;
-    let reports: Vec<_> = each.responses.iter().map(|(_node, report)| report).collect();
-    let text = overview(&reports, output);
-    stdio::show_text(output, &each.json(), &text)?;
-    let exit = each.finish();
-    Ok(if reports.iter().all(|report| report.alerts.is_empty()) { exit } else { Exit::Failed })
+    let each = each_member::call(client, node, ask).await?;
+    let exit = each_member::show(output, &each, &overview(&each, output))?;
+    Ok(if each.nodes.values().all(|report| report.alerts.is_empty()) { exit } else { Exit::Failed })
 }
 
-fn overview(reports: &[&Reliability], output: Output) -> String {
+fn overview(members: &MemberResults<Reliability>, output: Output) -> String {
+    let reports: &Vec<_> = &members.nodes.values().collect();
     let mut text = uptime(reports).show_as("uptime", output);
     text += &error_budgets(reports).show_as("error_budget", output);
-    text += &latency(reports).show_as("latency", output);
-    if reports.iter().any(|report| !report.breakers.is_empty()) {
-        let all =
-            reports.iter().flat_map(|it| it.breakers.iter().map(|breaker| (&it.node, breaker)));
-        text += &breakers(all).show_as("breaker", output);
+    text += &Table::from(tables::latency(members)).show_as("latency", output);
+    let breakers = tables::each(members, |report| &report.breakers);
+    if !breakers.is_empty() {
+        text += &Table::from(tables::breakers(breakers)).show_as("breaker", output);
     }
     if output == Output::Table && reports.iter().all(|report| report.alerts.is_empty()) {
         return text + "No alert fires.\n";
@@ -128,49 +124,6 @@ fn error_budgets(reports: &[&Reliability]) -> Table {
                 or_dash(budget.alert.clone()),
             ]);
         }
-    }
-    table
-}
-
-fn latency(reports: &[&Reliability]) -> Table {
-    let head = ["NODE", "LATENCY", "BUDGET", "P50", "P99", "SAMPLES", "OVER BUDGET", "MOSTLY IN"];
-    let mut table = Table::new(&head);
-    for report in reports {
-        for budget in &report.latency_budgets {
-            let time = |ms: f64| or_dash((budget.samples > 0).then(|| format!("{ms:.1} ms")));
-            table.row([
-                report.node.clone(),
-                budget.name.clone(),
-                format!("{} ms", budget.budget_ms),
-                time(budget.p50_ms),
-                time(budget.p99_ms),
-                budget.samples.to_string(),
-                budget
-                    .stages
-                    .iter()
-                    .map(|it| it.over_budget)
-                    .fold(0, u64::saturating_add)
-                    .to_string(),
-                or_dash(budget.slowest_stage.clone()),
-            ]);
-        }
-    }
-    table
-}
-
-fn breakers<'a>(all: impl Iterator<Item = (&'a String, &'a CircuitBreaker)>) -> Table {
-    let head = ["NODE", "BREAKER", "STATE", "SUCCEEDED", "FAILED", "DROPPED", "LAST ERROR"];
-    let mut table = Table::new(&head).with_whole_last_column();
-    for (node, breaker) in all {
-        table.row([
-            node.clone(),
-            breaker.name.clone(),
-            breaker.state.clone(),
-            breaker.succeeded.to_string(),
-            breaker.failed.to_string(),
-            breaker.dropped.to_string(),
-            or_dash(breaker.last_error.clone()),
-        ]);
     }
     table
 }

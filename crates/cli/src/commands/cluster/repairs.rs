@@ -1,14 +1,13 @@
 //! `mainstay repairs`: lists what the members have done about damage to their data.
 
-use std::cmp::Reverse;
-
 use clap::Args;
+use mainstay_admin::tables;
 use mainstay_client::Client;
 
 use crate::{
-    commands::cluster::each_member::PerMemberResults,
+    commands::cluster::each_member,
     exit::Exit,
-    output::{Output, format::show_time, stdio, table::Table},
+    output::{Output, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -27,33 +26,16 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let members = PerMemberResults::call(client, node.as_deref(), async |member| {
+    let members = each_member::call(client, node.as_deref(), async |member| {
         Ok(member.repairs(*limit).await?.value)
     });
     let members = members.await?;
-    let responses = members.responses.iter();
-    let mut all: Vec<_> =
-        responses.flat_map(|(node, found)| found.events.iter().map(move |it| (node, it))).collect();
-    all.sort_by_key(|(_node, event)| Reverse(event.at_ms));
-    let mut events = Table::new(&["TIME", "NODE", "STEP", "WHAT"]).with_whole_last_column();
-    for (node, event) in &all {
-        events.row([
-            show_time(event.at_ms),
-            (*node).clone(),
-            event.step.clone(),
-            event.text.clone(),
-        ]);
-    }
-    let mut text = events.show(output);
-    if output == Output::Table {
-        let mut phases =
-            Table::new(&["NODE", "REPAIR", "PHASE", "DETAIL"]).with_whole_last_column();
-        for (node, repairs) in &members.responses {
-            phases.row([node, &repairs.mode, &repairs.phase, &repairs.detail].map(String::clone));
-        }
-        text =
-            if all.is_empty() { phases.render() } else { format!("{}\n{text}", phases.render()) };
-    }
-    stdio::show_text(output, &members.json(), &text)?;
-    Ok(members.finish())
+    let events = tables::repair_events(&members);
+    let phases = || Table::from(tables::repairs(&members)).render();
+    let text = match output {
+        Output::Table if events.height() == 0 => phases(),
+        Output::Table => format!("{}\n{}", phases(), Table::from(events).render()),
+        Output::Simple | Output::Json => Table::from(events).show(output),
+    };
+    each_member::show(output, &members, &text)
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
-use mainstay_client::{Client, ClientOptions, Scrubbed};
+use mainstay_admin::tables;
+use mainstay_client::{Client, ClientOptions};
 
 use crate::{
-    commands::cluster::each_member::PerMemberResults,
+    commands::cluster::each_member,
     exit::Exit,
-    output::{Output, stdio, stdio::note, table::Table},
+    output::{Output, stdio::note, table::Table},
 };
 
 /// The time that a member gets, unless `--timeout` is longer.
@@ -32,16 +33,16 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let node = arguments.name.as_deref().or(arguments.node.as_deref());
-    let each = PerMemberResults::call(client, node, async |member| {
+    let each = each_member::call(client, node, async |member| {
         let options = member.options().clone();
         let timeout = options.timeout.max(SCRUB_TIMEOUT);
         let patient = ClientOptions { timeout, attempt_timeout: timeout, ..options };
         Ok(member.with_options(patient).scrub().await?.value)
     })
     .await?;
-    stdio::show_text(output, &each.json(), &table(&each.responses).show(output))?;
-    let mut exit = each.finish();
-    for (node, scrubbed) in &each.responses {
+    let mut exit =
+        each_member::show(output, &each, &Table::from(tables::scrubs(&each)).show(output))?;
+    for (node, scrubbed) in &each.nodes {
         for damage in &scrubbed.damage {
             note(&format!("error: {node}: {}; see docs/runbook/damaged-data.md", damage.detail));
         }
@@ -50,21 +51,4 @@ pub(crate) async fn run(
         }
     }
     Ok(exit)
-}
-
-fn table(responses: &[(String, Scrubbed)]) -> Table {
-    let mut table = Table::new(&["NODE", "PART", "BYTES", "MS", "RESULT"]).with_whole_last_column();
-    for (node, scrubbed) in responses {
-        for pass in &scrubbed.verified {
-            let [bytes, ms, result] = match &pass.failure {
-                Some(failure) => ["-".to_owned(), "-".to_owned(), failure.clone()],
-                None => {
-                    let result = if pass.bytes == 0 { "empty" } else { "sound" };
-                    [pass.bytes.to_string(), format!("{:.0}", pass.took_ms), result.to_owned()]
-                }
-            };
-            table.row([node.clone(), pass.part.clone(), bytes, ms, result]);
-        }
-    }
-    table
 }

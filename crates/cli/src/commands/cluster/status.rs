@@ -9,6 +9,7 @@
 use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
 
 use clap::Args;
+use mainstay_admin::tables;
 use mainstay_client::{
     Autopilot, AutopilotAdvice, Client, Cluster, Member, NodeState,
     diagnosis::{
@@ -36,7 +37,7 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
 pub(crate) struct StatusArguments {
-    /// On a terminal, also show ids, revisions, round trips, and what each member has verified
+    /// On a terminal, also show ids, revisions, round trips, disks, and what each member has verified
     #[arg(short, long, env = "MAINSTAY_VERBOSE")]
     verbose: bool,
 }
@@ -96,6 +97,12 @@ pub(crate) async fn run(
     };
     if let Some(site) = site.filter(|site| output == Output::Table && !site.integrity.is_empty()) {
         text = format!("{text}\n{}", verified_table(site, examination.deployment.now_ms).render());
+    }
+    if output == Output::Table && arguments.verbose {
+        let observed =
+            examination.probe.probes.iter().filter_map(|it| it.observation.as_ref().ok());
+        let measured = Table::from(tables::measurements(observed.map(|it| &it.node)));
+        text = format!("{text}\n{}", measured.render());
     }
     text.push_str(&notes);
     stdio::print(&text)?;

@@ -1,13 +1,12 @@
 //! `mainstay compact`: discards old versions of keys.
 
-use std::io::Write;
-
 use clap::Args;
-use mainstay_client::Client;
+use mainstay_client::{Client, Compacted};
+use serde_json::json;
 
 use crate::{
     exit::Exit,
-    output::{Output, stdio::BufferedStdout, table::Table},
+    output::{Output, stdio, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -22,23 +21,14 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let compacted = client.compact(arguments.revision).await?.value;
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => writeln!(
-            screen,
-            "compacted: revisions from {} on are readable, the present one is {}",
-            compacted.compact_revision, compacted.revision
-        )?,
-        Output::Table => {
-            let mut table = Table::new(&["COMPACTED", "REVISION"]);
-            table.row([compacted.compact_revision.to_string(), compacted.revision.to_string()]);
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&serde_json::json!({
-            "revision": compacted.revision.to_string(),
-            "compact_revision": compacted.compact_revision.to_string(),
-        }))?,
-    }
-    screen.finish()?;
-    Ok(Exit::Done)
+    let Compacted { revision, compact_revision: oldest } = compacted;
+    let text = format!(
+        "compacted: revisions from {oldest} on are readable, the present one is {revision}"
+    );
+    stdio::show(
+        output,
+        &json!(compacted),
+        &text,
+        Table::of_row([("COMPACTED", &oldest), ("REVISION", &revision)]),
+    )
 }

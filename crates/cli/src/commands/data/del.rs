@@ -1,7 +1,5 @@
 //! `mainstay del`: deletes one key, or all keys of a prefix in one revision.
 
-use std::io::Write;
-
 use anyhow::bail;
 use bytes::Bytes;
 use clap::Args;
@@ -11,11 +9,12 @@ use mainstay_client::{
     diagnosis::text::count,
     outcome::OperationOutcome,
 };
+use serde_json::json;
 
 use crate::{
     commands::data::put::WriteArguments,
     exit::{Exit, UsageError},
-    output::{Output, stdio::BufferedStdout, table::Table},
+    output::{Output, stdio, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -71,22 +70,7 @@ pub(crate) async fn run(
             .await?
             .value
     };
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => {
-            let keys = count(deleted.deleted, "key");
-            writeln!(screen, "deleted {keys}, revision {}", deleted.revision)?;
-        }
-        Output::Table => {
-            let mut table = Table::new(&["DELETED", "REVISION"]);
-            table.row([deleted.deleted.to_string(), deleted.revision.to_string()]);
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&serde_json::json!({
-            "deleted": deleted.deleted.to_string(),
-            "revision": deleted.revision.to_string(),
-        }))?,
-    }
-    screen.finish()?;
-    Ok(Exit::Done)
+    let text = format!("deleted {}, revision {}", count(deleted.deleted, "key"), deleted.revision);
+    let table = Table::of_row([("DELETED", &deleted.deleted), ("REVISION", &deleted.revision)]);
+    stdio::show(output, &json!(deleted), &text, table)
 }

@@ -1,18 +1,19 @@
 //! `mainstay lease`: grants, renews, shows and revokes leases.
 
-use std::{io::Write, time::Duration};
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use mainstay_client::{Client, Lease, LeaseGranted, diagnosis::text::count};
+use mainstay_client::{Client, Deleted, Lease, LeaseGranted, diagnosis::text::count};
 use mainstay_world::{sleep, whole_ms};
+use serde_json::json;
 
 use crate::{
     exit::Exit,
     flags::lease_id::LeaseId,
     output::{
         Output,
-        format::{escaped, parse_duration, show_ms},
-        stdio::{self, BufferedStdout},
+        format::{Encoding, escaped, parse_duration, show_ms},
+        stdio,
         table::Table,
     },
 };
@@ -82,135 +83,72 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     match arguments.command {
         LeaseCommand::Grant { ttl, id, id_only } => {
-            let ttl_ms = whole_ms(ttl);
-            let lease = client.lease_grant(ttl_ms, id.id).await?.value;
+            let lease = client.lease_grant(whole_ms(ttl), id.id).await?.value;
             if id_only {
-                stdio::line(&lease.id.to_string())?;
-            } else {
-                print_granted(lease, output, "lease {id} granted for {ttl}")?;
+                return stdio::line(&lease.id.to_string()).map(|()| Exit::Done);
             }
+            show_granted(lease, "granted", output)
         }
         LeaseCommand::Revoke { id } => {
             let id = id.checked(client, output).await?;
             let revoked = client.lease_revoke(id).await?.value;
-            let mut screen = BufferedStdout::new();
-            match output {
-                Output::Simple => {
-                    let keys = count(revoked.deleted, "key");
-                    writeln!(screen, "lease {id} revoked, deleted {keys}")?;
-                }
-                Output::Table => {
-                    let mut table = Table::new(&["LEASE", "DELETED", "REVISION"]);
-                    let numbers = [id, revoked.deleted, revoked.revision];
-                    table.row(numbers.map(|number| number.to_string()));
-                    screen.write_all(table.render().as_bytes())?;
-                }
-                Output::Json => screen.json(&serde_json::json!({
-                    "deleted": revoked.deleted.to_string(),
-                    "revision": revoked.revision.to_string(),
-                }))?,
-            }
-            screen.finish()?;
+            let Deleted { deleted, revision } = revoked;
+            let text = format!("lease {id} revoked, deleted {}", count(deleted, "key"));
+            let table =
+                Table::of_row([("LEASE", &id), ("DELETED", &deleted), ("REVISION", &revision)]);
+            stdio::show(output, &json!(revoked), &text, table)
         }
         LeaseCommand::KeepAlive { id, once } => {
             let id = id.checked(client, output).await?;
             loop {
                 let lease = client.lease_keep_alive(id).await?.value;
-                print_granted(lease, output, "lease {id} renewed for {ttl}")?;
+                let exit = show_granted(lease, "renewed", output)?;
                 if once {
-                    break;
+                    return Ok(exit);
                 }
                 sleep(Duration::from_millis(lease.ttl_ms) / RENEWALS).await;
             }
         }
-        LeaseCommand::List => list(client, output).await?,
+        LeaseCommand::List => list(client, output).await,
         LeaseCommand::Show { id } => {
             let id = id.checked(client, output).await?;
-            show(&client.lease(id).await?.value, output)?;
+            show(&client.lease(id).await?.value, output)
         }
     }
-    Ok(Exit::Done)
 }
 
-fn print_granted(lease: LeaseGranted, output: Output, sentence: &str) -> anyhow::Result<()> {
-    let mut screen = BufferedStdout::new();
+fn show_granted(lease: LeaseGranted, verb: &str, output: Output) -> anyhow::Result<Exit> {
     let (id, ttl) = (lease.id.to_string(), show_ms(lease.ttl_ms));
-    match output {
-        Output::Simple => {
-            writeln!(screen, "{}", sentence.replace("{id}", &id).replace("{ttl}", &ttl))?;
-        }
-        Output::Table => {
-            let mut table = Table::new(&["LEASE", "TTL"]);
-            table.row([id, ttl]);
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&serde_json::json!({ "id": id, "ttl_ms": lease.ttl_ms }))?,
-    }
-    screen.finish()
+    let (text, table) =
+        (format!("lease {id} {verb} for {ttl}"), Table::of_row([("LEASE", &id), ("TTL", &ttl)]));
+    stdio::show(output, &json!({ "id": id, "ttl_ms": lease.ttl_ms }), &text, table)
 }
 
-async fn list(client: &Client, output: Output) -> anyhow::Result<()> {
+async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let response = client.leases().await?;
     let ids: Vec<_> = response.value.iter().map(u64::to_string).collect();
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => {
-            for id in ids {
-                writeln!(screen, "{id}")?;
-            }
-        }
-        Output::Table => {
-            let mut table = Table::new(&["LEASE"]);
-            for id in ids {
-                table.row([id]);
-            }
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&serde_json::json!({
-            "revision": response.header.revision.to_string(),
-            "leases": ids,
-        }))?,
-    }
-    screen.finish()
+    let mut table = Table::new(&["LEASE"]);
+    ids.iter().for_each(|id| table.row([id.clone()]));
+    let document = json!({ "revision": response.header.revision.to_string(), "leases": ids });
+    stdio::show(output, &document, &ids.join("\n"), table)
 }
 
-fn show(lease: &Lease, output: Output) -> anyhow::Result<()> {
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => {
-            let (ttl, left) = (show_ms(lease.ttl_ms), left(lease));
-            writeln!(screen, "lease {}, ttl {ttl}, {left} left", lease.id)?;
-            for key in &lease.keys {
-                writeln!(screen, "{}", escaped(key))?;
-            }
-        }
-        Output::Table => {
-            let mut table = Table::new(&["LEASE", "TTL", "LEFT", "KEY"]);
-            let (id, ttl) = (lease.id.to_string(), show_ms(lease.ttl_ms));
-            let left = left(lease);
-            if lease.keys.is_empty() {
-                table.row([id.clone(), ttl.clone(), left.clone(), "-".to_owned()]);
-            }
-            for key in &lease.keys {
-                table.row([id.clone(), ttl.clone(), left.clone(), escaped(key)]);
-            }
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => {
-            let keys: Vec<_> = lease
-                .keys
-                .iter()
-                .map(|key| crate::output::format::Encoding::Base64.show(key))
-                .collect();
-            screen.json(&serde_json::json!({
-                "id": lease.id.to_string(),
-                "ttl_ms": lease.ttl_ms,
-                "remaining_ms": lease.remaining_ms,
-                "keys": keys,
-            }))?;
-        }
+fn show(lease: &Lease, output: Output) -> anyhow::Result<Exit> {
+    let (id, ttl, left) = (lease.id.to_string(), show_ms(lease.ttl_ms), left(lease));
+    let mut text = format!("lease {id}, ttl {ttl}, {left} left");
+    let mut table = Table::new(&["LEASE", "TTL", "LEFT", "KEY"]);
+    if lease.keys.is_empty() {
+        table.row([id.clone(), ttl.clone(), left.clone(), "-".to_owned()]);
     }
-    screen.finish()
+    for key in lease.keys.iter().map(|key| escaped(key)) {
+        text.extend(["\n", &key]);
+        table.row([id.clone(), ttl.clone(), left.clone(), key]);
+    }
+    let keys: Vec<_> = lease.keys.iter().map(|key| Encoding::Base64.show(key)).collect();
+    let Lease { ttl_ms, remaining_ms, .. } = lease;
+    let document =
+        json!({ "id": id, "ttl_ms": ttl_ms, "remaining_ms": remaining_ms, "keys": keys });
+    stdio::show(output, &document, &text, table)
 }
 
 /// The remaining time of a lease, with one decimal.

@@ -1,16 +1,22 @@
 //! `mainstay put`: writes one key.
 
-use std::io::{self, IsTerminal, Read, Write};
+use std::io::{self, IsTerminal, Read};
 
 use anyhow::bail;
 use bytes::Bytes;
 use clap::Args;
-use mainstay_client::{Client, Condition, Origin, PutRequest};
+use mainstay_client::{Client, Condition, Origin, PutRequest, Written};
+use serde_json::json;
 
 use crate::{
     exit::{Exit, UsageError},
     flags::lease_id::LeaseId,
-    output::{Output, error_report::note, stdio::BufferedStdout, table::Table},
+    output::{
+        Output,
+        error_report::note,
+        stdio,
+        table::{Table, yes_or_no},
+    },
 };
 
 /// The limit for standard input. Nodes accept far less, and report their limit.
@@ -101,23 +107,10 @@ pub(crate) async fn run(
         origin: arguments.write.origin(),
         ..PutRequest::new(arguments.key, value)
     };
-    let written = client.put(request).await?.value;
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => writeln!(screen, "revision {}", written.revision)?,
-        Output::Table => {
-            let mut table = Table::new(&["REVISION", "CREATED"]);
-            let created = if written.created { "yes" } else { "no" };
-            table.row([written.revision.to_string(), created.to_owned()]);
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&serde_json::json!({
-            "revision": written.revision.to_string(),
-            "created": written.created,
-        }))?,
-    }
-    screen.finish()?;
-    Ok(Exit::Done)
+    let Written { revision, created, .. } = client.put(request).await?.value;
+    let table = Table::of_row([("REVISION", &revision), ("CREATED", &yes_or_no(created))]);
+    let document = json!({ "revision": revision.to_string(), "created": created });
+    stdio::show(output, &document, &format!("revision {revision}"), table)
 }
 
 /// Reads the value from standard input.

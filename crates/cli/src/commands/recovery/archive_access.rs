@@ -3,15 +3,17 @@
 //! This machine does if it can, because that takes nothing from the nodes and needs no role. An
 //! operator's laptop often has neither the mount, the credentials nor the key, which the nodes have.
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
-use mainstay_client::Client;
+use mainstay_client::{BackupVerification, BaseList, Client, LostWritePage};
 use mainstay_disaster_recovery::{
-    ArchiveContents, CLEAR_ENTRY, ClusterName, EncryptionKeys, RestoreSource,
+    ArchiveContents, CLEAR_ENTRY, ClusterName, EncryptionKeys, LostWritesCursor, ProgressReporter,
+    RestoreSource, lost_archive_end, verify_archive,
 };
 use mainstay_world::timeout;
 
+use super::{node_job, progress_bar::RecoveryProgressBar};
 use crate::{
     exit::{CommandRefused, UsageError},
     output::{Output, error_report::note},
@@ -23,12 +25,11 @@ const LISTING_MAX: Duration = Duration::from_secs(10);
 const KEY_NOT_CHECKED: &str = "this machine cannot read the archive, so the key file was not \
     checked; run the command on a machine that can, or without a key file so that a node reads it";
 
-/// Who reads the archive.
-pub(super) enum ArchiveAccess {
-    /// This machine.
-    Direct(ArchiveContents),
-    /// A node, through the routes below `/v1/backup`.
-    Node,
+/// The archive of a cluster, wherever it is read.
+pub(super) struct ArchiveAccess {
+    client: Client,
+    /// The archive as this machine reads it; `None` if a node does, through the routes below `/v1/backup`.
+    pub(super) direct: Option<ArchiveContents>,
 }
 
 /// What a command does with the key file, if the user has given one.
@@ -57,7 +58,7 @@ impl ArchiveAccess {
             CommandRefused("this cluster has no archive; name one with --from".to_owned())
         })?;
         if cluster.is_some() {
-            return Self::named(&url, cluster, keys).await;
+            return Self::named(client, &url, cluster, keys).await;
         }
         let mut opening = pin!(open(&url, Some(backup.cluster_id.into()), keys));
         let is_encrypted = backup.keys.first().is_some_and(|writing| writing != CLEAR_ENTRY);
@@ -69,7 +70,7 @@ impl ArchiveAccess {
         // For a user without the role root, only this machine is left.
         if !checks_key && !matches!(opened, Some(Ok(_))) && client.jobs().await.is_ok() {
             note("this machine cannot read the archive, so a node of the cluster reads it", output);
-            return Ok(Self::Node);
+            return Ok(Self { client: client.clone(), direct: None });
         }
         let opened = match opened {
             Some(opened) => opened,
@@ -77,16 +78,55 @@ impl ArchiveAccess {
         };
         let contents = if checks_key { opened.context(KEY_NOT_CHECKED)? } else { opened? };
         let current_chain = backup.chain.and_then(|name| u64::from_str_radix(&name, 16).ok());
-        Ok(Self::Direct(ArchiveContents { current_chain, ..contents }))
+        Ok(Self {
+            client: client.clone(),
+            direct: Some(ArchiveContents { current_chain, ..contents }),
+        })
     }
 
     /// The direct access to the archive at `url`.
     pub(super) async fn named(
+        client: &Client,
         url: &str,
         cluster: Option<ClusterName>,
         keys: &EncryptionKeys,
     ) -> anyhow::Result<Self> {
-        Ok(Self::Direct(open(url, cluster, keys).await?))
+        Ok(Self { client: client.clone(), direct: Some(open(url, cluster, keys).await?) })
+    }
+
+    pub(super) async fn bases(&self) -> anyhow::Result<BaseList> {
+        Ok(match &self.direct {
+            Some(contents) => contents.bases().await?,
+            None => self.client.bases().await?.value,
+        })
+    }
+
+    pub(super) async fn lost_writes(&self, cursor: Option<&str>) -> anyhow::Result<LostWritePage> {
+        Ok(match &self.direct {
+            Some(contents) => {
+                contents.lost_writes(cursor.and_then(LostWritesCursor::parse)).await?
+            }
+            None => self.client.lost_writes(cursor).await?.value,
+        })
+    }
+
+    /// Reads the whole archive and compares every state hash.
+    pub(super) async fn verify(self) -> anyhow::Result<BackupVerification> {
+        let Self { client, direct } = self;
+        let Some(ArchiveContents { first, current_chain, .. }) = direct else {
+            let job = node_job::follow(&client, client.start_verification().await?.value).await?;
+            return job.verification.clone().ok_or_else(|| node_job::failure(&job));
+        };
+        let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
+        let mut found =
+            Box::pin(verify_archive(&first, &progress)).await?.into_report(current_chain);
+        if current_chain.is_some() {
+            let backup = client.backup().await;
+            let backup =
+                backup.context("the cluster cannot say whether the archive's end is there")?;
+            found.problems.extend(lost_archive_end(&backup.value));
+        }
+        Ok(found)
     }
 }
 

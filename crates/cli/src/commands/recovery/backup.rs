@@ -5,31 +5,24 @@
 //! machine cannot read it, a node does.
 
 mod key;
-mod listing;
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use mainstay_admin::tables;
 use mainstay_client::{Backup, BackupPoint, Client, Drill};
-use mainstay_disaster_recovery::{
-    ArchiveContents, ClusterName, ProgressReporter, lost_archive_end, verify_archive,
-};
+use mainstay_disaster_recovery::ClusterName;
 use mainstay_world::{Instant, sleep};
 use serde_json::json;
 
 use crate::{
-    commands::recovery::{
-        archive_access::{ArchiveAccess, KeyUse},
-        node_job,
-        progress_bar::RecoveryProgressBar,
-    },
+    commands::recovery::archive_access::{ArchiveAccess, KeyUse},
     exit::Exit,
     output::{
         Output,
         error_report::note,
-        format::{count_irregular, show_ms, show_time, show_write_time},
-        stdio::{line, show_json},
+        format::{legible_line, show_ms, show_write_time},
+        stdio::{print, show_json, show_text},
         table::Table,
     },
 };
@@ -104,53 +97,35 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     match arguments.command {
-        BackupCommand::Status => status(client, output).await,
+        BackupCommand::Status => return status(client, output).await,
         BackupCommand::List(archive) => {
-            let access = archive.open(client, KeyUse::Decrypt, output).await?;
-            listing::bases(&access, client, output).await?;
-            Ok(Exit::Done)
+            bases(&archive.open(client, KeyUse::Decrypt, output).await?, output).await?;
         }
         BackupCommand::LostWrites(archive) => {
-            let access = archive.open(client, KeyUse::Decrypt, output).await?;
-            listing::lost_writes(&access, client, output).await?;
-            Ok(Exit::Done)
+            lost_writes(&archive.open(client, KeyUse::Decrypt, output).await?, output).await?;
         }
-        BackupCommand::Key(command) => key::run(&command, output).map(|()| Exit::Done),
+        BackupCommand::Key(command) => key::run(&command, output)?,
         BackupCommand::Now => {
             let base = client.archive_base().await?.value;
-            match output {
-                Output::Json => show_json(&serde_json::to_value(base)?)?,
-                Output::Simple | Output::Table => {
-                    line(&format!("archived a base at {}", point(&base)))?;
-                }
-            }
-            Ok(Exit::Done)
+            show_text(output, &json!(base), &format!("archived a base at {}", point(&base)))?;
         }
         BackupCommand::Verify(archive) => {
-            verify(archive.open(client, KeyUse::Check, output).await?, client, output).await
+            return verify(archive.open(client, KeyUse::Check, output).await?, output).await;
         }
         BackupCommand::Drills { start: true, .. } => {
-            let started = client.start_drill().await?.value.started;
-            match output {
-                Output::Json => show_json(&json!({ "started": started }))?,
-                Output::Simple | Output::Table if started => {
-                    line("a drill begins; `mainstay backup drills` will show it")?;
-                }
-                Output::Simple | Output::Table => line("a drill is running already")?,
-            }
-            Ok(Exit::Done)
+            let response = client.start_drill().await?.value;
+            let text = match response.started {
+                true => "a drill begins; `mainstay backup drills` will show it",
+                false => "a drill is running already",
+            };
+            show_text(output, &response, text)?;
         }
         BackupCommand::Drills { limit, .. } => {
             let drills = client.drills(limit).await?.value;
-            match output {
-                Output::Json => show_json(&serde_json::to_value(&drills)?)?,
-                Output::Simple | Output::Table => {
-                    line(drills_table(&drills.drills, output).trim_end())?;
-                }
-            }
-            Ok(Exit::Done)
+            show_text(output, &json!(drills), &drills_table(&drills.drills, output))?;
         }
     }
+    Ok(Exit::Done)
 }
 
 impl ArchiveArguments {
@@ -163,7 +138,7 @@ impl ArchiveArguments {
     ) -> anyhow::Result<ArchiveAccess> {
         let keys = self.key_file.read()?;
         match &self.from {
-            Some(from) => ArchiveAccess::named(from, self.cluster, &keys).await,
+            Some(from) => ArchiveAccess::named(client, from, self.cluster, &keys).await,
             None => ArchiveAccess::of_cluster(client, self.cluster, &keys, key_use, output).await,
         }
     }
@@ -178,10 +153,7 @@ async fn status(client: &Client, output: Output) -> anyhow::Result<Exit> {
         sleep(FIRST_BASE_POLL).await;
         backup = client.backup().await?.value;
     }
-    match output {
-        Output::Json => show_json(&serde_json::to_value(&backup)?)?,
-        Output::Simple | Output::Table => line(status_text(&backup, output).trim_end())?,
-    }
+    show_text(output, &json!(backup), &status_text(&backup, output))?;
     if awaits_first_base(&backup) {
         note("no point is known to be restorable: no inventory has found a base yet", output);
     }
@@ -233,39 +205,56 @@ fn point(point: &BackupPoint) -> String {
     format!("revision {revision} of {}", show_write_time(point.time_ms))
 }
 
-async fn verify(access: ArchiveAccess, client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let found = match access {
-        ArchiveAccess::Direct(ArchiveContents { first, current_chain, .. }) => {
-            let progress: Arc<dyn ProgressReporter> = Arc::new(RecoveryProgressBar::default());
-            let verified = Box::pin(verify_archive(&first, &progress)).await?;
-            let mut found = verified.into_report(current_chain);
-            if current_chain.is_some() {
-                let backup = client.backup().await;
-                let backup =
-                    backup.context("the cluster cannot say whether the archive's end is there")?;
-                found.problems.extend(lost_archive_end(&backup.value));
-            }
-            found
+/// Prints the bases, the oldest first.
+async fn bases(access: &ArchiveAccess, output: Output) -> anyhow::Result<()> {
+    let list = access.bases().await?;
+    match output {
+        Output::Json => list.bases.iter().try_for_each(|base| show_json(&json!(base)))?,
+        _ => print(&Table::from(tables::bases(&list.bases)).show(output))?,
+    }
+    check_is_complete(list.incomplete)
+}
+
+/// Prints the writes that restores have given up and that former primaries reported as lost, one a line.
+async fn lost_writes(access: &ArchiveAccess, output: Output) -> anyhow::Result<()> {
+    let (mut is_empty, mut cursor) = (true, None::<String>);
+    let incomplete = loop {
+        let page = access.lost_writes(cursor.as_deref()).await?;
+        is_empty &= page.writes.is_empty();
+        for lost in page.writes {
+            show_text(output, &json!(lost), &legible_line(&lost.write))?;
         }
-        ArchiveAccess::Node => {
-            let job = node_job::follow(client, client.start_verification().await?.value).await?;
-            job.verification.clone().ok_or_else(|| node_job::failure(&job))?
+        cursor = page.cursor;
+        if cursor.is_none() {
+            break page.incomplete;
         }
     };
-    if output == Output::Json {
-        show_json(&json!(found))?;
-    } else {
-        let problems = found.problems.iter().map(|problem| format!("problem\t{problem}\n"));
-        line(&format!(
-            "{}chains read: {}, bases: {}, segments: {}, state hashes compared: {}; {}",
-            problems.collect::<String>(),
-            found.chains.len(),
-            found.bases,
-            found.segments,
-            found.hashes_compared,
-            if found.problems.is_empty() { "all is well" } else { "see above" },
-        ))?;
+    check_is_complete(incomplete)?;
+    if is_empty {
+        let text = "the archive has no lost writes; mainstay lost-writes --data-dir lists those that \
+            only a node's disk has";
+        note(text, output);
     }
+    Ok(())
+}
+
+fn check_is_complete(incomplete: Option<String>) -> anyhow::Result<()> {
+    incomplete.map_or(Ok(()), |why| Err(anyhow::Error::msg(why)))
+}
+
+async fn verify(access: ArchiveAccess, output: Output) -> anyhow::Result<Exit> {
+    let found = access.verify().await?;
+    let problems = found.problems.iter().map(|problem| format!("problem\t{problem}\n"));
+    let text = format!(
+        "{}chains read: {}, bases: {}, segments: {}, state hashes compared: {}; {}",
+        problems.collect::<String>(),
+        found.chains.len(),
+        found.bases,
+        found.segments,
+        found.hashes_compared,
+        if found.problems.is_empty() { "all is well" } else { "see above" },
+    );
+    show_text(output, &json!(found), &text)?;
     Ok(if found.problems.is_empty() { Exit::Done } else { Exit::Failed })
 }
 
@@ -274,22 +263,7 @@ fn drills_table(drills: &[Drill], output: Output) -> String {
         return "this node has done no drill yet; another node may have, or start one with --start"
             .to_owned();
     }
-    let mut table = Table::new(&["BEGAN", "POINT", "REVISION", "TOOK", "LOST", "RESULT"])
-        .with_whole_last_column();
-    for drill in drills {
-        table.row([
-            show_time(drill.started_ms),
-            drill.point.clone(),
-            drill.revision.to_string(),
-            show_ms(drill.restore_ms),
-            show_ms(drill.lost_ms),
-            drill
-                .error
-                .clone()
-                .unwrap_or_else(|| count_irregular(drill.hashes_compared, "hash", "hashes")),
-        ]);
-    }
-    table.show(output)
+    Table::from(tables::drills(drills)).show(output)
 }
 
 #[cfg(test)]

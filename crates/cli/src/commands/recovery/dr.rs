@@ -9,6 +9,7 @@ mod router;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use mainstay_admin::tables::{self, site_name};
 use mainstay_client::{
     CallError, Client, FailoverState, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteRole,
     SiteStatus, TookEffect,
@@ -22,7 +23,7 @@ use crate::{
     exit::{CommandRefused, Exit, SiteOrderOutcomeUnknown},
     output::{
         Output,
-        format::{legible_line, parse_duration, show_ms, show_time},
+        format::{legible_line, parse_duration, show_ms},
         stdio::{line, note},
         table::Table,
     },
@@ -236,19 +237,9 @@ fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
     if output == Output::Json {
         return line(&json!({ "sites": sites }).to_string()).map(|()| Exit::Done);
     }
-    let mut table = Table::new(&["SITE", "ROLE", "EPOCH", "REVISION", "LAG", "PERMIT", "FAILOVER"]);
     let mut remarks = Vec::new();
     for site in &sites {
-        let name = name(&site.site, site.cluster_id);
-        table.row([
-            name.clone(),
-            site.role.clone(),
-            site.epoch.to_string(),
-            site.revision.to_string(),
-            duration(site.lag_ms),
-            duration(site.permit_ms),
-            site.failover.clone(),
-        ]);
+        let name = site_name(&site.site, site.cluster_id);
         if router.is_replaced(site.cluster_id) {
             remarks.push(format!(
                 "{name} is in an earlier epoch: it has been replaced, and does not know it yet."
@@ -267,7 +258,7 @@ fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
         if let Some(other) = &site.other
             && sites.iter().all(|site| site.cluster_id != other.cluster_id)
         {
-            let (name, age) = (self::name(&other.site, other.cluster_id), show_ms(other.age_ms));
+            let (name, age) = (site_name(&other.site, other.cluster_id), show_ms(other.age_ms));
             remarks.push(format!(
                 "Site {name} ({}) reported revision {} {age} ago.",
                 other.endpoint, other.revision
@@ -275,7 +266,7 @@ fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
         }
         remarks.extend(site.alarms.iter().map(|alarm| format!("alarm at {name}: {alarm}")));
     }
-    line(table.show(output).trim_end())?;
+    line(Table::from(tables::sites(&sites)).show(output).trim_end())?;
     remarks.iter().try_for_each(|remark| line(&legible_line(remark)))?;
     Ok(Exit::Done)
 }
@@ -284,7 +275,7 @@ fn history(sites: &[&SiteStatus], output: Output) -> anyhow::Result<Exit> {
     let mut events = Vec::new();
     for status in sites {
         events.extend(
-            status.history.iter().map(|event| (name(&status.site, status.cluster_id), event)),
+            status.history.iter().map(|event| (site_name(&status.site, status.cluster_id), event)),
         );
     }
     events.sort_by_key(|(_site, event)| event.time_ms);
@@ -301,22 +292,7 @@ fn history(sites: &[&SiteStatus], output: Output) -> anyhow::Result<Exit> {
         note("nothing has happened yet");
         return Ok(Exit::Done);
     }
-    let head = ["TIME", "SITE", "EVENT", "EPOCH", "RTO", "RPO", "DETAIL"];
-    let mut table = Table::new(&head).with_whole_last_column();
-    for (site, event) in events {
-        let missed =
-            if event.within_targets == Some(false) { "missed its RTO or RPO target: " } else { "" };
-        table.row([
-            show_time(event.time_ms),
-            site,
-            event.event.clone(),
-            event.epoch.to_string(),
-            duration(event.rto_ms),
-            duration(event.rpo_ms),
-            format!("{missed}{}", event.detail),
-        ]);
-    }
-    line(table.show(output).trim_end())?;
+    line(Table::from(tables::site_history(events)).show(output).trim_end())?;
     Ok(Exit::Done)
 }
 
@@ -356,15 +332,7 @@ fn loss(revision: u64, loss_ms_max: Option<u64>) -> String {
     }
 }
 
-fn name(site: &str, cluster_id: u64) -> String {
-    if site.is_empty() { cluster_id.to_string() } else { site.to_owned() }
-}
-
 /// What to call a site in a sentence.
 fn label(site: &str, cluster_id: u64) -> String {
     if site.is_empty() { format!("cluster {cluster_id}") } else { format!("site {site}") }
-}
-
-fn duration(ms: Option<u64>) -> String {
-    ms.map_or("-".to_owned(), |ms| format!("{ms} ms"))
 }

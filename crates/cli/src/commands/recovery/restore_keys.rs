@@ -237,10 +237,10 @@ async fn restore_from_archive(
     let source = match &arguments.from {
         Some(from) => Source::Named(from.clone(), keys),
         None => {
-            match ArchiveAccess::of_cluster(client, None, &keys, KeyUse::Decrypt, output).await? {
-                ArchiveAccess::Direct(contents) => Source::Own(contents),
-                ArchiveAccess::Node => return Ok(None),
-            }
+            let access =
+                ArchiveAccess::of_cluster(client, None, &keys, KeyUse::Decrypt, output).await?;
+            let Some(contents) = access.direct else { return Ok(None) };
+            Source::Own(contents)
         }
     };
     let (is_own, mut reached) = (arguments.from.is_none(), 0);

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mainstay_client::{Capacity, Client, diagnosis::thresholds::CAPACITY_SHARE, doctor::Finding};
 
-use crate::commands::cluster::each_member::PerMemberResults;
+use crate::commands::cluster::each_member;
 
 /// The time between the two readings from which rates are computed.
 const OBSERVATION: Duration = Duration::from_secs(3);
@@ -38,16 +38,15 @@ struct UnknownUsage {
 }
 
 pub(super) async fn check(client: &Client) -> anyhow::Result<Vec<Finding>> {
-    let each = PerMemberResults::call(client, None, async |member| {
+    let each = each_member::call(client, None, async |member| {
         let before = member.capacity().await?.value;
         mainstay_world::sleep(OBSERVATION).await;
         Ok((before, member.capacity().await?.value))
     })
     .await?;
     let remedy = "its capacity is unknown; run mainstay doctor";
-    let silent =
-        each.failures.into_iter().map(|(it, why)| Finding::fail("reach", &it, why, remedy));
-    Ok(silent.chain(judge(&each.responses)).collect())
+    let silent = each.errors.into_iter().map(|(it, why)| Finding::fail("reach", &it, why, remedy));
+    Ok(silent.chain(judge(&each.nodes.into_iter().collect::<Vec<_>>())).collect())
 }
 
 /// A finding for each resource of each node, and a last one for the nearest limit.

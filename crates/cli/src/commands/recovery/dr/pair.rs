@@ -1,12 +1,13 @@
 //! `mainstay dr pair`: the stored rules of the archive and of the pair of sites.
 
 use clap::{Args, Subcommand};
+use mainstay_admin::tables::site_name;
 use mainstay_client::{
     Client, ErrorCode, Failure, PairPlan, PairStatus, RulesRequest, SiteRequest, WitnessRequest,
 };
 use serde_json::{Value, json};
 
-use super::{DryRunArguments, label, name, numbered, router::SiteRouter};
+use super::{DryRunArguments, label, numbered, router::SiteRouter};
 use crate::{
     commands::{node_timeout::ask_each_endpoint, recovery::recover::is_confirmed},
     exit::{CommandRefused, Exit},
@@ -223,7 +224,8 @@ fn show(nodes: &[ProbedNode], output: Output) -> anyhow::Result<Exit> {
     };
     let or_none =
         |texts: &[String]| if texts.is_empty() { "-".to_owned() } else { texts.join(",") };
-    let sites: Vec<String> = rules.sites.iter().map(|it| name(&it.name, it.cluster_id)).collect();
+    let sites: Vec<String> =
+        rules.sites.iter().map(|it| site_name(&it.name, it.cluster_id)).collect();
     let mut table = Table::new(&["RULE", "VALUE"]).with_whole_last_column();
     for (rule, value) in [
         ("sites", or_none(&sites)),

@@ -19,7 +19,7 @@ use crate::{
         Output,
         error_report::note,
         format::{parse_duration, show_ms},
-        stdio::{line, show},
+        stdio::{line, show_text},
     },
     stop_signals::StopSignals,
 };
@@ -105,8 +105,7 @@ pub(super) async fn run(
     unmark_users(follower.importer().client()).await.map_err(classified)?;
     require_no_later_write(follower.importer()).await?;
     let document = switch_json(&outcome, pause_ms);
-    let text = switch_text(&outcome, pause_ms);
-    show(output, &document, || text.clone(), || format!("{text}\n"))?;
+    show_text(output, &document, &switch_text(&outcome, pause_ms))?;
     Ok(Exit::Done)
 }
 

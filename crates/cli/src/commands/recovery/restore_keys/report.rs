@@ -8,7 +8,7 @@ use crate::output::{
     Output,
     error_report::note,
     format::{count_irregular, escaped},
-    stdio::{BufferedStdout, line},
+    stdio::{line, show_json},
 };
 
 /// The difference, for the user to decide on.
@@ -51,8 +51,7 @@ pub(super) fn outcome(
 ) -> anyhow::Result<()> {
     let skipped: Vec<_> = result.skipped.iter().map(|key| escaped(key)).collect();
     if output == Output::Json {
-        let mut screen = BufferedStdout::new();
-        screen.json(&json!({
+        return show_json(&json!({
             "revision": result.revision.to_string(),
             "to_write": result.to_write.to_string(),
             "to_delete": result.to_delete.to_string(),
@@ -61,8 +60,7 @@ pub(super) fn outcome(
             "done": result.done.to_string(),
             "overtaken": result.overtaken.to_string(),
             "skipped": skipped,
-        }))?;
-        return screen.finish();
+        }));
     }
     if !has_written {
         return Ok(());
