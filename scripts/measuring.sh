@@ -226,13 +226,6 @@ measure() { # NAME COMMAND...
   done
 }
 
-in_turns() { # ROUNDS FUNCTION A B: calls it with A and with B in each round, in alternating order
-  local round
-  for round in $(seq "$1"); do
-    if ((round % 2)); then "$2" "$3"; "$2" "$4"; else "$2" "$4"; "$2" "$3"; fi
-  done
-}
-
 # ---- figures ------------------------------------------------------------------------------------
 
 field() { # NAME of a number, quoted or not, in one line of JSON on standard input

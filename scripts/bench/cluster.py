@@ -66,8 +66,8 @@ class Cluster:
         # The kernel ends the member even if its parent is killed.
         return ["setpriv", "--pdeathsig=KILL", *self.program, *self.flags(member)]
 
-    def start(self, member: int, *more_flags: str) -> None:
-        command = [*self.command(member), *more_flags]
+    def start(self, member: int) -> None:
+        command = self.command(member)
         with open(self.log_file(member), "ab") as log:
             self.processes[member] = subprocess.Popen(
                 command, env={"PATH": os.environ["PATH"]}, stdout=log, stderr=log, process_group=0

@@ -17,4 +17,4 @@ use_ports 27650
 build_mainstay
 
 echo "$(machine); $("$etcd" --version | sed -n 1p)"
-python3 -B scripts/bench/swap.py large "$etcd" "$mainstay" "$work" "$MAINSTAY_PORT" "$mib" "$value_size"
+python3 -B scripts/bench/swap.py "$etcd" "$mainstay" "$work" "$MAINSTAY_PORT" "$mib" "$value_size"

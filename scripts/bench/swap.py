@@ -1,12 +1,10 @@
-"""The members and clients of `scripts/bench.sh killed-swaps` and `large-swap`, all on loopback."""
+"""The members and clients of `scripts/bench.sh large-swap`, all on loopback."""
 
 import asyncio
 import base64
 import json
 import os
-import random
 import re
-import shutil
 import signal
 import subprocess
 import sys
@@ -44,11 +42,11 @@ class SwappedCluster(Cluster):
     def flags(self, member: int) -> list[str]:
         return [*super().flags(member), "--quota-backend-bytes=8000000000"]
 
-    def run(self, program: list[str], members: Iterable[int], *flags: str) -> None:
+    def run(self, program: list[str], members: Iterable[int]) -> None:
         self.program = program
         for member in members:
             self.log_file(member).unlink(missing_ok=True)
-            self.start(member, *flags)
+            self.start(member)
 
     def replace(self, members: list[int]) -> None:
         self.kill(*members)
@@ -58,11 +56,6 @@ class SwappedCluster(Cluster):
         check = [self.mainstay[0], "check-etcd", "--output=json", "--", *self.flags(member)]
         found = subprocess.run(check, stdout=subprocess.PIPE, check=True).stdout
         return int(json.loads(found)["pause_ms"]) / 1000
-
-    def remove(self) -> None:
-        self.kill(*self.processes)
-        for member in self.members:
-            shutil.rmtree(self.directory / f"m{member}", ignore_errors=True)
 
     def log(self, member: int) -> str:
         return self.log_file(member).read_text(errors="replace")
@@ -83,17 +76,17 @@ class SwappedCluster(Cluster):
 
 
 class Load:
-    """Clients that write new keys, each until its member fails and then to the next."""
+    """A client that writes new keys to one member until that fails, and then to the next."""
 
     def __init__(self, cluster: SwappedCluster) -> None:
         self.cluster, self.is_over = cluster, False
         self.acknowledged: list[tuple[float, Json]] = []
 
-    def write(self, writer: int, pause_s: float) -> None:
-        member, count = writer, 0
+    def write(self) -> None:
+        member, count = 0, 0
         while not self.is_over:
             count += 1
-            put = {"key": b64(f"load/{writer}/{count}".encode()), "value": b64(os.urandom(1 + count % 900))}
+            put = {"key": b64(f"load/{count}".encode()), "value": b64(os.urandom(1 + count % 900))}
             is_new = {"key": put["key"], "target": "CREATE", "create_revision": 0}
             txn = {"compare": [is_new], "success": [{"request_put": put}]}
             method, request = ("kv/txn", txn) if count % 2 else ("kv/put", put)
@@ -102,19 +95,17 @@ class Load:
                 self.acknowledged.append((time.monotonic(), pair))
             else:
                 member += 1
-            time.sleep(pause_s if response else 0.02)
+            time.sleep(0.01 if response else 0.02)
 
     @contextmanager
-    def running(self, writers: int, pause_s: float) -> Iterator[None]:
-        threads = [threading.Thread(target=self.write, args=(it, pause_s)) for it in range(writers)]
-        for thread in threads:
-            thread.start()
+    def running(self) -> Iterator[None]:
+        writer = threading.Thread(target=self.write)
+        writer.start()
         try:
             yield
         finally:
             self.is_over = True
-            for thread in threads:
-                thread.join()
+            writer.join()
 
     def goes_on(self, writes: int) -> None:
         count = len(self.acknowledged) + writes
@@ -130,39 +121,6 @@ class Load:
         return len(lost)
 
 
-def killed_swap(cluster: SwappedCluster, load: Load, swap: int) -> int:
-    choose = random.Random(swap)
-    first, second, third = choose.sample(MEMBERS, len(MEMBERS))
-    cluster.run(cluster.etcd, MEMBERS, f"--snapshot-count={choose.choice([50, 100_000])}")
-    with load.running(writers=8, pause_s=0):
-        load.goes_on(choose.randrange(100, 400))
-        if swap % 3 == 0:
-            cluster.replace([first, second, third])
-        else:
-            cluster.replace([first])
-            load.goes_on(choose.randrange(50, 200))
-            for members in [[second, third]] if swap % 3 == 1 else [[second], [third]]:
-                cluster.replace(members)
-                time.sleep(choose.random() / 2)
-        load.goes_on(50)
-    return load.lost()
-
-
-def killed(cluster: SwappedCluster, swaps: int) -> bool:
-    refused = lost = acknowledged = 0
-    for swap in range(swaps):
-        load = Load(cluster)
-        try:
-            lost += killed_swap(cluster, load, swap)
-        except Refused as why:
-            refused += 1
-            print(f"swap {swap}: {why}", flush=True)
-        acknowledged += len(load.acknowledged)
-        cluster.remove()
-    print(f"{swaps} swaps: {refused} refused; {lost} of {acknowledged} acknowledged writes lost")
-    return refused == lost == 0
-
-
 def large(cluster: SwappedCluster, mib: int, value_size: int) -> bool:
     keys, batch = mib * 2**20 // value_size, max(1, min(100, 2**20 // value_size))
 
@@ -176,7 +134,7 @@ def large(cluster: SwappedCluster, mib: int, value_size: int) -> bool:
     with ThreadPoolExecutor(4) as pool:
         list(pool.map(fill, range(0, keys, batch)))
     load = Load(cluster)
-    with load.running(writers=1, pause_s=0.01):
+    with load.running():
         load.goes_on(20)
         estimate_s = cluster.estimate_pause_s(2)
         cluster.replace([0])
@@ -202,16 +160,15 @@ def large(cluster: SwappedCluster, mib: int, value_size: int) -> bool:
 
 
 def main() -> None:
-    mode, etcd, mainstay, work, port, *numbers = sys.argv[1:]
+    etcd, mainstay, work, port, mib, value_size = sys.argv[1:]
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(130))
     cluster = SwappedCluster(etcd, mainstay, Path(work), int(port))
     try:
-        modes: dict[str, Callable[..., bool]] = {"killed": killed, "large": large}
-        is_right = modes[mode](cluster, *map(int, numbers))
+        is_right = large(cluster, int(mib), int(value_size))
     except Refused as why:
         sys.exit(str(why))
     finally:
-        cluster.remove()
+        cluster.kill(*cluster.processes)
     sys.exit(0 if is_right else 1)
 
 

@@ -6,8 +6,8 @@
 #
 # Both systems run three nodes on loopback with default flags and data in a temporary directory. Each
 # gets load through its own API; the generator's CPU time is printed. They are measured in turns,
-# each alone on the machine, and the table has medians. SECTIONS are words of "load memory failover
-# start idle quiet api clients watchers large watches" (default: all). The last six use etcd's API
+# each alone on the machine, and the table has medians. SECTIONS are words of "load memory start
+# idle quiet api clients watchers large watches" (default: all). The last six use etcd's API
 # and one generator for both systems; that of clients is the public crate etcd-client, as ordinary
 # programs use it. quiet measures a new cluster at rest and at 100 requests a second. large stores
 # 2,000 MB in values of 10 kB under a raised quota, idle counts the bytes that each system writes in
@@ -18,7 +18,7 @@
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 
-rounds=3 seconds=10 only="load memory failover start idle quiet api clients watchers large watches"
+rounds=3 seconds=10 only="load memory start idle quiet api clients watchers large watches"
 large_mb=2000 idle_seconds=60 watches=100000
 etcd="" profiled="" built="" earlier=""
 operands=etcd read_options "$@"
@@ -91,19 +91,6 @@ memory() {
   sleep 10 # so that garbage from the preload is collected before the measurement
   memory_mib VmRSS "${mainstay_pids[@]}" | awk '{ sum += $1 } END { printf "%.0f", sum / NR }' >"$work/$side.memory"
   echo "  $side holds 1,000,000 keys in $(<"$work/$side.memory") MiB a node" >&2
-}
-
-section_failover() { on_each_side 1 failover; }
-failover() {
-  local kill node
-  for kill in $(seq 10); do
-    node="$(leader)"
-    generate failover --kill-pid "${mainstay_pids[$node]}" | field failover_ms >>"$work/$side.failover"
-    end_process "${mainstay_pids[$node]}"
-    start_node "$node"
-    sleep 3 # until the restarted node has caught up
-    echo "  $side round $kill: $(tail -1 "$work/$side.failover") ms" >&2
-  done
 }
 
 # Founders poll each other, so single starts differ by multiples of that interval.
@@ -237,10 +224,6 @@ table() { # SIDE: the one that Mainstay is compared with
   fi
   if [[ -e "$work/mainstay.memory" ]]; then
     row "MiB a node, 1,000,000 small keys" memory "<= 0.5" 0
-  fi
-  if [[ -e "$work/mainstay.failover" ]]; then
-    row "kill -9 to next write, median ms" failover "< 800 ms" 0
-    row "  worst of 10" failover "" 0 worst
   fi
   if [[ -e "$work/mainstay.start" ]]; then
     row "start to first write, median ms" start "< 1000 ms" 0

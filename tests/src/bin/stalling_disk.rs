@@ -4,8 +4,7 @@
 //! It differs from the shipped program only in its disk, whose syncs wait during a stall, in that
 //! fault, and in a history that is not stored.
 //! It accepts `serve` and the options of `mainstay serve`, each with a
-//! value. Used by tests and the scripts
-//! `bench.sh failover` and `bench.sh repair`.
+//! value. Used by tests and by `scripts/bench.sh failover`.
 
 use std::{
     process::ExitCode,
