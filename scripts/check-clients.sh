@@ -5,7 +5,7 @@
 #
 # PROGRAM is the `mainstay` binary. By default, both suites run:
 #
-#   etcd3     the client for Node.js, over gRPC with TLS; needs openssl and python3
+#   etcd3     the client for Node.js, over gRPC with TLS; needs python3
 #   etcd3gw   the client for Python, over the JSON gateway; needs Python 3.11 or later
 #
 # The suites come from the clients' published packages, which are installed once below the target
@@ -46,25 +46,15 @@ isolated=(env --ignore-environment "PATH=$PATH")
 
 # ---- a node and a run ---------------------------------------------------------------------------
 
-is_ready() { # [CLIENT_OPTION...]: sets `address`, once the node has logged it
-  address=$(sed -n 's/.*the node has started.* client_addr=\(127\.0\.0\.1:[0-9]*\).*/\1/p' \
-    "$directory/node.log")
-  [[ -n $address ]] && "${isolated[@]}" "$mainstay" health --endpoints "$scheme://$address" "$@"
-}
-
-start_node() { # [CERTIFICATE KEY AUTHORITY]: sets `node` to its process id, and `address`
-  local scheme=http server=() client=() deadline=$((SECONDS + 60))
-  (($# == 0)) || scheme=https server=(--cert-file "$1" --key-file "$2") client=(--cacert "$3")
-  daemon "$directory/node.log" "${isolated[@]}" "$mainstay" serve --data-dir "$directory/data" \
-    --client-addr 127.0.0.1:0 --peer-addr 127.0.0.1:0 "${server[@]}"
-  node=$!
-  until is_ready "${client[@]}" &>/dev/null; do
-    if ! is_alive "$node" || ((SECONDS >= deadline)); then
-      tail -n 20 "$directory/node.log" >&2
-      fail "$suite: the node did not become ready"
-    fi
-    sleep 0.1
-  done
+# Sets `dev` and `node` to the process ids of `mainstay dev` and of its node, and `address`.
+start_node() { # [--tls]
+  local cluster=$directory/cluster
+  daemon "$work/$suite.log" "${isolated[@]}" "$mainstay" dev --nodes 1 --base-port 0 \
+    --data-dir "$cluster" "$@"
+  dev=$!
+  patience=60 wait_for grep ' is up ' "$work/$suite.log"
+  address=$(sed -n 's|.*"client_url": "https\?://\(.*\)".*|\1|p' "$cluster/dev.json")
+  node=$(sed -n '/"pid"/{s/[^0-9]//gp;q}' "$cluster/dev.json")
 }
 
 # Prints the output of the tests, keeps it in tests.log, and stops the node. Sets `problem` unless
@@ -81,7 +71,7 @@ run_tests() { # [VARIABLE=VALUE...] COMMAND...
   fi
   end_process "$tests"
   is_alive "$node" || problem="the node exited during the tests"
-  end_process "$node"
+  end_process "$dev"
   cat "$directory/tests.log"
 }
 
@@ -91,17 +81,6 @@ count() { # PATTERN: the number that its group matches last in the output of the
 
 # ---- the suites ---------------------------------------------------------------------------------
 # Each sets `version`, and the numbers of tests `passed`, `failed` and `skipped`.
-
-# The package of etcd3 lacks the certificates that its tests read. The node and the suite's own proxy
-# present the same certificate.
-create_certificate() { # CERTIFICATE KEY AUTHORITY
-  mkdir -p "${1%/*}" "${2%/*}"
-  openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -subj /CN=authority \
-    -out "$3" -keyout "$directory/authority.key" &&
-    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 365 -subj /CN=localhost \
-      -addext subjectAltName=IP:127.0.0.1,DNS:localhost -addext basicConstraints=CA:FALSE \
-      -CA "$3" -CAkey "$directory/authority.key" -out "$1" -keyout "$2"
-}
 
 reserve_closed_port() { # FILE: gets the number of a port that is bound but refuses connections
   daemon "$work/closed-port.log" python3 -c '
@@ -124,14 +103,12 @@ replace() { # OLD NEW FILE...: each file must contain OLD
 
 suite_etcd3() {
   local modules=$tools/etcd3/node_modules sources=$directory/src/test
-  local tls=("$sources"/certs/{certs/etcd0.localhost.crt,private/etcd0.localhost.key,certs/ca.crt})
+  local tls=$directory/cluster/tls
   version=$(npm pkg get version --prefix "$modules/etcd3" | tr -d '"')
 
   # The compiled tests expect the layout of the client's repository, with src/ beside proto/.
   cp -R "$modules"/etcd3/{lib/src,proto} "$directory"
   ln -s "$modules" "$directory/node_modules"
-  create_certificate "${tls[@]}" 2>"$directory/openssl.log" ||
-    fail "could not create a certificate: $(<"$directory/openssl.log")"
   # The tests take port 1 for a host that is down, and would send requests to whatever listens there.
   reserve_closed_port "$directory/closed-port"
   replace "'127.0.0.1:1'" "'127.0.0.1:$(<"$directory/closed-port")'" \
@@ -142,8 +119,16 @@ suite_etcd3() {
   replace "serverCnx.on('data', (data) => {" \
     "const held = []; serverCnx.on('data', (data) => { held.push(data);" "$sources/util.js"
   replace "clientCnx.write(data)" "clientCnx.write(Buffer.concat(held.splice(0)))" "$sources/util.js"
+  # The gRPC library sends the node's IP address as the TLS server name, which Node.js rejects.
+  replace 'const tls = require("tls");' 'const tls = require("tls"), connect = tls.connect;
+    tls.connect = (to, ...rest) => connect(to.servername ? { ...to, servername: "localhost" } : to, ...rest);' \
+    "$sources/util.js"
 
-  start_node "${tls[@]}"
+  start_node --tls
+  # The package lacks the certificates that its tests read. The suite's proxy presents that of the node.
+  install -D "$tls/ca.crt" "$sources/certs/certs/ca.crt"
+  install -D "$tls/node.crt" "$sources/certs/certs/etcd0.localhost.crt"
+  install -D "$tls/node.key" "$sources/certs/private/etcd0.localhost.key"
   # The suite itself skips two tests of watches, against every server.
   run_tests ETCD_ADDR="$address" node "$modules/mocha/bin/mocha.js" --no-config --no-package \
     --no-color --exit --timeout 30s --require "$sources/_setup.js" "$sources"/*.test.js
@@ -176,7 +161,7 @@ for suite; do
   ((skipped == 0)) || summary+=", $skipped skipped"
   if [[ -n $problem ]]; then
     echo "==> the end of the node's log"
-    tail -n 20 "$directory/node.log"
+    tail -n 20 "$directory/cluster/n1.log"
     summary+=" (FAILED: $problem)" status=1
   fi
 done
