@@ -125,6 +125,7 @@ class Cluster:
     """A running `mainstay dev`."""
 
     def __init__(self, stack: ExitStack, program: Path, directory: Path, *options: str | Path) -> None:
+        self.program, self.directory = program, directory
         stack.enter_context(running(program, "dev", "--base-port=0", "--data-dir", directory, *options))
         nodes = until("mainstay dev", lambda: json.loads((directory / "dev.json").read_text())["nodes"])
         self.nodes: dict[str, dict[str, Any]] = {node["name"]: node for node in nodes}
@@ -147,9 +148,18 @@ class Cluster:
 
         return str(until("a leader", leaders)[0])
 
-    def kill(self, *names: str) -> None:
+    def run(self, *arguments: str | Path) -> None:
+        subprocess.run([self.program, *arguments], env=ENVIRONMENT, stdout=subprocess.DEVNULL, check=True)
+
+    def dev(self, *arguments: str) -> None:
+        """Runs a subcommand of `mainstay dev`, such as `kill n1`."""
+        self.run("dev", *arguments, "--data-dir", self.directory)
+
+    def restart_without_data(self, *names: str) -> None:
+        """Restarts these nodes, which must have been killed, with empty data directories."""
         for name in names:
-            os.kill(self.nodes[name]["pid"], signal.SIGKILL)
+            shutil.rmtree(self.nodes[name]["data_dir"])
+        self.dev("restart")
 
     def fill(self, seconds: int) -> None:
         """Writes keys as an application might, and gives the charts something to show."""
@@ -177,7 +187,7 @@ def of_two_sites(browser: Browser, program: Path, work: Path, warm_up: int) -> P
         browser.open(f"{cluster.url('a1')}/console/keys?key=config/database", "#versions")
         yield "keys", browser.picture("#versions")
         yield "standby", browser.overview(cluster.url("b1"), "healthy")
-        cluster.kill("a1", "a2", "a3", "wa")
+        cluster.dev("kill", "a1", "a2", "a3", "wa")
         browser.picture("#verdict[data-state=failed_over]")
         cluster.first = "b1"
         cluster.fill(min(warm_up, 10))
@@ -195,41 +205,44 @@ def of_one_site(browser: Browser, program: Path, work: Path, warm_up: int) -> Pi
 
         # The leader may have changed meanwhile.
         call("POST", f"{url}/v1/cluster/leader", {"to": leader})
-        cluster.kill(leader)
+        cluster.dev("kill", leader)
         browser.overview(url, "member_down")
         cluster.fill(min(warm_up, 10))
         yield "node-down", browser.picture("#verdict[data-state=member_down]")
 
         # The new node stays a learner until it is photographed.
         cluster.configure(learner_stable_ms=10 * WAIT_SECONDS * 1000)
-        with running(program, "serve", "--name", leader, "--data-dir", work / "new", "--archive", archive,
-                     "--client-addr", free_address(), "--peer-addr", free_address(), "--join", url):
-            yield "replacing", browser.picture("#verdict[data-state=replacing]")
-            cluster.configure(learner_stable_ms=1000)
-            browser.overview(url, "healthy")
+        cluster.restart_without_data(leader)
+        until("the new node", lambda: call("GET", cluster.url(leader)))
+        cluster.run("member", "add", cluster.nodes[leader]["peer_address"], "--endpoints", url)
+        yield "replacing", browser.picture("#verdict[data-state=replacing]")
+        cluster.configure(learner_stable_ms=1000)
+        browser.overview(url, "healthy")
 
-            cluster.configure(read_only=True)
-            yield "read-only", browser.picture("#verdict[data-state=read_only]")
-            cluster.configure(read_only=False)
+        cluster.configure(read_only=True)
+        yield "read-only", browser.picture("#verdict[data-state=read_only]")
+        cluster.configure(read_only=False)
 
-            archive.rename(work / "away")
-            archive.touch()
-            cluster.put("jobs/last", b"done")
-            yield "archive-away", browser.picture("#verdict[data-state=archive_away]")
-            archive.unlink()
-            (work / "away").rename(archive)
-            browser.overview(url, "healthy")
-            cluster.kill(other)
+        archive.rename(work / "away")
+        archive.touch()
+        cluster.put("jobs/last", b"done")
+        yield "archive-away", browser.picture("#verdict[data-state=archive_away]")
+        archive.unlink()
+        (work / "away").rename(archive)
+        browser.overview(url, "healthy")
+        cluster.dev("kill", leader, other)
         yield "no-quorum", browser.picture("#verdict[data-state=no_quorum]")
 
 
 def of_a_founder(browser: Browser, program: Path, work: Path) -> Pictures:
-    client, peers = free_address(), [free_address() for _founder in range(3)]
-    bootstrap = ",".join(f"n{number}={peer}" for number, peer in enumerate(peers, 1))
-    with running(program, "serve", "--name=n1", "--data-dir", work / "founder", "--client-addr", client,
-                 "--peer-addr", peers[0], "--bootstrap", bootstrap):
-        until("the founder", lambda: call("GET", f"http://{client}/"))
-        browser.open(f"http://{client}/", "#picture .node.warning")
+    with ExitStack() as stack:
+        cluster = Cluster(stack, program, work / "founders")
+        # A new node that cannot reach the other founders waits for them.
+        cluster.dev("partition", cluster.first)
+        cluster.dev("kill", *cluster.nodes)
+        cluster.restart_without_data(*cluster.nodes)
+        until("the founder", lambda: call("GET", cluster.url(cluster.first)))
+        browser.open(cluster.url(cluster.first), "#picture .node.warning")
         yield "founding", browser.picture("#verdict[data-state=founding]")
 
 
