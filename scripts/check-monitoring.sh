@@ -42,7 +42,7 @@ scrape_configs:
     static_configs: [{targets: [$targets]}]
 CONFIG
 
-for n in 0 1 2; do start_mainstay_node "$n" "$work"; done
+start_founders
 daemon "$work/prometheus.log" prometheus --config.file="$work/prometheus.yml" --storage.tsdb.path="$work/tsdb" \
   --web.listen-address="${prometheus_url#http://}"
 
@@ -159,8 +159,8 @@ end_process "${mainstay_pids[$two]}" KILL
 expect "two nodes are down, and the leader survives" 30 \
   NodeDown NextFailureStopsWrites NoLeader WritesRefused HealthChecksFail
 lingering=HealthChecksFail
-start_mainstay_node "$one" "$work"
-start_mainstay_node "$two" "$work"
+start_founder "$one"
+start_founder "$two"
 expect "all are back" 60
 
 head -c 1000000 /dev/zero >"$work/value"

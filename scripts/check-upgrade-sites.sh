@@ -10,24 +10,21 @@ set -euo pipefail
 
 # shellcheck source=scripts/upgrading.sh
 source "$(dirname "$0")/upgrading.sh"
-declare -A pids=() offset=([a]=0 [b]=10 [c]=20)
-export MAINSTAY_ENDPOINTS="127.0.0.1:$port,127.0.0.1:$((port + 10))"
+use_ports "$MAINSTAY_PORT" 2
+declare -A node_of=([a]=0 [b]=1 [c]=2) # each site has one node
 
-start() { # SITE PROGRAM
-  local client=$((port + offset[$1])) options=()
+start() { # SITE PROGRAM: stops the node first, if it runs
+  local n=${node_of[$1]} options=()
   [[ $1 == a ]] && options=(--archive "$work/archive")
   [[ $1 == b ]] && options=(--standby-of "$work/archive")
-  [[ $1 == c ]] || options+=(--witness "127.0.0.1:$((port + 20))" --failover on --archive-ack after)
-  if [[ -n ${pids[$1]:-} ]]; then
-    kill "${pids[$1]}"
-    wait "${pids[$1]}"
-    unset "running[${pids[$1]}]"
-  fi
-  "$2" serve --name "$1" --site "$1" --data-dir "$work/$1" --client-addr "127.0.0.1:$client" \
-    --peer-addr "127.0.0.1:$((client + 1))" --bootstrap "$1=127.0.0.1:$((client + 1))" \
-    "${options[@]}" >>"$work/$1.log" 2>&1 &
-  pids[$1]=$!
-  running[$!]=1
+  [[ $1 == c ]] || options+=(--witness "127.0.0.1:$(mainstay_port 2)" --failover on --archive-ack after)
+  [[ -z ${mainstay_pids[n]:-} ]] || stop "$n"
+  mainstay=$2 serve "$n" "$work" --site "$1" --bootstrap "$(founder "$n")" "${options[@]}"
+}
+
+stop() { # N
+  end_process "${mainstay_pids[$1]}"
+  [[ $(tail -n 1 "$work/m$1.log") == *"the node has stopped"* ]] || fail "m$1 has not stopped cleanly"
 }
 
 written=0
@@ -59,7 +56,7 @@ start c "$new"
 write_and_switch "both new"
 
 succeeds dr switchover --dry-run
-end_process "${pids[a]}" KILL 2>/dev/null
+end_process "${mainstay_pids[${node_of[a]}]}" KILL
 succeeds put after failover
 check_lock_and_lease
 echo "the lock, the lease and the watch have lasted, with $watched changes"

@@ -11,12 +11,10 @@ set -euo pipefail
 
 # shellcheck source=scripts/upgrading.sh
 source "$(dirname "$0")/upgrading.sh"
-MAINSTAY_PORT=$port
-MAINSTAY_ENDPOINTS="$(mainstay_endpoints)"
-export MAINSTAY_ENDPOINTS
+use_ports "$MAINSTAY_PORT"
 
 call() { # N PATH [CURL_OPTION...]
-  curl -sS --noproxy '*' --max-time 10 "http://127.0.0.1:$(mainstay_port "$1")$2" "${@:3}"
+  curl -sS --noproxy '*' --max-time 10 "$(mainstay_url "$1" "$2")" "${@:3}"
 }
 
 text() { # NAME: its first value in the JSON on standard input, without quotes
@@ -48,7 +46,7 @@ upgrade() { # N
   hand_over "$1"
   before="$(term_of "$1")"
   end_process "${mainstay_pids[$1]}"
-  start_mainstay_node "$1" "$work" "$new"
+  start_founder "$1" new
   succeeds health
   after="$(term_of $((($1 + 1) % 3)))"
   ((after == before + 1)) || fail "m$1 stopped in term $before, and now it is term $after"
@@ -73,16 +71,13 @@ states_agree() { # sets `states` to the revision and the hash of each node
   [[ $(printf %s "$states" | sort -u) =~ ^revision\ [0-9]+,\ hash\ [0-9]+$ ]]
 }
 
-for n in 0 1 2; do start_mainstay_node "$n" "$work" "$old"; done
+start_founders old
 succeeds health
 start_holders
 
 # Writes until it is interrupted, then reads every acknowledged write. Its client is the old one,
 # as that of a program which nobody rebuilt.
-"$old" bench --mode checked --clients 8 --rate 200 --seconds 900 --output json \
-  >"$work/load.json" 2>"$work/load.log" &
-load=$!
-running[$load]=1
+mainstay="$old" start_load --mode checked --clients 8 --rate 200 --seconds 900
 
 for n in 0 1; do
   upgrade "$n"

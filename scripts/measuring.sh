@@ -1,4 +1,6 @@
 # The harness of the scripts that run real nodes: options, processes, a cluster, load and figures.
+# Shell scripts start nodes through it or through `mainstay dev`. Benchmarks in Python, which control
+# nodes from an event loop, use bench/cluster.py.
 #
 # A script sources it, assigns the defaults of its options, and calls `read_options "$@"`. Without
 # --binary, the program is built in the profile release. Files go to `$work`. When the script exits,
@@ -105,62 +107,67 @@ clean_up() {
   rm -rf "$work"
 }
 
-# ---- nodes of mainstay, m0 to m2 ----------------------------------------------------------------
+# ---- nodes, named m0, m1 and so on --------------------------------------------------------------
 
 declare -a mainstay_pids=() # by number, from 0
+cluster_size=3              # the number of founders
 
-# The client port of node N. The peer port is the next one.
-mainstay_port() { echo $((MAINSTAY_PORT + $1 * 10)); }
+mainstay_port() { echo $((MAINSTAY_PORT + $1 * 10)); }             # N: its client port
 mainstay_url() { echo "http://127.0.0.1:$(mainstay_port "$1")$2"; } # N PATH
-mainstay_endpoints() { seq -s, -f '127.0.0.1:%g' "$MAINSTAY_PORT" 10 "$(mainstay_port $((${1:-3} - 1)))"; }
+peer_address() { echo "127.0.0.1:$(($(mainstay_port "$1") + 1))"; } # N
+
+mainstay_endpoints() { # [NODES]
+  seq -s, -f '127.0.0.1:%g' "$MAINSTAY_PORT" 10 "$(mainstay_port $((${1:-$cluster_size} - 1)))"
+}
 
 use_ports() { # FIRST [NODES]: unless MAINSTAY_PORT is set; commands then go to these nodes
-  MAINSTAY_PORT="${MAINSTAY_PORT:-$1}"
-  MAINSTAY_ENDPOINTS="$(mainstay_endpoints "${2:-3}")"
+  MAINSTAY_PORT="${MAINSTAY_PORT:-$1}" cluster_size="${2:-3}"
+  MAINSTAY_ENDPOINTS="$(mainstay_endpoints)"
   export MAINSTAY_ENDPOINTS
 }
 
+founder() { echo "m$1=$(peer_address "$1")"; } # N: as in --bootstrap
+
+founders() {
+  local n
+  for ((n = 0; n < cluster_size; n++)); do founder "$n"; done | paste -sd, -
+}
+
 serve() { # N DIRECTORY OPTION...: data and log in DIRECTORY
-  local port
-  port="$(mainstay_port "$1")"
   daemon "$2/m$1.log" "$mainstay" serve --name "m$1" --data-dir "$2/m$1" \
-    --client-addr "127.0.0.1:$port" --peer-addr "127.0.0.1:$((port + 1))" "${@:3}"
+    --client-addr "127.0.0.1:$(mainstay_port "$1")" --peer-addr "$(peer_address "$1")" "${@:3}"
   mainstay_pids[$1]=$!
 }
 
-founder() { echo "m$1=127.0.0.1:$(($(mainstay_port "$1") + 1))"; } # N: as in --bootstrap
-
-start_sole_mainstay() { serve 0 "$work" --bootstrap "$(founder 0)"; }
-
-start_sole_etcd() { # the program `etcd`, in the place of node 0
+serve_etcd() { # N DIRECTORY FOUNDERS: the program `etcd`, in the place of node N
   local client peer
-  client="$(mainstay_url 0 "")" peer="http://$(founder 0 | cut -d= -f2)"
-  daemon "$work/m0.log" "${etcd:?}" --name m0 --data-dir "$work/m0" --initial-cluster "m0=$peer" \
+  client="$(mainstay_url "$1" "")" peer="http://$(peer_address "$1")"
+  daemon "$2/m$1.log" "${etcd:?}" --name "m$1" --data-dir "$2/m$1" --initial-cluster "${3//=/=http://}" \
     --listen-client-urls "$client" --advertise-client-urls "$client" \
     --listen-peer-urls "$peer" --initial-advertise-peer-urls "$peer"
-  mainstay_pids[0]=$!
-}
-
-start_etcd_node() { # N [DIRECTORY]: the program `etcd`, as one of three founders
-  local n cluster="" client peer directory="${2:-$work}"
-  for n in 0 1 2; do cluster+="${cluster:+,}$(founder "$n" | sed 's|=|=http://|')"; done
-  client="$(mainstay_url "$1" "")" peer="http://$(founder "$1" | cut -d= -f2)"
-  daemon "$directory/m$1.log" "${etcd:?}" --name "m$1" --data-dir "$directory/m$1" \
-    --listen-client-urls "$client" --advertise-client-urls "$client" --listen-peer-urls "$peer" \
-    --initial-advertise-peer-urls "$peer" --initial-cluster "$cluster" --initial-cluster-state new
   mainstay_pids[$1]=$!
 }
 
-start_mainstay_node() { # N [DIRECTORY [PROGRAM]]: one of three founders
-  mainstay="${3:-$mainstay}" serve "$1" "${2:-$work}" --bootstrap "$(founder 0),$(founder 1),$(founder 2)"
+# PROGRAM names the variable that has its path: mainstay, etcd, or another version of Mainstay.
+start_founder() { # N [PROGRAM [DIRECTORY]]
+  local program="${2:-mainstay}" directory="${3:-$work}"
+  if [[ "$program" == etcd ]]; then
+    serve_etcd "$1" "$directory" "$(founders)"
+  else
+    mainstay="${!program}" serve "$1" "$directory" --bootstrap "$(founders)"
+  fi
 }
 
 # shellcheck disable=SC2120
-start_cluster() { # [DIRECTORY [PROGRAM]]: and waits until every node accepts writes
+start_founders() { # [PROGRAM [DIRECTORY]]
   local n
+  for ((n = 0; n < cluster_size; n++)); do start_founder "$n" "$@"; done
+}
+
+# shellcheck disable=SC2120
+start_cluster() { # [PROGRAM]: of Mainstay, and waits until every node accepts writes
   build_mainstay
-  mkdir -p "${1:-$work}"
-  for n in 0 1 2; do start_mainstay_node "$n" "$@"; done
+  start_founders "$@"
   await_health
 }
 

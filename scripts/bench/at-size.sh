@@ -52,7 +52,7 @@ echo "  meanwhile: $(wc -l <"$work/read") compactions and reads of all keys," \
 for n in 0 1 2; do
   end_process "${mainstay_pids[$n]}" KILL
   began="$(now_ms)"
-  start_mainstay_node "$n"
+  start_founder "$n"
   poll=0.02 wait_for curl -sf "$(mainstay_url "$n" /readyz)"
   echo "m$n killed and started: ready after $(($(now_ms) - began)) ms"
 done

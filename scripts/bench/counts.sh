@@ -35,7 +35,7 @@ load() { # put|get|event
 }
 
 start_node() { # PROGRAM
-  mainstay="$1" start_sole_mainstay
+  mainstay="$1" start_founders
   wait_for "$mainstay" health
   bench --preload --keys "$KEYS" --seconds 0 >/dev/null
   # A new cluster takes a snapshot, which is not to fall into the measurement.
@@ -100,7 +100,7 @@ section_quiet() {
   local side
   hash strace || fail "Install strace."
   for side in mainstay ${earlier:+earlier}; do
-    start_cluster "$work" "${!side}"
+    start_cluster "$side"
     bench --preload --keys 100 --seconds 0 >/dev/null
     sleep 15 # until the first snapshot and the first scrub are over
     printf '\n%s: %s\n' "$side" "$(mainstay="${!side}" machine)"

@@ -28,13 +28,10 @@ operands=stalling read_options "$@"
 [[ "$nodes" == [35] && "$rounds $seconds" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]] || usage
 [[ -z "$etcd" || -x "$etcd" ]] || fail "There is no etcd at $etcd; scripts/install-test-tools.sh installs one."
 use_ports 25790 "$nodes"
-mainstay_endpoints() { echo "$MAINSTAY_ENDPOINTS"; } # The harness would ask only three nodes.
 
 new_cluster() { # [PROGRAM]
-  local n founders=""
   remove_cluster
-  for ((n = 0; n < nodes; n++)); do founders+="${founders:+,}$(founder "$n")"; done
-  for ((n = 0; n < nodes; n++)); do mainstay="${1:-$mainstay}" serve "$n" "$work" --bootstrap "$founders"; done
+  start_founders "$@"
 }
 
 # Runs a section of elections.py on Mainstay and then on etcd. The figures go to $work/SECTION.SYSTEM.
@@ -106,7 +103,7 @@ section_freeze() {
 section_stall() {
   local stalled next
   [[ -n "$stalling" ]] || stalling="$(build mainstay-tests mainstay_on_a_stalling_disk)"
-  new_cluster "$stalling"
+  new_cluster stalling
   for _ in $(seq "$rounds"); do
     settle
     sleep 10 # a leader that replaced one in trouble does not transfer the leadership before

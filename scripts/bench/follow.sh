@@ -16,15 +16,12 @@ read_options "$@"
 use_ports 25990
 
 source_address="127.0.0.1:$(mainstay_port 3)"
-peer_url="http://127.0.0.1:$(($(mainstay_port 3) + 1))"
 load_options=(--api etcd --endpoints "$source_address" --keys "$keys" --value-size 1024)
 source_revision() { curl -s "http://$source_address/v3/kv/range" -d '{"key":"AA=="}' | field revision; }
 has_caught_up() { (($(grep -c '"lag_ms":[0-9]' "$work/follow.json") >= 2)); } # the first is of the backlog
 
 start_cluster
-daemon "$work/etcd.log" "$etcd" --name e --data-dir "$work/e" --initial-cluster "e=$peer_url" \
-  --listen-client-urls "http://$source_address" --advertise-client-urls "http://$source_address" \
-  --listen-peer-urls "$peer_url" --initial-advertise-peer-urls "$peer_url"
+serve_etcd 3 "$work" "$(founder 3)"
 wait_for curl -sf "http://$source_address/health"
 bench "${load_options[@]}" --preload --warm-up 0s --seconds 1 --rate "$rate" >/dev/null
 

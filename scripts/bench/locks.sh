@@ -21,13 +21,13 @@ echo "| system | waiters | hand-overs a second |"
 echo "|---|---|---|"
 for count in $waiters; do
   for system in mainstay ${etcd:+etcd}; do
-    "start_sole_$system"
+    start_founders "$system"
     bench --api etcd --mode first-write --clients 1 >/dev/null
     echo "| $system | $count | $(python3 "$client" hand-overs "$(mainstay_port 0)" "$count") |"
     remove_cluster
   done
 done
 
-start_sole_mainstay
+start_founders
 bench --api etcd --mode first-write --clients 1 >/dev/null
 echo "mainstay lock reports the loss this long after the deletion of its key was sent: $(python3 "$client" deletion "$(mainstay_port 0)" "$mainstay")"

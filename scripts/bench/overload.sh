@@ -128,7 +128,7 @@ section_kills() {
     leader="$(mainstay_leader)"
     end_process "${mainstay_pids[$leader]}" KILL
     sleep 1
-    start_mainstay_node "$leader"
+    start_founder "$leader"
   done
   finish_load
   row "  with three leaders killed in $((4 * short)) s: p95, ms" "$(result p95)" "< 500"

@@ -40,10 +40,9 @@ store_mib() {
 overwrite() { # OPTION...
   local rate="${rate:-1000}"
   local keys=20500 duration=$((90000 / rate)) side written name
-  local -x MAINSTAY_ENDPOINTS
-  MAINSTAY_ENDPOINTS="$(mainstay_endpoints 1)"
+  use_ports "$MAINSTAY_PORT" 1
   for side in $sides; do
-    if [[ "$side" == etcd ]]; then start_sole_etcd; else mainstay="${!side}" start_sole_mainstay; fi
+    start_founders "$side"
     bench --api etcd --mode first-write >/dev/null
     pods --preload --keys "$keys" --seconds 0 "$@" >/dev/null
     written="$(written_bytes "${mainstay_pids[0]}")"
@@ -69,15 +68,14 @@ section_disk() { echo "pods"; overwrite; }
 section_random() { echo "random values"; overwrite --incompressible; }
 
 section_tail() {
-  local rate="${rate:-2000}" keys side n
+  local rate="${rate:-2000}" keys side
+  use_ports "$MAINSTAY_PORT" 3
   keys="$(calculate "$gib * 2^30 / 12500")"
   local -x ETCD_SNAPSHOT_COUNT=10000 GOMEMLIMIT
   GOMEMLIMIT="$(calculate "($gib < 4 ? 4 : $gib) * 1536")MiB"
   echo "three members with $gib GiB each"
   for side in $sides; do
-    for n in 0 1 2; do
-      if [[ "$side" == etcd ]]; then start_etcd_node "$n"; else start_mainstay_node "$n" "$work" "${!side}"; fi
-    done
+    start_founders "$side"
     bench --api etcd --mode first-write >/dev/null
     pods --preload --keys "$keys" --seconds 0 >/dev/null
     measure "$side" pods --keys "$keys" --clients 128 --rate "$rate" --seconds "$seconds" --compact-every 60s

@@ -26,7 +26,7 @@ for round in $(seq "$rounds"); do
     node=$(((first + step) % 3)) began="$(now_ms)"
     end_process "${mainstay_pids[$node]}"
     stopped="$(now_ms)"
-    start_mainstay_node "$node"
+    start_founder "$node"
     await_health
     sleep 1 # until the node has received the writes that it missed
     printf '  round %d: m%d stopped in %4d ms, back after %4d ms\n' "$round" "$node" \

@@ -28,10 +28,6 @@ use_ports 24790
 # One system runs at a time: `side`, with its data in `directory`. All use the same ports.
 sides=(etcd mainstay ${earlier:+earlier})
 
-start_node() { # N
-  if [[ "$side" == etcd ]]; then start_etcd_node "$1" "$directory"; else start_mainstay_node "$1" "$directory" "${!side}"; fi
-}
-
 # Sends a load through the API of the system, or through etcd's if `api` says so.
 generate() { # MODE OPTION...
   if [[ "$side" == etcd || "${api:-}" == etcd ]]; then set -- "$@" --api etcd --timeout 30s; fi
@@ -52,13 +48,13 @@ leader() { # its number, from 0
 
 # Calls the function for each system in turn, on three new nodes that have acknowledged a write.
 on_each_side() { # ROUNDS FUNCTION
-  local round side directory n pid began
+  local round side directory pid began
   for round in $(seq "$1"); do
     echo "$2: round $round of $1" >&2
     for side in "${sides[@]}"; do
       directory="$work/$2-$side-$round" began="$(now_ms)"
       mkdir "$directory"
-      for n in 0 1 2; do start_node "$n"; done
+      start_founders "$side" "$directory"
       generate first-write --clients 1 >/dev/null
       "$2"
       kill -TERM "${mainstay_pids[@]}"
@@ -171,7 +167,7 @@ large() {
   memory_mib RssAnon "${mainstay_pids[@]}" | worst >"$work/$side.large.memory"
   node=$((($(leader) + 1) % 3)) began="$(now_ms)"
   end_process "${mainstay_pids[$node]}" KILL
-  start_node "$node"
+  start_founder "$node" "$side" "$directory"
   poll=0.02 wait_for has_key "$node" bench/00000000
   echo $(($(now_ms) - began)) >"$work/$side.large.restart"
   echo "  $side: $(<"$work/$side.large.memory") MiB, first read after $(<"$work/$side.large.restart") ms" >&2

@@ -23,7 +23,7 @@ has_watches() { # COUNT
 
 row() { # SYSTEM KIND COUNT [OPTION]
   local idle
-  "start_sole_$1"
+  start_founders "$1"
   bench --api etcd --mode first-write --clients 1 >/dev/null
   start_load --api etcd --mode fan-out --watches "$3" --clients "$streams" --warm-up 3s "${@:4}"
   until has_watches "$3" || ! is_alive "$load"; do sleep 0.5; done
