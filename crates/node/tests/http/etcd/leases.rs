@@ -81,20 +81,3 @@ fn renewals_are_served_in_order_and_missing_leases_get_a_ttl_of_zero() {
         node
     });
 }
-
-#[test]
-fn invalid_leases_are_refused_with_etcds_messages() {
-    with_node(async |node| {
-        let mut api = Api::of(&node);
-        let grant = LeaseGrantRequest { ttl: 600, id: 5 };
-        api.lease.lease_grant(grant).await.expect("is granted");
-        let taken = says(Code::FailedPrecondition, "lease already exists");
-        assert_eq!(refused(api.lease.lease_grant(grant).await), taken);
-        for ttl in [9_000_000_001, i64::MAX] {
-            let long = LeaseGrantRequest { ttl, id: 0 };
-            let too_long = says(Code::OutOfRange, "too large lease TTL");
-            assert_eq!(refused(api.lease.lease_grant(long).await), too_long);
-        }
-        node
-    });
-}

@@ -1,10 +1,9 @@
-//! Locks and elections that the server waits for.
+//! Locks that the server waits for. The conformance suite has the elections.
 
 use std::time::Duration;
 
 use mainstay_etcd_protocol::{
     etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest},
-    v3electionpb::{CampaignRequest, LeaderKey, LeaderRequest, ProclaimRequest, ResignRequest},
     v3lockpb::{LockRequest, UnlockRequest},
 };
 use mainstay_test_support::WAIT_TIMEOUT;
@@ -21,10 +20,6 @@ async fn grant(api: &mut Api, id: i64) {
 
 fn lock(lease: i64) -> LockRequest {
     LockRequest { name: bytes("door"), lease }
-}
-
-fn campaign(lease: i64, value: &'static str) -> CampaignRequest {
-    CampaignRequest { name: bytes("boss"), lease, value: bytes(value) }
 }
 
 #[test]
@@ -107,50 +102,6 @@ fn waiting_for_a_lock_ends_at_the_clients_deadline() {
         let text = String::from_utf8(watched.body.to_vec()).expect("is text");
         let last = text.lines().last().expect("there is one");
         assert!(last.contains("context deadline exceeded"), "{text}");
-        node
-    });
-}
-
-#[test]
-fn an_election_has_one_leader_who_proclaims_and_resigns() {
-    with_node(async |node| {
-        let mut api = Api::of(&node);
-        for id in [16, 17] {
-            grant(&mut api, id).await;
-        }
-        let who = LeaderRequest { name: bytes("boss") };
-        let (_, text) = refused(api.election.leader(who.clone()).await);
-        assert_eq!(text, "election: no leader");
-        let observed = api.election.observe(who.clone()).await.expect("is a stream");
-        let mut observed = observed.into_inner();
-        let mut next = async || {
-            let waited = mainstay_world::timeout(WAIT_TIMEOUT, observed.message()).await;
-            let response = waited.expect("comes in time").expect("goes on").expect("has not ended");
-            response.kv.expect("has a pair").value
-        };
-        let first = api.election.campaign(campaign(16, "one")).await.expect("leads").into_inner();
-        let title = first.leader.expect("has a title");
-        assert_eq!((&title.key[..], title.lease), (&b"boss/10"[..], 16));
-        assert_eq!(next().await, "one");
-        let mut other = api.clone();
-        let second =
-            mainstay_world::spawn(
-                async move { other.election.campaign(campaign(17, "two")).await },
-            );
-        until_keys(&mut api, 2).await;
-        let proclaim = ProclaimRequest { leader: Some(title.clone()), value: bytes("uno") };
-        api.election.proclaim(proclaim.clone()).await.expect("leads");
-        assert_eq!(next().await, "uno");
-        let leader = api.election.leader(who).await.expect("there is one").into_inner();
-        assert_eq!(leader.kv.expect("has a pair").value, "uno");
-        api.election.resign(ResignRequest { leader: Some(title) }).await.expect("resigns");
-        let second = second.await.expect("ends").expect("leads").into_inner();
-        let second: LeaderKey = second.leader.expect("has a title");
-        assert_eq!(second.key, "boss/11");
-        assert_eq!(next().await, "two");
-        // A leader that has resigned cannot proclaim.
-        let (_, text) = refused(api.election.proclaim(proclaim).await);
-        assert_eq!(text, "election: not leader");
         node
     });
 }

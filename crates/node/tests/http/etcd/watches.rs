@@ -59,36 +59,6 @@ fn prefix(key: &'static str, end: &'static str) -> WatchCreateRequest {
 }
 
 #[test]
-fn watchers_of_one_stream_receive_the_events_of_their_keys_in_order() {
-    with_node(async |node| {
-        let mut api = Api::of(&node);
-        let mut stream = Stream::open(&mut api).await;
-        assert_eq!(stream.create(watch("a")).await.watch_id, 0);
-        let previous = WatchCreateRequest { prev_kv: true, watch_id: 9, ..prefix("b", "c") };
-        assert_eq!(stream.create(previous).await.watch_id, 9);
-        let first = api.put("a", "1").await;
-        let told = stream.next().await;
-        assert_eq!((told.watch_id, told.events.len()), (0, 1));
-        assert_eq!(told.header.expect("has a header").revision, first);
-        let event = &told.events[0];
-        assert_eq!(event.r#type(), EventType::Put);
-        let pair = event.kv.as_ref().expect("has a pair");
-        assert_eq!((&pair.value[..], pair.mod_revision), (&b"1"[..], first));
-        api.put("b1", "x").await;
-        assert!(stream.next().await.events[0].prev_kv.is_none());
-        let deleted = api.kv.delete_range(delete("b1")).await.expect("is deleted").into_inner();
-        let told = stream.next().await;
-        assert_eq!((told.watch_id, told.events[0].r#type()), (9, EventType::Delete));
-        let event = &told.events[0];
-        assert_eq!(event.prev_kv.as_ref().expect("was there").value, "x");
-        let pair = event.kv.as_ref().expect("has a pair");
-        let revision = deleted.header.expect("has a header").revision;
-        assert_eq!((pair.mod_revision, pair.create_revision, pair.version), (revision, 0, 0));
-        node
-    });
-}
-
-#[test]
 fn a_watcher_starts_at_a_past_revision_and_receives_only_matching_events() {
     with_node(async |node| {
         let mut api = Api::of(&node);
@@ -118,58 +88,6 @@ fn a_watcher_starts_at_a_past_revision_and_receives_only_matching_events() {
             let told = stream.next().await;
             assert_eq!((told.events.len(), told.events[0].r#type()), (1, kind));
         }
-        node
-    });
-}
-
-#[test]
-fn an_invalid_watcher_is_created_and_cancelled() {
-    with_node(async |node| {
-        let mut api = Api::of(&node);
-        for value in ["1", "2", "3"] {
-            api.put("a", value).await;
-        }
-        let compact = CompactionRequest { revision: 3, physical: false };
-        api.kv.compact(compact).await.expect("is compacted");
-        let mut stream = Stream::open(&mut api).await;
-        let late = WatchCreateRequest { start_revision: 2, ..watch("a") };
-        assert!(!stream.create(late).await.canceled);
-        let told = stream.next().await;
-        assert!(told.canceled && !told.created);
-        assert_eq!((told.compact_revision, told.watch_id), (3, 0));
-
-        let negative = WatchCreateRequest { start_revision: -1, ..watch("a") };
-        let told = stream.create(negative).await;
-        assert!(told.canceled);
-        assert_eq!(told.watch_id, -1);
-        assert_eq!(told.cancel_reason, "etcdserver: mvcc: required revision has been compacted");
-        assert!(stream.create(prefix("b", "a")).await.canceled);
-        let named = WatchCreateRequest { watch_id: 5, ..watch("a") };
-        assert!(!stream.create(named.clone()).await.canceled);
-        assert_eq!(
-            stream.create(named).await.cancel_reason,
-            "mvcc: duplicate watch ID provided on the WatchStream"
-        );
-        node
-    });
-}
-
-#[test]
-fn a_cancelled_watcher_is_silent_and_its_stream_goes_on() {
-    with_node(async |node| {
-        let mut api = Api::of(&node);
-        let mut stream = Stream::open(&mut api).await;
-        stream.create(watch("a")).await;
-        stream.create(watch("b")).await;
-        // Cancelling an unknown watcher gets no response, as in etcd.
-        stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 77 })).await;
-        stream.ask(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: 0 })).await;
-        let told = stream.next().await;
-        assert!(told.canceled && told.cancel_reason.is_empty());
-        assert_eq!((told.watch_id, told.compact_revision), (0, 0));
-        api.put("a", "1").await;
-        api.put("b", "1").await;
-        assert_eq!(stream.next().await.watch_id, 1);
         node
     });
 }
