@@ -61,7 +61,7 @@ pub use disaster_recovery::{
     pair::{PairPlan, PairSite, PairStatus, PauseRequest, RulesRequest, WitnessRequest},
     sites::{OtherSite, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus},
 };
-pub use doctor::{Diagnosis, Finding};
+pub use doctor::{DoctorReport, Finding, Verdict};
 pub use encoding::{
     As, Base64, Decimal, Encoding,
     lenient_base64::{FOR_URLS, decode as decode_base64, encode_key, may_be_plain_text},

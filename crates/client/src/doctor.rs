@@ -9,7 +9,8 @@ mod probing;
 
 use std::time::Duration;
 
-pub use mainstay_diagnosis::doctor::{ClockOffset, Finding, Verdict};
+pub use mainstay_api::{DoctorReport, Finding, Verdict};
+pub use mainstay_diagnosis::doctor::ClockOffset;
 use mainstay_world::whole_ms;
 
 pub use self::examination::{Examination, examine};

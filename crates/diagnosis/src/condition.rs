@@ -40,8 +40,26 @@ pub struct Condition {
     pub consequences: Vec<String>,
     /// What to do; `None` if there is nothing to do.
     pub advice: Option<Advice>,
-    /// The doctor's check that it is a result of; otherwise empty.
-    pub(crate) check: &'static str,
+    /// The doctor's check that it is a result of.
+    pub(crate) check: Option<DoctorCheck>,
+}
+
+/// The doctor's checks of measurements, in the alphabetical order in which a diagnosis lists them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum DoctorCheck {
+    Archive,
+    Certificate,
+    Clock,
+    Disk,
+    Elections,
+    Encryption,
+    Format,
+    Lag,
+    Link,
+    Processor,
+    Quota,
+    Sync,
+    Version,
 }
 
 /// What to do about a condition.
@@ -56,10 +74,44 @@ pub struct Advice {
     pub page: Option<String>,
 }
 
+impl DoctorCheck {
+    /// Its name in the doctor's table and in JSON.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Archive => "archive",
+            Self::Certificate => "certificate",
+            Self::Clock => "clock",
+            Self::Disk => "disk",
+            Self::Elections => "elections",
+            Self::Encryption => "encryption",
+            Self::Format => "format",
+            Self::Lag => "lag",
+            Self::Link => "link",
+            Self::Processor => "processor",
+            Self::Quota => "quota",
+            Self::Sync => "sync",
+            Self::Version => "version",
+        }
+    }
+
+    /// A result of this check. Its headline and its advice are clauses instead of sentences, because
+    /// they stand in a table.
+    pub(crate) fn result(self, severity: Severity, found: impl Into<String>) -> Condition {
+        let state = if severity == Severity::Ok { State::Healthy } else { State::CheckFailed };
+        Condition { check: Some(self), ..Condition::new(state, severity, found) }
+    }
+}
+
 impl Diagnosis {
     /// All conditions, the main one first.
     pub fn conditions(&self) -> impl Iterator<Item = &Condition> {
         iter::once(&self.main).chain(&self.others)
+    }
+
+    /// The same in their JSON form.
+    #[must_use]
+    pub fn report(&self) -> Vec<ConditionReport> {
+        self.conditions().map(Condition::report).collect()
     }
 }
 
@@ -74,19 +126,8 @@ impl Condition {
             headline: headline.into(),
             consequences: Vec::new(),
             advice: None,
-            check: "",
+            check: None,
         }
-    }
-
-    /// The result of one of the doctor's checks. Its headline and its advice are clauses instead of
-    /// sentences, because they stand in a table.
-    pub(crate) fn of_check(
-        check: &'static str,
-        severity: Severity,
-        found: impl Into<String>,
-    ) -> Self {
-        let state = if severity == Severity::Ok { State::Healthy } else { State::CheckFailed };
-        Self { check, ..Self::new(state, severity, found) }
     }
 
     /// The advice for the result of a check, followed by `; docs/PAGE` if there is a page.

@@ -4,16 +4,14 @@
 //! [`Finding`] is a condition as a row of a table.
 
 mod checks;
-mod finding;
 mod findings;
 mod observation;
 #[cfg(test)]
 mod tests;
 
-pub use self::{
-    finding::{Finding, Verdict},
-    observation::{ClockOffset, Observation},
-};
+use mainstay_api::Finding;
+
+pub use self::observation::{ClockOffset, Observation};
 use crate::{
     condition::Diagnosis, deployment::Deployment, rules::diagnose_with, state::Severity,
     view::Unanswered,

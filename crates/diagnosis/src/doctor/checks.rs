@@ -13,7 +13,7 @@ use mainstay_api::{Election, ElectionCause, FormatReport, PeerReport};
 use self::{archive::archive, certificates::certificates, encryption::encryption};
 use super::observation::Observation;
 use crate::{
-    condition::Condition,
+    condition::{Condition, DoctorCheck},
     deployment::{Deployment, MemberState, Site},
     state::Severity,
     text::count,
@@ -67,10 +67,10 @@ fn versions(nodes: &[&Observation]) -> Condition {
         nodes.iter().map(|observed| observed.node.version.as_str()).collect();
     let versions = versions.into_iter().collect::<Vec<_>>();
     if let [version] = versions[..] {
-        return Condition::of_check("version", Severity::Ok, format!("all run {version}"));
+        return DoctorCheck::Version.result(Severity::Ok, format!("all run {version}"));
     }
     let found = format!("versions {} run together", versions.join(" and "));
-    let result = Condition::of_check("version", Severity::Warning, found);
+    let result = DoctorCheck::Version.result(Severity::Warning, found);
     result.advise("finish the upgrade", "", ROLLING_UPGRADE)
 }
 
@@ -87,7 +87,7 @@ fn formats(nodes: &[&Observation]) -> Option<Condition> {
         .collect();
     let held_up = known.iter().find_map(|(_observed, formats)| formats.held_up.as_ref());
     let result = |severity, detail: &str| {
-        Condition::of_check("format", severity, format!("format {in_force} is in force{detail}"))
+        DoctorCheck::Format.result(severity, format!("format {in_force} is in force{detail}"))
     };
     Some(if !behind.is_empty() {
         let detail = format!(", and {} cannot follow it", behind.join(", "));
@@ -130,7 +130,7 @@ fn clocks(nodes: &[&Observation]) -> Condition {
     let advice = "synchronise the clocks (NTP): nothing in the store depends on them, but log lines \
                   and backups are told apart by them";
     let severity = thresholds::CLOCK_DIFFERENCE_MS.judge(apart_ms);
-    Condition::of_check("clock", severity, found).advise(advice, "", "")
+    DoctorCheck::Clock.result(severity, found).advise(advice, "", "")
 }
 
 /// Whether a failure caused this change of leader. The first election of a cluster changes none.
@@ -154,7 +154,7 @@ fn elections(nodes: &[&Observation], now_ms: u64) -> Condition {
     let found = format!("{} of leader in 15 min", count(changes, "unplanned change"));
     let advice = "`mainstay detector` says why each was held: a disk, a link or a busy machine";
     let severity = thresholds::UNPLANNED_ELECTIONS.judge(changes);
-    Condition::of_check("elections", severity, found).advise(advice, "", SLOW_DISK)
+    DoctorCheck::Elections.result(severity, found).advise(advice, "", SLOW_DISK)
 }
 
 fn sync(observed: &Observation) -> Condition {
@@ -162,11 +162,10 @@ fn sync(observed: &Observation) -> Condition {
     let advice = "give the data directory a faster disk of its own";
     if disk.oldest_sync_ms >= thresholds::STALLED_SYNC_MS {
         let found = format!("its disk has not answered for {:.0} ms", disk.oldest_sync_ms);
-        return Condition::of_check("sync", Severity::Critical, found)
-            .advise(advice, "", SLOW_DISK);
+        return DoctorCheck::Sync.result(Severity::Critical, found).advise(advice, "", SLOW_DISK);
     }
     let Some(p99_ms) = disk.sync_p99_ms else {
-        return Condition::of_check("sync", Severity::Ok, "nothing was synced yet");
+        return DoctorCheck::Sync.result(Severity::Ok, "nothing was synced yet");
     };
     let found = format!("a sync takes up to {p99_ms:.1} ms (p99 of the last 1,000)");
     let severity = thresholds::SYNC_MS.judge(p99_ms);
@@ -174,15 +173,15 @@ fn sync(observed: &Observation) -> Condition {
     if severity != Severity::Ok && is_busy {
         let advice =
             "that includes the wait for a processor; check the disk once they are less busy";
-        return Condition::of_check("sync", Severity::Warning, found).advise(advice, "", "");
+        return DoctorCheck::Sync.result(Severity::Warning, found).advise(advice, "", "");
     }
-    Condition::of_check("sync", severity, found).advise(advice, "", SLOW_DISK)
+    DoctorCheck::Sync.result(severity, found).advise(advice, "", SLOW_DISK)
 }
 
 fn space(observed: &Observation) -> Condition {
     let disk = &observed.node.disk;
     let result = |severity, found: &str, advice| {
-        Condition::of_check("disk", severity, found).advise(advice, "", FULL_DISK)
+        DoctorCheck::Disk.result(severity, found).advise(advice, "", FULL_DISK)
     };
     let advice = "make room, or move the directory to a larger disk";
     let Some(free_bytes) = disk.free_bytes else {
@@ -210,7 +209,7 @@ fn quota(observed: &Observation) -> Condition {
     } else {
         Severity::Ok
     };
-    Condition::of_check("quota", severity, found).advise(advice, "", FULL_DISK)
+    DoctorCheck::Quota.result(severity, found).advise(advice, "", FULL_DISK)
 }
 
 fn scheduling(observed: &Observation) -> Condition {
@@ -219,7 +218,7 @@ fn scheduling(observed: &Observation) -> Condition {
     let found = format!("its timers are {late_ms:.1} ms late");
     let advice = "the machine is too busy: give the node processors of its own";
     let severity = thresholds::SCHEDULING_LAG_MS.judge(late_ms);
-    Condition::of_check("processor", severity, found).advise(advice, "", "")
+    DoctorCheck::Processor.result(severity, found).advise(advice, "", "")
 }
 
 /// The round-trip time to a peer, or that the node does not hear the peer although both are up.
@@ -229,7 +228,7 @@ fn link(observed: &Observation, peer: &PeerReport, site: &Site) -> Option<Condit
         let found = format!("{:.1} ms to {to} and back", peer.round_trip_ms);
         let advice = "unless the machines are too busy, bring the nodes closer to each other";
         let severity = thresholds::ROUND_TRIP_MS.judge(peer.round_trip_ms);
-        let result = Condition::of_check("link", severity, found);
+        let result = DoctorCheck::Link.result(severity, found);
         return Some(result.advise(advice, "", "runbook/tuning.md"));
     }
     let is_up = |id| site.member(id).is_some_and(|member| member.state == MemberState::Up);
@@ -238,7 +237,7 @@ fn link(observed: &Observation, peer: &PeerReport, site: &Site) -> Option<Condit
         return None;
     }
     let advice = "repair the network between their peer addresses";
-    let result = Condition::of_check("link", Severity::Critical, format!("does not hear {to}"));
+    let result = DoctorCheck::Link.result(Severity::Critical, format!("does not hear {to}"));
     Some(result.advise(advice, "", "runbook/failing-link.md"))
 }
 
@@ -255,5 +254,5 @@ fn lag(nodes: &[&Observation]) -> Option<Condition> {
     };
     let advice = "it catches up if its disk and link work; `mainstay status` shows how fast";
     let severity = thresholds::LAG_ENTRIES.judge(behind(last));
-    Some(Condition::of_check("lag", severity, found).advise(advice, "", ""))
+    Some(DoctorCheck::Lag.result(severity, found).advise(advice, "", ""))
 }

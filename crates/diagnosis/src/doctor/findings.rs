@@ -1,11 +1,9 @@
 //! The diagnosis as a list of findings: one for each condition, one for each part of the state that
 //! is as it should be, and one for each result of a check.
 
-use super::{
-    checks,
-    finding::{Finding, Verdict},
-    observation::Observation,
-};
+use mainstay_api::{Finding, Verdict};
+
+use super::{checks, observation::Observation};
 use crate::{
     condition::{Condition, Diagnosis},
     deployment::{Deployment, MemberState, Site, SiteRole},
@@ -33,7 +31,7 @@ pub(super) fn list(
         findings.extend(history(deployment, site));
         findings.extend(verified(site, deployment.now_ms));
     }
-    findings.extend(results.iter().map(of_result));
+    findings.extend(results.iter().filter_map(of_result));
     findings
 }
 
@@ -42,15 +40,26 @@ fn or_dash(subject: &str) -> &str {
     if subject.is_empty() { "-" } else { subject }
 }
 
-fn of_result(result: &Condition) -> Finding {
-    let found = result.headline.clone();
-    Finding::judged(
+fn of_result(result: &Condition) -> Option<Finding> {
+    let (check, subject) = (result.check?.name(), or_dash(&result.subject));
+    Some(Finding::judged(
         result.severity,
-        result.check,
-        or_dash(&result.subject),
-        found,
+        check,
+        subject,
+        result.headline.clone(),
         &result.remedy(),
-    )
+    ))
+}
+
+impl From<Severity> for Verdict {
+    /// The verdict on a measurement, which passes unless it has reached a threshold.
+    fn from(severity: Severity) -> Self {
+        match severity {
+            Severity::Ok | Severity::Notice => Self::Ok,
+            Severity::Warning => Self::Warn,
+            Severity::Critical => Self::Fail,
+        }
+    }
 }
 
 fn of_condition(condition: &Condition) -> Option<Finding> {
@@ -89,6 +98,7 @@ fn of_condition(condition: &Condition) -> Option<Finding> {
         subject: or_dash(&condition.subject).to_owned(),
         found: condition.description(),
         remedy: condition.advice.as_ref().map(ToString::to_string).unwrap_or_default(),
+        is_diagnosed: true,
     })
 }
 

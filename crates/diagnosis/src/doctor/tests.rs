@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use mainstay_api::{
     Cluster, DiskReport, Election, ElectionPhases, FormatReport, HeldUpFormat, Member, NodeReport,
-    NodeState, PeerReport, Span, StoreReport,
+    NodeState, PeerReport, Span, StoreReport, Verdict,
 };
 
 use super::{checks::is_unplanned, *};

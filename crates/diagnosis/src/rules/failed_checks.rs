@@ -3,42 +3,45 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    condition::{Advice, Condition},
+    condition::{Advice, Condition, DoctorCheck},
     state::{Severity, State},
     text::{capitalised, list},
 };
 
 /// One condition for each check with a critical result that no `known` condition explains.
 pub(super) fn conditions(failed: &[Condition], known: &[Condition]) -> Vec<Condition> {
-    let mut by_check: BTreeMap<&str, Vec<&Condition>> = BTreeMap::new();
+    let mut by_check: BTreeMap<DoctorCheck, Vec<&Condition>> = BTreeMap::new();
     for result in failed.iter().filter(|result| result.severity == Severity::Critical) {
-        if !known.iter().any(|cause| explains(cause, result)) {
-            by_check.entry(result.check).or_default().push(result);
+        if let Some(check) = result.check
+            && !known.iter().any(|cause| explains(cause, check, &result.subject))
+        {
+            by_check.entry(check).or_default().push(result);
         }
     }
     by_check.into_iter().map(|(check, results)| merged(check, &results)).collect()
 }
 
-fn explains(cause: &Condition, result: &Condition) -> bool {
+/// Whether `cause` is the reason why `check` fails for `subject`.
+fn explains(cause: &Condition, check: DoctorCheck, subject: &str) -> bool {
     match cause.state {
-        State::Full => matches!(result.check, "quota" | "disk"),
-        State::ArchiveAway | State::Forked => result.check == "archive",
-        State::NoQuorum | State::MemberCutOff | State::SlowLinks => result.check == "link",
-        State::SlowDisk => result.check == "sync" && result.subject == cause.subject,
+        State::Full => matches!(check, DoctorCheck::Quota | DoctorCheck::Disk),
+        State::ArchiveAway | State::Forked => check == DoctorCheck::Archive,
+        State::NoQuorum | State::MemberCutOff | State::SlowLinks => check == DoctorCheck::Link,
+        State::SlowDisk => check == DoctorCheck::Sync && subject == cause.subject,
         _ => false,
     }
 }
 
 /// The results of one check on all nodes, as one condition.
-fn merged(check: &str, results: &[&Condition]) -> Condition {
+fn merged(check: DoctorCheck, results: &[&Condition]) -> Condition {
     let what = match check {
-        "sync" => "The disk is too slow".to_owned(),
-        "disk" => "The disk is nearly full".to_owned(),
-        "processor" => "The processors are overloaded".to_owned(),
-        "link" => "Links between members are slow or down".to_owned(),
-        "clock" => "The clocks are far apart".to_owned(),
-        "certificate" => "A certificate has to be renewed now".to_owned(),
-        _ => format!("The check of the {check} fails"),
+        DoctorCheck::Sync => "The disk is too slow".to_owned(),
+        DoctorCheck::Disk => "The disk is nearly full".to_owned(),
+        DoctorCheck::Processor => "The processors are overloaded".to_owned(),
+        DoctorCheck::Link => "Links between members are slow or down".to_owned(),
+        DoctorCheck::Clock => "The clocks are far apart".to_owned(),
+        DoctorCheck::Certificate => "A certificate has to be renewed now".to_owned(),
+        _ => format!("The check of the {} fails", check.name()),
     };
     let subjects = results.iter().map(|result| result.subject.as_str());
     let nodes = list(subjects.filter(|node| !node.is_empty()).collect::<BTreeSet<_>>());

@@ -5,7 +5,7 @@ use std::path::Path;
 use mainstay_api::{Backup, Cluster, NodeState, OtherSite, SiteHistoryEvent, SiteStatus};
 
 use super::*;
-use crate::{Fact, FactKind, NodeView, Unanswered, alarms};
+use crate::{Fact, FactKind, NodeView, Unanswered, alarms, condition::DoctorCheck};
 
 const NOW_MS: u64 = 1_800_000_000_000;
 
@@ -526,18 +526,18 @@ fn an_alarm_without_a_rule_of_its_own_is_shown_as_it_is() {
     assert_says(&found, &["Site b reports: something new."]);
 }
 
-fn failed(check: &'static str, node: &str, severity: Severity) -> Condition {
-    let result = Condition::of_check(check, severity, "slow").about(node);
+fn failed(check: DoctorCheck, node: &str, severity: Severity) -> Condition {
+    let result = check.result(severity, "slow").about(node);
     result.advise("use a faster disk", "", "runbook/slow-disk.md")
 }
 
 #[test]
 fn a_serious_measurement_takes_the_headline_from_a_healthy_cluster_but_not_from_a_dead_node() {
     let healthy = model(&cluster(1), &[]);
-    let mild = [failed("sync", "n1", Severity::Warning)];
+    let mild = [failed(DoctorCheck::Sync, "n1", Severity::Warning)];
     let found = only_with(&healthy, &mild, Severity::Ok, "Healthy: all 3 members are up");
     assert_says(&found, &["recommendations on: sync"]);
-    let serious = ["n1", "n2"].map(|node| failed("sync", node, Severity::Critical));
+    let serious = ["n1", "n2"].map(|node| failed(DoctorCheck::Sync, node, Severity::Critical));
     let found =
         only_with(&healthy, &serious, Severity::Warning, "The disk is too slow on n1 and n2");
     assert_says(&found, &["Use a faster disk. See docs/runbook/slow-disk.md"]);
@@ -626,7 +626,7 @@ fn the_files_that_a_repair_has_kept_are_mentioned_whatever_the_headline() {
     let found = only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
     assert_says(&found, &["n2 keeps 2 damaged files"]);
 
-    let slow = [failed("sync", "n1", Severity::Critical)];
+    let slow = [failed(DoctorCheck::Sync, "n1", Severity::Critical)];
     let found =
         only_with(&model(&views, &[]), &slow, Severity::Warning, "The disk is too slow on n1");
     assert_says(&found, &["n2 keeps 2 damaged files"]);

@@ -123,7 +123,7 @@ pub(super) fn lines(diagnosis: &Diagnosis) -> String {
 
 /// The conditions, the main one first.
 pub(super) fn json(diagnosis: &Diagnosis) -> Value {
-    diagnosis.conditions().map(|condition| json!(condition.report())).collect()
+    json!(diagnosis.report())
 }
 
 #[cfg(test)]

@@ -15,8 +15,9 @@ use clap::Args;
 use mainstay_client::{
     Client,
     diagnosis::Diagnosis,
-    doctor::{Finding, Verdict},
+    doctor::{DoctorReport, Verdict},
 };
+use serde_json::json;
 
 use crate::{
     commands::{cluster::diagnosis, node_timeout::NODE_TIMEOUT_MIN},
@@ -52,21 +53,12 @@ pub(crate) async fn run(
             (examination.findings, Some(examination.diagnosis))
         }
     };
-    show(&findings, diagnosis.as_ref(), output)?;
-    let failed = findings.iter().any(|finding| finding.verdict == Verdict::Fail);
-    Ok(if failed { Exit::Failed } else { Exit::Done })
-}
-
-fn show(findings: &[Finding], diagnosis: Option<&Diagnosis>, output: Output) -> anyhow::Result<()> {
+    let conditions = diagnosis.as_ref().map(Diagnosis::report).unwrap_or_default();
+    let checked = DoctorReport::new(findings, conditions);
     match output {
-        Output::Simple => stdio::print(&report::lines(findings)),
-        Output::Table => stdio::print(&report::table(findings, diagnosis)),
-        Output::Json => {
-            let mut document = report::json(findings);
-            if let Some(diagnosis) = diagnosis {
-                document["diagnosis"] = diagnosis::json(diagnosis);
-            }
-            stdio::show_json(&document)
-        }
+        Output::Simple => stdio::print(&report::lines(&checked.findings))?,
+        Output::Table => stdio::print(&report::table(&checked.findings, diagnosis.as_ref()))?,
+        Output::Json => stdio::show_json(&json!(checked))?,
     }
+    Ok(if checked.status == Verdict::Fail { Exit::Failed } else { Exit::Done })
 }

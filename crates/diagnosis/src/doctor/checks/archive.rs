@@ -2,14 +2,18 @@
 
 use mainstay_api::Backup;
 
-use crate::{condition::Condition, state::Severity, thresholds::ARCHIVE_LAG_MS};
+use crate::{
+    condition::{Condition, DoctorCheck},
+    state::Severity,
+    thresholds::ARCHIVE_LAG_MS,
+};
 
 /// The result for the archive as one node sees it; `None` if it has no archive, or the archive has a
 /// successor.
 pub(super) fn archive(backup: &Backup) -> Option<Condition> {
     let place = backup.archive.as_ref().filter(|_place| backup.successor.is_none())?;
     let unreachable = |severity, found: String| {
-        let result = Condition::of_check("archive", severity, found);
+        let result = DoctorCheck::Archive.result(severity, found);
         result.advise("see mainstay backup status", "", "runbook/archive-unreachable.md")
     };
     Some(if let Some(trouble) = backup.trouble.clone() {
@@ -18,12 +22,12 @@ pub(super) fn archive(backup: &Backup) -> Option<Condition> {
         unreachable(if is_critical { Severity::Critical } else { Severity::Warning }, trouble)
     } else if backup.gaps > 0 {
         let found = format!("{place} has gaps from outages or lost objects: {}", backup.gaps);
-        let result = Condition::of_check("archive", Severity::Warning, found);
+        let result = DoctorCheck::Archive.result(Severity::Warning, found);
         result.advise("see the log of the node", "", "guides/backup.md")
     } else if backup.newest.is_none() {
         unreachable(Severity::Warning, format!("nothing can be restored from {place} yet"))
     } else {
-        Condition::of_check("archive", Severity::Ok, format!("archived to {place}"))
+        DoctorCheck::Archive.result(Severity::Ok, format!("archived to {place}"))
     })
 }
 

@@ -3,7 +3,7 @@
 use mainstay_api::NodeReport;
 
 use crate::{
-    condition::Condition,
+    condition::{Condition, DoctorCheck},
     thresholds::{DAY_MS, of_certificate},
 };
 
@@ -18,7 +18,7 @@ pub(super) fn certificates(node: &NodeReport) -> impl Iterator<Item = Condition>
             _ if left_ms == 0 => format!("the certificate for {listener}s has expired ({which})"),
             days => format!("the certificate for {listener}s expires in {days} days ({which})"),
         };
-        let result = Condition::of_check("certificate", of_certificate(left_ms), found);
+        let result = DoctorCheck::Certificate.result(of_certificate(left_ms), found);
         result.advise("replace it in its file, which needs no restart", "", "guides/security.md")
     })
 }

@@ -2,9 +2,11 @@
 
 use mainstay_api::Backup;
 
-use crate::{condition::Condition, state::Severity};
+use crate::{
+    condition::{Condition, DoctorCheck},
+    state::Severity,
+};
 
-const CHECK: &str = "encryption";
 const GUIDE: &str = "guides/encrypted-backups.md";
 
 /// The name by which a node reports the entry of its key file that stands for no encryption.
@@ -28,7 +30,7 @@ pub(super) fn encryption<'a>(
             let found =
                 format!("its key file lacks the entry {written}, with which {writer} writes");
             let advice = "give every node the same archive_key_file and restart it";
-            let result = Condition::of_check(CHECK, Severity::Critical, found).about(reader);
+            let result = DoctorCheck::Encryption.result(Severity::Critical, found).about(reader);
             return Some(result.advise(advice, "", GUIDE));
         }
     }
@@ -36,7 +38,7 @@ pub(super) fn encryption<'a>(
         let found = "the archive holds values and password hashes in the clear";
         let advice = "make a key with mainstay backup key new FILE, and set archive_key_file";
         return Some(
-            Condition::of_check(CHECK, Severity::Warning, found).advise(advice, "", GUIDE),
+            DoctorCheck::Encryption.result(Severity::Warning, found).advise(advice, "", GUIDE),
         );
     }
     let mut found = format!("new objects of the archive are encrypted with the key {key}");
@@ -46,7 +48,7 @@ pub(super) fn encryption<'a>(
     if nodes.iter().any(|(_name, entries)| entries.contains(&CLEAR_ENTRY)) {
         found.push_str("; objects in the clear are read too, without authentication");
     }
-    Some(Condition::of_check(CHECK, Severity::Ok, found))
+    Some(DoctorCheck::Encryption.result(Severity::Ok, found))
 }
 
 #[cfg(test)]

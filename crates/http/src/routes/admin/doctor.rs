@@ -2,27 +2,13 @@
 //! `mainstay doctor`, from what this node learns from all members.
 
 use axum::extract::State;
-use mainstay_api::{
-    ClusterStatus, ConditionReport, Diagnosis, Finding, MemberSummary, SiteSummary,
-};
-use mainstay_client::doctor::Verdict;
+use mainstay_api::{ClusterStatus, DoctorReport, MemberSummary, SiteSummary};
 use mainstay_diagnosis::{Condition, Member, Site};
-use serde::Serialize;
 
 use crate::{
     extract::{Context, Json, JsonResult, NoQuery},
     state::SharedState,
 };
-
-/// The results of all checks, and the conditions that follow from them.
-#[derive(Serialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Diagnosis"))]
-pub(super) struct DoctorReport {
-    #[serde(flatten)]
-    checks: Diagnosis,
-    /// The conditions with their advice, the most important one first.
-    diagnosis: Vec<ConditionReport>,
-}
 
 /// `GET /v1/status`.
 pub(super) async fn status(
@@ -47,19 +33,7 @@ pub(super) async fn get(
 ) -> JsonResult<DoctorReport> {
     let authorized = state.node.authorize_viewer(&context).await?;
     let examination = &state.node.examiner.examine(&authorized).await.examination;
-    let findings = examination.findings.clone();
-    let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Ok);
-    let findings = findings.into_iter().map(|finding| Finding {
-        status: finding.verdict.as_str().to_owned(),
-        check: finding.check.to_owned(),
-        node: finding.subject,
-        found: finding.found,
-        remedy: finding.remedy,
-    });
-    Ok(Json(DoctorReport {
-        checks: Diagnosis { status: worst.as_str().to_owned(), findings: findings.collect() },
-        diagnosis: examination.diagnosis.conditions().map(Condition::report).collect(),
-    }))
+    Ok(Json(DoctorReport::new(examination.findings.clone(), examination.diagnosis.report())))
 }
 
 fn site_summary(site: &Site) -> SiteSummary {

@@ -1,4 +1,4 @@
-//! Formats findings: a table for people, lines for scripts, JSON for programs.
+//! Formats findings: a table for people, and lines for scripts.
 
 use std::cmp::Reverse;
 
@@ -6,7 +6,6 @@ use mainstay_client::{
     diagnosis::Diagnosis,
     doctor::{Finding, Verdict},
 };
-use serde_json::{Value, json};
 
 use crate::{
     commands::cluster::diagnosis::{self, wrapped},
@@ -15,7 +14,7 @@ use crate::{
 
 /// One finding a line, columns separated by tabs.
 pub(super) fn lines(findings: &[Finding]) -> String {
-    let line = |Finding { verdict, check, subject, found, remedy }: &Finding| {
+    let line = |Finding { verdict, check, subject, found, remedy, .. }: &Finding| {
         [verdict.as_str(), *check, subject, found, remedy].map(legible_line).join("\t") + "\n"
     };
     findings.iter().map(line).collect()
@@ -35,9 +34,7 @@ pub(super) fn table(findings: &[Finding], diagnosis: Option<&Diagnosis>) -> Stri
     }
     let mut text = table.render();
     let is_diagnosed = |finding: &Finding| {
-        let mut conditions = diagnosis.into_iter().flat_map(Diagnosis::conditions);
-        diagnosis.is_some() && finding.verdict == Verdict::Fail
-            || conditions.any(|condition| condition.description() == finding.found)
+        finding.is_diagnosed || diagnosis.is_some() && finding.verdict == Verdict::Fail
     };
     let mut wrong: Vec<_> =
         findings.iter().filter(|it| it.verdict != Verdict::Ok && !is_diagnosed(it)).collect();
@@ -63,23 +60,11 @@ pub(super) fn table(findings: &[Finding], diagnosis: Option<&Diagnosis>) -> Stri
     text
 }
 
-/// The findings and the worst verdict.
-pub(super) fn json(findings: &[Finding]) -> Value {
-    let worst = findings.iter().map(|finding| finding.verdict).max().unwrap_or(Verdict::Ok);
-    let one = |finding: &Finding| {
-        json!({
-            "status": finding.verdict.as_str(),
-            "check": finding.check,
-            "node": finding.subject,
-            "found": finding.found,
-            "remedy": finding.remedy,
-        })
-    };
-    json!({"status": worst.as_str(), "findings": findings.iter().map(one).collect::<Vec<_>>()})
-}
-
 #[cfg(test)]
 mod tests {
+    use mainstay_client::doctor::DoctorReport;
+    use serde_json::json;
+
     use super::*;
 
     fn findings() -> Vec<Finding> {
@@ -104,8 +89,16 @@ mod tests {
         for line in lines(&findings()).lines() {
             assert_eq!(line.split('\t').count(), 5, "{line}");
         }
-        let document = json(&findings());
+        let document = json!(DoctorReport::new(findings(), Vec::new()));
         assert_eq!(document["status"], "fail");
-        assert_eq!(document["findings"][1]["remedy"], "synchronise it");
+        let clock = json!({
+            "status": "warn",
+            "check": "clock",
+            "node": "n2",
+            "found": "1 s ahead",
+            "remedy": "synchronise it",
+        });
+        assert_eq!(document["findings"][1], clock);
+        assert_eq!(document.get("diagnosis"), None);
     }
 }
