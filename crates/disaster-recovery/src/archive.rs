@@ -20,6 +20,8 @@
 //! succession_record  which time line a restored cluster continues
 //! hedging            repeats a slow call
 //! create_only_check  whether the store refuses to overwrite
+//! snapshot_file      the whole state in one file, outside any archive
+//! write_text         a write of the log as one line of text
 //! ```
 
 pub(crate) mod base;
@@ -40,9 +42,11 @@ pub(crate) mod retention;
 pub(crate) mod rules_record;
 pub(crate) mod segment;
 pub(crate) mod site_record;
+pub(crate) mod snapshot_file;
 pub(crate) mod succession_record;
 pub(crate) mod survey;
 pub(crate) mod tail;
+pub(crate) mod write_text;
 
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 

@@ -1,24 +1,29 @@
-//! What commands need that work on data directories without a running node: reading one, writing
-//! that of a new cluster, and reporting the progress.
+//! What works on the data directories of stopped nodes: checking one, recovering a lost quorum, and
+//! writing the directory of a new cluster.
+//!
+//! ```text
+//! check              verifies a data directory completely
+//! kept_writes        the writes that a cluster has lost and a directory still has
+//! quorum_loss        the state in the directories that are left of a lost majority
+//! new_cluster        makes a new cluster of that state, of an archive or of a saved file
+//! force_new_cluster  does that at the start of a node, in its own directory
+//! new_directory      writes the directory of that cluster
+//! exchange           puts it in the place of the node's earlier files
+//! ```
 
-pub(crate) mod exchange;
+pub(crate) mod check;
+mod exchange;
+pub mod force_new_cluster;
+pub(crate) mod kept_writes;
+pub(crate) mod new_cluster;
 pub(crate) mod new_directory;
+pub mod quorum_loss;
 
 use std::{fs, io, path::Path, sync::Arc};
 
 use mainstay_world::{Disk, Owner, ReadOnlyDisk};
 
-/// Receives the progress of long offline operations.
-pub trait ProgressReporter: Send + Sync {
-    /// An operation on approximately this many bytes starts.
-    fn begin(&self, what: String, bytes: u64);
-    /// An operation of this many steps starts.
-    fn begin_steps(&self, what: String, steps: u64);
-    /// This many more bytes or steps are processed.
-    fn advance(&self, bytes: u64);
-    /// The operation has ended.
-    fn end(&self);
-}
+use crate::ProgressReporter;
 
 /// Opens the directory read-only.
 pub(crate) fn read_only(
@@ -35,13 +40,6 @@ pub(crate) fn readable_bytes(path: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(path) else { return 0 };
     let files = entries.flatten().filter_map(|entry| entry.metadata().ok());
     files.filter(fs::Metadata::is_file).map(|file| file.len()).sum()
-}
-
-/// Syncs the directory around `path`, which makes its creation or renaming durable.
-#[expect(clippy::disallowed_types, reason = "offline commands are never simulated")]
-pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
-    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-    fs::File::open(parent.unwrap_or_else(|| Path::new(".")))?.sync_all()
 }
 
 /// The user to whom root gives a new directory; `None` if it stays with this process.

@@ -19,10 +19,12 @@
 //! read_ahead        fetches and decodes the next segments meanwhile
 //! failure           why a point cannot be restored, and which ones can
 //! scratch           keeps large values in temporary files
-//! shortage          whether a restore fits beside a running node
 //! saved_file        reads a saved snapshot in place of an archive
 //! restored_cluster  the restored state, and what it is
 //! verification      whether everything in an archive can be restored
+//! used_numbers      the revisions and epochs that a new cluster must stay above
+//! contents          the bases and lost writes of a time line, as lists for people
+//! founding          keeps empty nodes from founding a cluster beside their predecessor's archive
 //! ```
 //!
 //! The result is a store, with the highest numbers that the archive has seen. How it is
@@ -30,8 +32,10 @@
 
 mod base_selection;
 mod clock_skew;
+pub(crate) mod contents;
 pub(crate) mod failure;
 pub(crate) mod findings;
+pub(crate) mod founding;
 pub(crate) mod history;
 mod read_ahead;
 mod replay;
@@ -39,11 +43,11 @@ pub(crate) mod restored_cluster;
 mod role_change;
 pub(crate) mod saved_file;
 pub(crate) mod scratch;
-pub(crate) mod shortage;
 pub(crate) mod source;
 mod target;
 pub(crate) mod time_line;
 mod time_search;
+pub(crate) mod used_numbers;
 pub(crate) mod verification;
 
 use mainstay_kv::{HighWaterMarks, Store, StoreRestorer};
@@ -84,6 +88,18 @@ pub enum RestoreProgress {
 
 /// A callback for the progress of a restore.
 pub type ProgressCallback<'a> = &'a (dyn Fn(RestoreProgress) + Send + Sync);
+
+/// Receives the progress of long offline operations.
+pub trait ProgressReporter: Send + Sync {
+    /// An operation on approximately this many bytes starts.
+    fn begin(&self, what: String, bytes: u64);
+    /// An operation of this many steps starts.
+    fn begin_steps(&self, what: String, steps: u64);
+    /// This many more bytes or steps are processed.
+    fn advance(&self, bytes: u64);
+    /// The operation has ended.
+    fn end(&self);
+}
 
 /// A restored state.
 #[derive(Debug)]

@@ -25,6 +25,7 @@
 //! replication         it applies the chain
 //! shared_store_proof  it shows that it uses the primary's store
 //! lost_writes         a former primary reports what the chain lacks
+//! pair                the stored rules of the archive and of the two sites
 //! ```
 
 mod claim;
@@ -37,6 +38,7 @@ mod inheritance;
 mod lost_writes;
 mod observations;
 mod order_error;
+pub(crate) mod pair;
 mod pause;
 mod plan;
 mod primary_lease;

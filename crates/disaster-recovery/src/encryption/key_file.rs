@@ -16,7 +16,7 @@ use std::{
 use mainstay_world::decode_text_lossy;
 
 use super::{CLEAR_ENTRY, EncryptionKeys, KeyParseError};
-use crate::offline::sync_parent;
+use crate::directory_sync::sync_parent;
 
 /// Room for ten thousand keys.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;

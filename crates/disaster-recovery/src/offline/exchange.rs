@@ -20,7 +20,7 @@ use mainstay_storage::{
 use mainstay_world::DirectoryForOwner;
 use tracing::info;
 
-use crate::offline::{owner_for, sync_parent};
+use crate::{directory_sync::sync_parent, offline::owner_for};
 
 /// The most directories with earlier files.
 const BEFORE_MAX: u32 = 1_000;

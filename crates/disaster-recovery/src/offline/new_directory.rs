@@ -23,8 +23,10 @@ use mainstay_world::{
     RealDisk, Scope, free_bytes,
 };
 
-use crate::offline::{
-    ProgressReporter, exchange, owner_for, read_only, readable_bytes, sync_parent,
+use crate::{
+    ProgressReporter,
+    directory_sync::sync_parent,
+    offline::{exchange, owner_for, read_only, readable_bytes},
 };
 
 /// The suffix of the new directory's name until it is complete.

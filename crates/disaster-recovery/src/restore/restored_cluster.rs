@@ -19,8 +19,8 @@ use super::{
     verification::{ArchiveVerification, verify},
 };
 use crate::{
-    Archive, ArchiveError, EncryptionKeys, OriginalArchive, TimeLines, UsedNumbers,
-    offline::ProgressReporter,
+    Archive, ArchiveError, EncryptionKeys, OriginalArchive, ProgressReporter, TimeLines,
+    UsedNumbers,
 };
 
 /// A restored state, from which a new cluster can be made.

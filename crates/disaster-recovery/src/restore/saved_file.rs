@@ -17,8 +17,8 @@ use mainstay_world as world;
 
 use crate::{
     DecryptError, Decryptor, Digest, ENCRYPTED_HEAD_LEN, ENCRYPTED_SNAPSHOT_MAGIC, EncryptionKeys,
-    KeyId, SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead, SnapshotFilePart,
-    SnapshotFileReader, offline::ProgressReporter, restore::scratch::ValueScratch,
+    KeyId, ProgressReporter, SNAPSHOT_FILE_MAGIC, SnapshotFileError, SnapshotFileHead,
+    SnapshotFilePart, SnapshotFileReader, restore::scratch::ValueScratch,
 };
 
 /// The file is read in pieces of this size.

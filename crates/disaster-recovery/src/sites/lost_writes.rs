@@ -8,9 +8,8 @@ use std::{fmt, fmt::Write as _};
 use mainstay_kv::{ArchiveAck, Envelope};
 
 use crate::{
-    archive::point::RestorePoint,
+    archive::{point::RestorePoint, write_text},
     sites::{SiteStepError, SiteView, Sites},
-    write_text,
 };
 
 /// Bytes of entries for one object of the report.

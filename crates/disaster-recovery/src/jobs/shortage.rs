@@ -5,14 +5,14 @@ use std::path::Path;
 use mainstay_consensus::Replica;
 use mainstay_world::{free_bytes, memory_bytes_max};
 
-use super::scratch::CACHE_BYTES;
+use crate::restore::scratch::CACHE_BYTES;
 
 /// Memory that a restore needs beside the state and its cache of values.
 const MEMORY_BESIDE: u64 = 192 * 1024 * 1024;
 
 /// Why a restore into the directory `scratch` would take memory or disk space from the node, which
 /// uses `resident_bytes` of memory.
-pub(crate) fn restore_shortage(
+pub(super) fn restore_shortage(
     replica: &Replica,
     resident_bytes: Option<u64>,
     scratch: &Path,

@@ -7,7 +7,7 @@ use mainstay_world::planted;
 use super::{Loss, PlanError, comparison::Comparison};
 use crate::{
     ClusterName, ProgressReporter, RestoreTarget, RestoredCluster, TimeLines, ValueScratch,
-    quorum_loss::{OpenDirectory, QuorumRecovery},
+    offline::quorum_loss::{OpenDirectory, QuorumRecovery},
     restore::time_line::TimeLine,
 };
 

@@ -8,7 +8,7 @@ use mainstay_storage::LogEntry;
 use crate::{
     Archive, ArchiveError, Segment, TimeLines,
     archive::{lineage::ChainEnding, log_copy::first_segment_where_not, point::RestorePoint},
-    quorum_loss::QuorumRecovery,
+    offline::quorum_loss::QuorumRecovery,
     restore::{history::readable, time_line::TimeLine},
 };
 

@@ -11,8 +11,11 @@ use mainstay_storage::LogPosition;
 use mainstay_world::{DataDirError, DataDirLock};
 
 use crate::{
-    offline::{ProgressReporter, readable_bytes},
-    quorum_loss::{DirectoryReport, RecoveryError, finding_of, open_directory},
+    ProgressReporter,
+    offline::{
+        quorum_loss::{DirectoryReport, RecoveryError, finding_of, open_directory},
+        readable_bytes,
+    },
 };
 
 /// The result of the check of a valid data directory.

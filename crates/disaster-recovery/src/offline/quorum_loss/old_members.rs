@@ -9,7 +9,7 @@ use mainstay_peer::{
 };
 use mainstay_world::{Net, timeout};
 
-use crate::quorum_loss::RecoveryReport;
+use crate::offline::quorum_loss::RecoveryReport;
 
 /// The timeout for the response of a member.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -8,12 +8,12 @@ use mainstay_consensus::ProposeError;
 use mainstay_kv::{ArchiveAck, FailoverMode, Pair, PairRules, PairWitness};
 use mainstay_world::{self as world, BoxFuture, Instant};
 
-use crate::{
+use crate::sites::{
+    ENDPOINTS_MAX,
     pair::{
         CHANGE_TIMEOUT, PairHandle,
         decision::{PairFacts, dissolve, next_rules},
     },
-    sites::ENDPOINTS_MAX,
 };
 
 /// How long a request waits for the leader's part of a change.

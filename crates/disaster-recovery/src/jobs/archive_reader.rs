@@ -26,7 +26,10 @@ use tokio::{
 };
 
 pub use self::child::run_archive_reader;
-use crate::{Sites, own_command::own_command, restore::shortage::restore_shortage};
+use crate::{
+    Sites,
+    jobs::{own_command, shortage::restore_shortage},
+};
 
 /// How a node starts the child process.
 #[derive(Debug, Clone, Serialize, Deserialize)]

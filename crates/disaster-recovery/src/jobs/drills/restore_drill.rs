@@ -18,7 +18,7 @@ use tracing::{info, warn};
 use super::{
     promotion_drill::record_promotion, restore_process::RestoreProcess, schedule::next_time,
 };
-use crate::{RestorePoint, Sites, restore::shortage::restore_shortage};
+use crate::{RestorePoint, Sites, jobs::shortage::restore_shortage};
 
 /// What restore drills need of the node's monitoring.
 pub trait DrillMonitor: Send + Sync {

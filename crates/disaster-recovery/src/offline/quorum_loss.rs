@@ -25,8 +25,8 @@ use mainstay_storage::OfflineReader;
 use mainstay_world::DataDirLock;
 
 use crate::{
-    OriginalArchive, RestoreSourceKind, RestoredCluster, UsedNumbers,
-    offline::{ProgressReporter, read_only, readable_bytes},
+    OriginalArchive, ProgressReporter, RestoreSourceKind, RestoredCluster, UsedNumbers,
+    offline::{read_only, readable_bytes},
     restore::restored_cluster::StateSource,
 };
 

@@ -13,7 +13,7 @@ use crate::{
         site_record::{FormatRecord, SiteRecord, list_records},
     },
     archiver::writer_identity::identity,
-    pair::CHANGE_TIMEOUT,
+    sites::pair::CHANGE_TIMEOUT,
 };
 
 /// The longest pause between two listings while a format waits for the standby.

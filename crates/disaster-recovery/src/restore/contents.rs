@@ -10,8 +10,8 @@ use crate::{
     archive::{
         log_copy::{first_segment_where_not, first_sound},
         survey::CHAINS_AT_ONCE,
+        write_text,
     },
-    write_text,
 };
 
 /// A page of lost writes takes no further report or segment once it has this many bytes.

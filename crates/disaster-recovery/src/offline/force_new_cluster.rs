@@ -17,15 +17,14 @@ use mainstay_world::{DataDirLock, Net};
 use tracing::{info, warn};
 
 use crate::{
-    EncryptionKeys, LossNotAccepted, NewClusterPlan, OldMembers, OwnArchive, PlanError, Sources,
-    ValueScratch, Wanted,
+    EncryptionKeys, LossNotAccepted, NewClusterPlan, OldMembers, OwnArchive, PlanError,
+    ProgressReporter, Sources, ValueScratch, Wanted,
+    directory_sync::sync_parent,
     offline::{
-        ProgressReporter,
         exchange::{self, mark},
         new_directory::Destination,
-        sync_parent,
+        quorum_loss::{QuorumRecovery, RecoveryError, open_directory},
     },
-    quorum_loss::{QuorumRecovery, RecoveryError, open_directory},
 };
 
 /// What the option needs to know of the node's configuration.

@@ -41,8 +41,10 @@ use crate::{
     OriginalArchive, ProgressReporter, RestoreFailure, RestoreSourceKind, RestoreSummary,
     RestoreTarget, RestoredCluster, SourceError, TimeLines, UsedNumbers, ValueScratch,
     archive::site_record::fingerprint,
-    offline::new_directory,
-    quorum_loss::{OpenDirectory, QuorumRecovery},
+    offline::{
+        new_directory,
+        quorum_loss::{OpenDirectory, QuorumRecovery},
+    },
     restore::{findings::Placement, time_line::TimeLine},
 };
 

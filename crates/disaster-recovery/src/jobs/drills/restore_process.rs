@@ -8,7 +8,7 @@ use mainstay_api::Drill;
 use mainstay_world::{Instant, wall_clock_ms, whole_ms};
 use serde_json::Value;
 
-use crate::own_command::own_command;
+use crate::jobs::own_command;
 
 /// The longest time for a restore: 64 GiB at 5 MB/s.
 const RESTORE_MAX: Duration = Duration::from_secs(4 * 3_600);

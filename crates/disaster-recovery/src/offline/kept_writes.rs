@@ -15,10 +15,12 @@ use mainstay_world::with_causes;
 
 use crate::{
     ArchiveError, EncryptionKeys, OwnArchive, ProgressReporter, TimeLines,
-    new_cluster::comparison::{Comparison, StatePlace, cluster_ids},
-    offline::read_only,
-    quorum_loss::{QuorumRecovery, RecoveryError, open_directory},
-    write_text::line,
+    archive::write_text::line,
+    offline::{
+        new_cluster::comparison::{Comparison, StatePlace, cluster_ids},
+        quorum_loss::{QuorumRecovery, RecoveryError, open_directory},
+        read_only,
+    },
 };
 
 /// The lost writes in the data directory of a stopped node, which is not changed.

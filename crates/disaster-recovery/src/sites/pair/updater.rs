@@ -10,13 +10,15 @@ use tracing::{debug, info};
 
 use crate::{
     Phase, Sites,
-    pair::{
-        CHANGE_TIMEOUT, PairHandle,
-        decision::{PairFacts, next_rules},
-        other_site::OtherSiteSearch,
-        token_keys::TokenKeyExchange,
+    sites::{
+        ProbedWitness,
+        pair::{
+            CHANGE_TIMEOUT, PairHandle,
+            decision::{PairFacts, next_rules},
+            other_site::OtherSiteSearch,
+            token_keys::TokenKeyExchange,
+        },
     },
-    sites::ProbedWitness,
 };
 
 const INTERVAL: Duration = Duration::from_millis(500);
