@@ -6,6 +6,7 @@ use mainstay_api::ConditionReport;
 
 use crate::{
     deployment::Site,
+    named_enum::named_enum,
     state::{Severity, State},
     table::FactKind,
 };
@@ -44,22 +45,24 @@ pub struct Condition {
     pub(crate) check: Option<DoctorCheck>,
 }
 
-/// The doctor's checks of measurements, in the alphabetical order in which a diagnosis lists them.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum DoctorCheck {
-    Archive,
-    Certificate,
-    Clock,
-    Disk,
-    Elections,
-    Encryption,
-    Format,
-    Lag,
-    Link,
-    Processor,
-    Quota,
-    Sync,
-    Version,
+named_enum! {
+    /// The doctor's checks of measurements. A diagnosis lists them in this alphabetical order.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+    pub(crate) enum DoctorCheck {
+        Archive = "archive",
+        Certificate = "certificate",
+        Clock = "clock",
+        Disk = "disk",
+        Elections = "elections",
+        Encryption = "encryption",
+        Format = "format",
+        Lag = "lag",
+        Link = "link",
+        Processor = "processor",
+        Quota = "quota",
+        Sync = "sync",
+        Version = "version",
+    }
 }
 
 /// What to do about a condition.
@@ -75,25 +78,6 @@ pub struct Advice {
 }
 
 impl DoctorCheck {
-    /// Its name in the doctor's table and in JSON.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Archive => "archive",
-            Self::Certificate => "certificate",
-            Self::Clock => "clock",
-            Self::Disk => "disk",
-            Self::Elections => "elections",
-            Self::Encryption => "encryption",
-            Self::Format => "format",
-            Self::Lag => "lag",
-            Self::Link => "link",
-            Self::Processor => "processor",
-            Self::Quota => "quota",
-            Self::Sync => "sync",
-            Self::Version => "version",
-        }
-    }
-
     /// A result of this check. Its headline and its advice are clauses instead of sentences, because
     /// they stand in a table.
     pub(crate) fn result(self, severity: Severity, found: impl Into<String>) -> Condition {

@@ -7,7 +7,7 @@ use mainstay_api::{
     Warnings,
 };
 
-use crate::{table::FactKind, view::Unanswered};
+use crate::{named_enum::named_enum, table::FactKind, view::Unanswered};
 
 /// Everything that is known about a cluster, or a pair of sites, at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -79,25 +79,27 @@ pub struct Site {
     pub repairs: BTreeMap<u64, Repairs>,
 }
 
-/// The part of a cluster in a pair of sites.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum SiteRole {
-    /// Nothing indicates a second site.
-    #[default]
-    Single,
-    /// It takes the writes.
-    Primary,
-    /// It follows the primary through the archive.
-    Standby,
-    /// A new standby that is loading the primary's data.
-    Filling,
-    /// A standby that is becoming the primary.
-    TakingOver,
-    /// A primary that is becoming the standby.
-    Closed,
-    /// Another cluster holds the name of this site.
-    Fenced,
+named_enum! {
+    /// The part of a cluster in a pair of sites.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum SiteRole {
+        /// Nothing indicates a second site.
+        #[default]
+        Single = "single",
+        /// It takes the writes.
+        Primary = "primary",
+        /// It follows the primary through the archive.
+        Standby = "standby",
+        /// A new standby that is loading the primary's data.
+        Filling = "filling",
+        /// A standby that is becoming the primary.
+        TakingOver = "taking_over",
+        /// A primary that is becoming the standby.
+        Closed = "closed",
+        /// Another cluster holds the name of this site.
+        Fenced = "fenced",
+    }
 }
 
 /// One member of a cluster.
@@ -136,34 +138,38 @@ pub struct Member {
     pub facts: Vec<Fact>,
 }
 
-/// The role of a member.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MemberRole {
-    /// It leads a quorum.
-    Leader,
-    /// Any other voter.
-    #[default]
-    Follower,
-    /// It has no vote.
-    Learner,
+named_enum! {
+    /// The role of a member.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum MemberRole {
+        /// It leads a quorum.
+        Leader = "leader",
+        /// Any other voter.
+        #[default]
+        Follower = "follower",
+        /// It has no vote.
+        Learner = "learner",
+    }
 }
 
-/// Whether a member works.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum MemberState {
-    /// It takes part in its cluster.
-    #[default]
-    Up,
-    /// Its peers hear it, but its client address did not respond.
-    Unreachable,
-    /// It responded, but has no contact with the leader that the others follow.
-    CutOff,
-    /// It did not respond, and no member that did hears it.
-    Down,
-    /// Its place is reserved, and no node has claimed it yet.
-    Reserved,
+named_enum! {
+    /// Whether a member works.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub enum MemberState {
+        /// It takes part in its cluster.
+        #[default]
+        Up = "up",
+        /// Its peers hear it, but its client address did not respond.
+        Unreachable = "unreachable",
+        /// It responded, but has no contact with the leader that the others follow.
+        CutOff = "cut off",
+        /// It did not respond, and no member that did hears it.
+        Down = "down",
+        /// Its place is reserved, and no node has claimed it yet.
+        Reserved = "reserved",
+    }
 }
 
 /// The connection from one member to another.
@@ -283,47 +289,5 @@ impl Member {
     #[must_use]
     pub fn fact(&self, kind: FactKind) -> Option<&Fact> {
         self.facts.iter().find(|fact| kind.is(fact))
-    }
-}
-
-impl SiteRole {
-    /// The role in the words of the API; `single` without a second site.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Single => "single",
-            Self::Primary => "primary",
-            Self::Standby => "standby",
-            Self::Filling => "filling",
-            Self::TakingOver => "taking_over",
-            Self::Closed => "closed",
-            Self::Fenced => "fenced",
-        }
-    }
-}
-
-impl MemberRole {
-    /// The role in one word.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Leader => "leader",
-            Self::Follower => "follower",
-            Self::Learner => "learner",
-        }
-    }
-}
-
-impl MemberState {
-    /// The state in words.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Up => "up",
-            Self::Unreachable => "unreachable",
-            Self::CutOff => "cut off",
-            Self::Down => "down",
-            Self::Reserved => "reserved",
-        }
     }
 }

@@ -106,7 +106,7 @@ impl NodeHealth {
     pub fn report(&self) -> Health {
         let check = |check: &Check| {
             let detail = self.failure(*check).map(|(_blocks, detail)| detail);
-            let (name, ok) = (check.name().to_owned(), detail.is_none());
+            let (name, ok) = (check.as_str().to_owned(), detail.is_none());
             HealthCheck { name, ok, detail: detail.unwrap_or_default() }
         };
         let checks: Vec<_> = self.checks.iter().map(check).collect();
@@ -129,7 +129,7 @@ impl NodeHealth {
     pub fn readiness(&self, verbose: bool) -> String {
         let lines = self.checks.iter().filter(|check| can_block_readiness(**check)).map(|check| {
             let failure = self.failure(*check).filter(|(blocks, _)| *blocks >= Blocks::Readiness);
-            line(check.name(), failure.map(|(_blocks, detail)| detail), verbose)
+            line(check.as_str(), failure.map(|(_blocks, detail)| detail), verbose)
         });
         let voter = self.voter.clone().map(|result| line("voter", result.err(), verbose));
         lines.chain(voter).chain([last_line(self.is_ready())]).collect()
@@ -164,7 +164,7 @@ impl NodeHealth {
 }
 
 fn has_name(check: Check, name: &str) -> bool {
-    check.name() == name || ETCD_NAMES.contains(&(name, check))
+    check.as_str() == name || ETCD_NAMES.contains(&(name, check))
 }
 
 fn can_block_readiness(check: Check) -> bool {

@@ -25,6 +25,7 @@ mod deployment;
 pub mod doctor;
 mod health;
 mod merge;
+mod named_enum;
 mod rule;
 mod rules;
 mod state;

@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use crate::state::{Severity, State};
+use crate::{
+    named_enum::named_enum,
+    state::{Severity, State},
+};
 
 /// How long a fact or a condition must hold before its alert fires, unless its rule says otherwise.
 /// So an election or a flapping link wakes nobody.
@@ -30,24 +33,26 @@ pub(crate) enum Blocks {
     Everything,
 }
 
-/// A check of `/health` and `/readyz`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Check {
-    Member,
-    Leader,
-    Storage,
-    Disk,
-    Quota,
-    Operator,
-    Tasks,
-    Archive,
-    Site,
-    Running,
-    Memory,
-    /// Only on request, for etcd's probes; here, learners serve every call.
-    NonLearner,
-    /// Only on request, for load balancers in front of two sites.
-    Primary,
+named_enum! {
+    /// A check of `/health` and `/readyz`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub(crate) enum Check {
+        Member = "member",
+        Leader = "leader",
+        Storage = "storage",
+        Disk = "disk",
+        Quota = "quota",
+        Operator = "operator",
+        Tasks = "tasks",
+        Archive = "archive",
+        Site = "site",
+        Running = "running",
+        Memory = "memory",
+        /// Only on request, for etcd's probes; here, learners serve every call.
+        NonLearner = "non_learner",
+        /// Only on request, for load balancers in front of two sites.
+        Primary = "primary",
+    }
 }
 
 /// The alert of a fact.
@@ -112,25 +117,5 @@ impl Rule {
 
     pub(crate) const fn alerts_read_only(self) -> Self {
         Self { alert: AlertRule::ReadOnly, ..self }
-    }
-}
-
-impl Check {
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Member => "member",
-            Self::Leader => "leader",
-            Self::Storage => "storage",
-            Self::Disk => "disk",
-            Self::Quota => "quota",
-            Self::Operator => "operator",
-            Self::Tasks => "tasks",
-            Self::Archive => "archive",
-            Self::Site => "site",
-            Self::Running => "running",
-            Self::Memory => "memory",
-            Self::NonLearner => "non_learner",
-            Self::Primary => "primary",
-        }
     }
 }

@@ -257,7 +257,7 @@ fn sound(deployment: &Deployment, failed: &[Condition]) -> Condition {
         }
     });
     let checks: BTreeSet<&str> =
-        failed.iter().filter_map(|result| Some(result.check?.name())).collect();
+        failed.iter().filter_map(|result| Some(result.check?.as_str())).collect();
     let checks = (!checks.is_empty())
         .then(|| format!("`mainstay doctor` has recommendations on: {}.", list(checks)));
     condition.with_all(loss).with_all(checks)

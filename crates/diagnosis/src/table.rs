@@ -278,6 +278,6 @@ impl FactKind {
     /// The check of the probes that it fails.
     #[must_use]
     pub fn check(self) -> Option<&'static str> {
-        self.rule().check.map(Check::name)
+        self.rule().check.map(Check::as_str)
     }
 }

@@ -41,7 +41,7 @@ fn or_dash(subject: &str) -> &str {
 }
 
 fn of_result(result: &Condition) -> Option<Finding> {
-    let (check, subject) = (result.check?.name(), or_dash(&result.subject));
+    let (check, subject) = (result.check?.as_str(), or_dash(&result.subject));
     Some(Finding::judged(
         result.severity,
         check,

@@ -41,7 +41,7 @@ fn merged(check: DoctorCheck, results: &[&Condition]) -> Condition {
         DoctorCheck::Link => "Links between members are slow or down".to_owned(),
         DoctorCheck::Clock => "The clocks are far apart".to_owned(),
         DoctorCheck::Certificate => "A certificate has to be renewed now".to_owned(),
-        _ => format!("The check of the {} fails", check.name()),
+        _ => format!("The check of the {} fails", check.as_str()),
     };
     let subjects = results.iter().map(|result| result.subject.as_str());
     let nodes = list(subjects.filter(|node| !node.is_empty()).collect::<BTreeSet<_>>());
