@@ -4,17 +4,46 @@
 //! Every member is asked directly, because only a node knows the state of its own disk, clock and
 //! links. Start at [`examine`], whose result the commands and the console show. Nothing is changed.
 
-mod examination;
 mod probing;
 
 use std::time::Duration;
 
 pub use mainstay_api::{DoctorReport, Finding, Verdict};
 pub use mainstay_diagnosis::doctor::ClockOffset;
-use mainstay_world::whole_ms;
+use mainstay_diagnosis::{
+    Deployment, Diagnosis,
+    doctor::{Judgement, judge},
+};
+use mainstay_world::{BoxFuture, whole_ms};
 
-pub use self::examination::{Examination, examine};
-use crate::{Backup, CallError, Cluster, Failure, FailureDetector, NodeReport};
+use crate::{Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, NodeReport};
+
+/// The state of a deployment, from the responses to the diagnosis.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Examination {
+    /// The responses of the nodes.
+    pub probe: ClusterProbe,
+    /// The model that follows from them.
+    pub deployment: Deployment,
+    /// The headline, the root causes and the advice.
+    pub diagnosis: Diagnosis,
+    /// The same as a list of checks, including those that passed.
+    pub findings: Vec<Finding>,
+}
+
+/// Asks these endpoints, and every member that any of them knows. Each call has the timeout of
+/// `client`.
+///
+/// The other site of a pair is asked only if it is among the endpoints. Otherwise it is known from
+/// its report at the witness, which has an endpoint for the next examination.
+pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Examination> {
+    Box::pin(async move {
+        let (probe, responses) = probing::ask_members(client, endpoints).await;
+        let Judgement { deployment, diagnosis, findings, .. } = judge(&responses, probe.now_ms);
+        Examination { probe, deployment, diagnosis, findings }
+    })
+}
 
 /// The responses of all nodes.
 #[derive(Debug)]

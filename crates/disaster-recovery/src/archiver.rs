@@ -10,7 +10,6 @@
 //! base_writer      uploads a snapshot as a base
 //! shared_state     what the task, its handle and the site's tasks share
 //! status           what the handle reports
-//! writer_identity  the identity in the objects that this node writes
 //! ```
 
 pub(crate) mod base_writer;
@@ -20,11 +19,12 @@ pub(crate) mod maintenance;
 pub(crate) mod segment_builder;
 pub(crate) mod shared_state;
 pub(crate) mod status;
-pub(crate) mod writer_identity;
 
 use std::{sync::Arc, time::Duration};
 
-use mainstay_kv::Store;
+use mainstay_consensus::Cluster;
+use mainstay_kv::{Site, Store};
+use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Instant};
 use tokio::sync::watch;
 use tracing::warn;
@@ -34,11 +34,10 @@ use self::{
     main_loop::{ArchiverLoop, FINAL_FLUSH_TIMEOUT},
     shared_state::{ArchiverOptions, ArchiverShared, FORK_ALARM, PublishedArchiverState},
     status::ArchiveStatus,
-    writer_identity::chain_writer,
 };
 use crate::{
     ArchiveContents, TimeLines,
-    archive::{ArchiveError, base::BaseSnapshot, hedging::StoreLatency},
+    archive::{ArchiveError, base::BaseSnapshot, hedging::StoreLatency, lineage::chain_of},
 };
 
 /// The usual time between two segments.
@@ -200,4 +199,19 @@ impl Archiver {
             }
         })
     }
+}
+
+/// The writer's identity in archived objects: this node, with the chain of `site` in place of its
+/// cluster.
+fn chain_writer(cluster: &Cluster, site: &Site) -> Option<Identity> {
+    let own = identity(cluster)?;
+    let chain = chain_of(site, own);
+    Some(Identity { cluster_id: chain.id, epoch: chain.epoch, ..own })
+}
+
+/// This node; `None` before the node is in a cluster.
+pub(crate) fn identity(cluster: &Cluster) -> Option<Identity> {
+    let status = cluster.status();
+    let (cluster_id, node_id, epoch) = (status.cluster_id, status.node_id, status.epoch);
+    (cluster_id != 0).then_some(Identity { cluster_id, node_id, epoch })
 }

@@ -44,7 +44,7 @@ mod role_change;
 pub(crate) mod saved_file;
 pub(crate) mod scratch;
 pub(crate) mod source;
-mod target;
+pub(crate) mod target;
 pub(crate) mod time_line;
 mod time_search;
 pub(crate) mod used_numbers;

@@ -68,7 +68,7 @@ use tracing::info;
 use crate::{
     Archive, ArchiveError, Archiver,
     archive::{lineage::chain_of, site_record::fingerprint},
-    archiver::writer_identity::identity,
+    archiver::identity,
 };
 
 pub(crate) use self::witness_client::{ENDPOINTS_MAX, ProbedWitness, WitnessClient};

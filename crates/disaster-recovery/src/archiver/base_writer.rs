@@ -21,7 +21,7 @@ use crate::{
         object_names::BaseSnapshotName,
         point::{RestorePoint, StoreFingerprint},
     },
-    archiver::writer_identity::chain_writer,
+    archiver::chain_writer,
 };
 
 /// How long a part is tried again while the store cannot take it.

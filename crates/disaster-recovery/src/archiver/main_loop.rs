@@ -45,11 +45,11 @@ use crate::{
     archive::{point::RestorePoint, rules_record::RulesRecord, site_record::SiteRecord},
     archiver::{
         base_writer::BaseWriteError,
+        chain_writer,
         checkpoints::StateHashCheckpoints,
         maintenance::{ChainMaintenance, MaintenanceContext},
         shared_state::{ArchiverInputs, ArchiverOptions, ArchiverShared, PublishedArchiverState},
         status::ArchiveStatus,
-        writer_identity::chain_writer,
     },
     encryption::MissingKey,
 };

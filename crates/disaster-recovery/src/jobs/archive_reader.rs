@@ -28,7 +28,7 @@ use tokio::{
 pub use self::child::run_archive_reader;
 use crate::{
     Sites,
-    jobs::{own_command, shortage::restore_shortage},
+    jobs::{own_command, restore_obstacle},
 };
 
 /// How a node starts the child process.
@@ -110,9 +110,7 @@ impl ArchiveReaderOptions {
     /// Why the node of `sites`, which uses `resident_bytes` of memory, should not start a reader.
     #[must_use]
     pub fn obstacle(&self, sites: &Sites, resident_bytes: Option<u64>) -> Option<String> {
-        sites
-            .fork_error()
-            .or_else(|| restore_shortage(sites.replica(), resident_bytes, &self.scratch))
+        restore_obstacle(sites, resident_bytes, &self.scratch)
     }
 
     /// Starts reading the archive of `sites`. One reader at a time may run with these options.

@@ -1,6 +1,5 @@
 //! Drills, which show regularly that restores and changes of roles work.
 
-mod promotion_drill;
 mod restore_drill;
 mod restore_process;
 mod schedule;

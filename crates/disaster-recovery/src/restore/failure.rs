@@ -2,14 +2,13 @@
 
 use std::fmt;
 
-use chrono::{DateTime, SecondsFormat};
 use mainstay_kv::{EnvelopeError, RestoreError};
 use mainstay_replica::versions::UnsupportedFormat;
 use mainstay_storage::LogPosition;
 
 use crate::{
     archive::{ArchiveError, object_names::BaseSnapshotName, point::RestorePoint},
-    restore::RestoreTarget,
+    restore::target::{RestoreTarget, time_text},
 };
 
 /// Why a point cannot be restored, with the nearest points that can.
@@ -226,16 +225,6 @@ impl fmt::Display for NearestRestorePoints {
             ),
         }
     }
-}
-
-/// A time in milliseconds since 1970, as `2026-12-19T17:03:11.250Z`.
-#[must_use]
-pub(crate) fn time_text(wall_ms: u64) -> String {
-    let time = i64::try_from(wall_ms).ok().and_then(DateTime::from_timestamp_millis);
-    time.map_or_else(
-        || format!("{wall_ms} ms after 1970"),
-        |time| time.to_rfc3339_opts(SecondsFormat::Millis, true),
-    )
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use tracing::warn;
 
 use crate::{
     Archive, ArchiveError, TimeLines,
-    restore::{failure::time_text, time_line::TimeLine},
+    restore::{target::time_text, time_line::TimeLine},
 };
 
 /// A node that is about to found a cluster.

@@ -7,7 +7,7 @@ use mainstay_world::{ObjectStore, Scope};
 
 use crate::{
     Archive, ArchiveError, ArchiveSurvey, EncryptedStore, EncryptionKeys, TimeLines,
-    restore::{failure::time_text, time_line::TimeLine},
+    restore::{target::time_text, time_line::TimeLine},
 };
 
 /// How long a call is retried to an archive that is only compared with.

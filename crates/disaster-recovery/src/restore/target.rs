@@ -4,11 +4,12 @@
 //! one for its command, or many for a step of an import. A restore never goes beyond the target,
 //! because the next entry may be the mistake that is to be undone.
 
+use chrono::{DateTime, SecondsFormat};
 use mainstay_kv::{Command, Envelope, Import, Store};
 
 use crate::{
     archive::{point::RestorePoint, segment::ChainEnd},
-    restore::{clock_skew::WallAndReplicatedTime, failure::time_text},
+    restore::clock_skew::WallAndReplicatedTime,
 };
 
 /// A point in the history of a cluster.
@@ -195,6 +196,16 @@ impl RestoreTarget {
         };
         self == Self::Newest || self.time().is_some_and(is_last)
     }
+}
+
+/// A time in milliseconds since 1970, as `2026-12-19T17:03:11.250Z`.
+#[must_use]
+pub(crate) fn time_text(wall_ms: u64) -> String {
+    let time = i64::try_from(wall_ms).ok().and_then(DateTime::from_timestamp_millis);
+    time.map_or_else(
+        || format!("{wall_ms} ms after 1970"),
+        |time| time.to_rfc3339_opts(SecondsFormat::Millis, true),
+    )
 }
 
 #[cfg(test)]

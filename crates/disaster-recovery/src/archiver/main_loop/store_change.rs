@@ -16,11 +16,11 @@ use crate::{
         object_names::SEGMENT_NUMBER_MAX, rules_record::RulesRecord, site_record::SiteRecord,
     },
     archiver::{
+        identity,
         main_loop::{
             ArchiverLoop, ArchivingError,
             state::{BucketRegistration, ChainState},
         },
-        writer_identity::identity,
     },
 };
 

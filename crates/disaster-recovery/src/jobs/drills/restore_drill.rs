@@ -7,18 +7,20 @@
 //!
 //! Of the nodes of a cluster, one that does not lead does the drill. Which one is decided by each
 //! node on its own; if they disagree for a moment, two drills or none take place.
+//!
+//! At a standby, the restore of the newest point also counts as its promotion drill, and the result
+//! is recorded in the history of the site.
 
 use std::{path::PathBuf, sync::Arc};
 
 use mainstay_api::{Drill, DrillPoint};
 use mainstay_consensus::Status;
+use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole};
 use mainstay_world::{BoxFuture, random_u64, wall_clock_ms, whole_ms};
 use tracing::{info, warn};
 
-use super::{
-    promotion_drill::record_promotion, restore_process::RestoreProcess, schedule::next_time,
-};
-use crate::{RestorePoint, Sites, jobs::shortage::restore_shortage};
+use super::{restore_process::RestoreProcess, schedule::next_time};
+use crate::{RestorePoint, Sites, jobs::restore_obstacle};
 
 /// What restore drills need of the node's monitoring.
 pub trait DrillMonitor: Send + Sync {
@@ -90,7 +92,8 @@ impl RestoreDrills {
             let lag_ms = self.standby_lag_ms();
             let started_ms = wall_clock_ms();
             let drill = Drill { started_ms, point: point.to_string(), ..Drill::default() };
-            let drill = match self.sites.fork_error().or_else(|| self.resource_shortage()) {
+            let resident_bytes = self.monitor.resident_bytes();
+            let drill = match restore_obstacle(&self.sites, resident_bytes, &self.scratch) {
                 Some(why) => Drill { error: Some(why), ..drill },
                 None => self.restore(drill, revision).await,
             };
@@ -133,10 +136,6 @@ impl RestoreDrills {
         process.run(drill, written).await
     }
 
-    fn resource_shortage(&self) -> Option<String> {
-        restore_shortage(self.sites.replica(), self.monitor.resident_bytes(), &self.scratch)
-    }
-
     /// A revision that the archive can restore, before the newest; `None` if there is none, or this
     /// node does not know it yet.
     fn random_revision(&self) -> Option<u64> {
@@ -155,6 +154,27 @@ impl RestoreDrills {
                 "the scratch directory of a drill cannot be removed");
         }
     }
+}
+
+/// Records a restore of the newest point as a promotion drill, if this is a standby. `lag_ms` is its
+/// lag when the drill began.
+async fn record_promotion(sites: &Sites, drill: &Drill, lag_ms: Option<u64>) {
+    if sites.replica().site().role != SiteRole::Standby {
+        return;
+    }
+    let event = match &drill.error {
+        Some(error) => sites.event(SiteEventKind::DrillMissed, error.clone()),
+        None => SiteEvent {
+            revision: drill.revision,
+            rto_ms: Some(drill.restore_ms),
+            rpo_ms: lag_ms,
+            ..sites.event(
+                SiteEventKind::PromotionDrill,
+                "made a cluster of an isolated copy".to_owned(),
+            )
+        },
+    };
+    sites.record(event).await;
 }
 
 /// Whether this node is the one that does the drills: the healthy member with the lowest id that

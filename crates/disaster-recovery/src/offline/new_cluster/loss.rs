@@ -1,6 +1,6 @@
 //! The writes and protections that a new cluster would knowingly give up, and that need an operator's consent.
 
-use crate::restore::failure::time_text;
+use crate::restore::target::time_text;
 
 /// A reason to go on only with `--accept-loss`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -12,7 +12,7 @@ use crate::{
         lineage::chain_of,
         site_record::{FormatRecord, SiteRecord, list_records},
     },
-    archiver::writer_identity::identity,
+    archiver::identity,
     sites::pair::CHANGE_TIMEOUT,
 };
 

@@ -11,7 +11,7 @@ use super::other_site::Schedule;
 use crate::{
     Sites,
     archive::{lineage::chain_of, object_names::ObjectNames},
-    archiver::writer_identity::identity,
+    archiver::identity,
 };
 
 /// The longest pause between two attempts to exchange a key.
