@@ -87,12 +87,19 @@ fn choose_source(
     warnings: &mut Vec<String>,
 ) -> Result<(Settings, bool), UsageError> {
     let (mut path, mut others) = (flags.take_text("config-file"), Vec::new());
+    // What a file would replace.
+    let mut ignored = flags.clone();
     for (name, flag, value) in command_line::variables(environment) {
         match flag {
             Some(flag) if flag.name == "config-file" && path.is_none() => {
                 path = Some(command_line::of_variable(name, flag, value)?.value.to_string());
             }
-            Some(_flag) => others.push(name),
+            Some(flag) => {
+                others.push(name);
+                if let Ok(setting) = command_line::of_variable(name, flag, value) {
+                    ignored.insert(setting);
+                }
+            }
             None => {}
         }
     }
@@ -102,7 +109,7 @@ fn choose_source(
         return Ok((flags, false));
     };
     let settings = file::read(&path, warnings)?;
-    check_protections_are_kept(flags.clone(), environment, &settings, &path)?;
+    check_protections_are_kept(&ignored, &settings, &path)?;
     others.extend(flags.iter().map(|setting| setting.source.as_str()));
     if !others.is_empty() {
         let others = others.join(", ");
@@ -113,16 +120,10 @@ fn choose_source(
 
 /// Refuses a flag or variable that protects the node, if the `file` that replaces it lacks that setting.
 fn check_protections_are_kept(
-    mut ignored: Settings,
-    environment: &[(OsString, OsString)],
+    ignored: &Settings,
     file: &Settings,
     path: &str,
 ) -> Result<(), UsageError> {
-    for (name, flag, value) in command_line::variables(environment) {
-        if let Some(Ok(setting)) = flag.map(|flag| command_line::of_variable(name, flag, value)) {
-            ignored.insert(setting);
-        }
-    }
     let is_on = |setting: &&Setting| !["", "false"].contains(&setting.value.to_string().as_str());
     let lacking = table::PROTECTIONS.iter().filter(|name| file.get(name).is_none());
     match lacking.filter_map(|name| ignored.get(name)).find(is_on) {

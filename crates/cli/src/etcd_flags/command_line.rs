@@ -98,12 +98,8 @@ pub(super) fn add_variables(
     let mut foreign = Vec::new();
     for (name, flag, value) in variables(environment) {
         let Some(flag) = flag else {
-            foreign.push(match table::suggestion(&name[PREFIX.len()..]) {
-                Some(nearest) if name != VERSION_VARIABLE => {
-                    format!("{name} (did you mean {}?)", variable_of(nearest))
-                }
-                _ => name.to_owned(),
-            });
+            let nearest = table::suggestion(&name[PREFIX.len()..]);
+            foreign.push((name, nearest.filter(|_flag| name != VERSION_VARIABLE)));
             continue;
         };
         let setting = of_variable(name, flag, value)?;
@@ -116,31 +112,23 @@ pub(super) fn add_variables(
         }
         settings.insert(setting);
     }
-    refuse_near_misses(settings, environment)?;
-    if !foreign.is_empty() {
-        warnings.push(format!("ignored {}: etcd has no such variable", foreign.join(", ")));
-    }
-    Ok(())
-}
-
-/// Refuses a variable that is one edit away from a flag that is not set. Launchers keep variables of their
-/// own that are further away, or that they pass on as flags.
-fn refuse_near_misses(
-    settings: &Settings,
-    environment: &[(OsString, OsString)],
-) -> Result<(), UsageError> {
-    for (name, ..) in
-        variables(environment).filter(|(name, flag, _)| flag.is_none() && *name != VERSION_VARIABLE)
-    {
-        let unset =
-            table::suggestion(&name[PREFIX.len()..]).filter(|flag| settings.get(flag).is_none());
-        let meant =
-            unset.map(variable_of).filter(|meant| strsim::damerau_levenshtein(name, meant) == 1);
-        if let Some(meant) = meant {
-            return Err(UsageError(format!(
-                "{name} is no variable of etcd; write {meant}, or unset it"
-            )));
+    let mut ignored = Vec::new();
+    for (name, nearest) in foreign {
+        let Some(flag) = nearest else {
+            ignored.push(name.to_owned());
+            continue;
+        };
+        // A variable that is one edit away from a flag that is not set is refused. Launchers keep
+        // variables of their own that are further away, or that they pass on as flags.
+        let meant = variable_of(flag);
+        if settings.get(flag).is_none() && strsim::damerau_levenshtein(name, &meant) == 1 {
+            let why = format!("{name} is no variable of etcd; write {meant}, or unset it");
+            return Err(UsageError(why));
         }
+        ignored.push(format!("{name} (did you mean {meant}?)"));
+    }
+    if !ignored.is_empty() {
+        warnings.push(format!("ignored {}: etcd has no such variable", ignored.join(", ")));
     }
     Ok(())
 }
