@@ -33,7 +33,7 @@ use crate::{
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::cluster::ClusterArguments,
-    output::{error_report, stdio::note},
+    output::{Output, error_report, stdio::note},
 };
 
 #[derive(Debug, Args)]
@@ -176,15 +176,8 @@ async fn check_old_cluster(
 ) -> anyhow::Result<()> {
     let net = cluster.net()?;
     let found = node.old_members(Some(findings)).await;
-    let (mut answering, unreachable) = (found.running, found.unreachable);
-    if !unreachable.is_empty() {
-        let text = format!(
-            "this machine cannot tell whether these nodes still run: {}. Make sure that they are \
-             stopped, or two clusters may take writes",
-            unreachable.join(", ")
-        );
-        error_report::note(&text, cluster.output);
-    }
+    let mut answering = found.running;
+    note_unreachable(&found.unreachable, "two clusters", cluster.output);
     answering.extend(answering_clients(findings, &net).await);
     if let Some(refusal) = refusal(findings, &answering, is_repeated) {
         if is_forced {
@@ -197,6 +190,18 @@ async fn check_old_cluster(
         }
     }
     Ok(())
+}
+
+/// Warns of the `members` that may still run. If they do, `rivals` may take writes at the same time.
+fn note_unreachable(members: &[String], rivals: &str, output: Output) {
+    if !members.is_empty() {
+        let text = format!(
+            "this machine cannot tell whether these nodes still run: {}. Make sure that they are \
+             stopped, or {rivals} may take writes",
+            members.join(", ")
+        );
+        error_report::note(&text, output);
+    }
 }
 
 /// The directory `DIR.recovered` next to `DIR`.

@@ -88,16 +88,12 @@ pub(crate) fn point(restored: &RestoreSummary) -> String {
 
 /// The same as JSON.
 pub(crate) fn json(restored: &RestoreSummary) -> Value {
-    let newest = match restored.kind {
-        RestoreSourceKind::Archive { newest_revision, newest_wall_ms, .. } => json!({
-            "revision": newest_revision.to_string(),
-            "wall_ms": newest_wall_ms,
-        }),
-        RestoreSourceKind::File(_) | RestoreSourceKind::Directory => Value::Null,
-    };
-    let (entries, comparisons) = match restored.kind {
-        RestoreSourceKind::Archive { entries, comparisons, .. } => (entries, comparisons),
-        RestoreSourceKind::File(_) | RestoreSourceKind::Directory => (0, 0),
+    let (newest, entries, comparisons) = match restored.kind {
+        RestoreSourceKind::Archive { newest_revision, newest_wall_ms, entries, comparisons } => {
+            let revision = newest_revision.to_string();
+            (json!({ "revision": revision, "wall_ms": newest_wall_ms }), entries, comparisons)
+        }
+        RestoreSourceKind::File(_) | RestoreSourceKind::Directory => (Value::Null, 0, 0),
     };
     json!({
         "from": restored.from,

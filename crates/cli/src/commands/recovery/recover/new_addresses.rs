@@ -6,12 +6,12 @@ use mainstay_disaster_recovery::quorum_loss::{
 };
 use serde_json::json;
 
-use super::{RecoverArguments, confirm};
+use super::{RecoverArguments, confirm, note_unreachable};
 use crate::{
     exit::Exit,
     flags::cluster::ClusterArguments,
     output::{
-        Output, error_report,
+        Output,
         stdio::{line, show_json},
     },
 };
@@ -33,14 +33,7 @@ pub(super) async fn run(
         }
     }
     let unreachable = relocation.check_have_left(&cluster.net()?).await?;
-    if !unreachable.is_empty() {
-        let text = format!(
-            "this machine cannot tell whether these nodes still run: {}. Make sure that they are \
-             stopped, or two clusters with one id may take writes",
-            unreachable.join(", ")
-        );
-        error_report::note(&text, output);
-    }
+    note_unreachable(&unreachable, "two clusters with one id", output);
     if !arguments.dry_run {
         let question = "Write these addresses, and never start an older copy of this directory";
         confirm(question, arguments.yes)?;
