@@ -329,7 +329,7 @@ fn planned_read_only_mode_is_a_notice_and_a_full_store_is_critical() {
     let found = only(&model(&refusing(cluster(1), "operator"), &[]), Severity::Notice, headline);
     assert_says(&found, &["mainstay read-only off", "read-only.md"]);
     let full = model(&refusing(cluster(1), "quota"), &[]);
-    let checks = [failed("quota", "n1", Severity::Critical)];
+    let checks = [failed(DoctorCheck::Quota, "n1", Severity::Critical)];
     let found = only_with(&full, &checks, Severity::Critical, "The store is at its quota");
     assert_says(&found, &["full-disk.md"]);
 }
