@@ -75,7 +75,7 @@ pub use mainstay_kv::FailoverMode;
 pub use mainstay_peer::member_record::MemberRecord;
 pub use mainstay_roles::{Order as RoleChange, PERMIT_TTL_DEFAULT, Phase};
 pub use offline::{
-    check::{OfflineCheck, OfflineCheckError},
+    check::OfflineCheck,
     force_new_cluster,
     kept_writes::{KeptWrites, KeptWritesError},
     new_cluster::{Loss, LossNotAccepted, NewClusterPlan, OwnArchive, PlanError, Sources, Wanted},

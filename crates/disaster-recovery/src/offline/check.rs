@@ -8,7 +8,7 @@ use std::{path::Path, sync::Arc};
 
 use mainstay_consensus::OfflineState;
 use mainstay_storage::LogPosition;
-use mainstay_world::{DataDirError, DataDirLock};
+use mainstay_world::DataDirLock;
 
 use crate::{
     ProgressReporter,
@@ -45,29 +45,16 @@ pub struct OfflineCheck {
     pub revision: u64,
 }
 
-/// The directory is damaged or cannot be read.
-#[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-pub struct OfflineCheckError(#[from] RecoveryError);
-
-impl OfflineCheckError {
-    /// Whether a running process has locked the directory. Its content was not checked then.
-    #[must_use]
-    pub const fn is_in_use(&self) -> bool {
-        matches!(self.0, RecoveryError::Directory(DataDirError::InUse { .. }))
-    }
-}
-
 impl OfflineCheck {
     /// Reads and checks the whole directory.
     ///
     /// # Errors
-    /// [`OfflineCheckError`] names the damaged file and the offset.
+    /// [`RecoveryError`] names the damaged file and the offset.
     pub async fn of(
         path: &Path,
         progress: &Arc<dyn ProgressReporter>,
-    ) -> Result<Self, OfflineCheckError> {
-        let _lock = DataDirLock::take_existing(path).map_err(RecoveryError::from)?;
+    ) -> Result<Self, RecoveryError> {
+        let _lock = DataDirLock::take_existing(path)?;
         progress.begin(format!("checking the log of {}", path.display()), readable_bytes(path));
         let reading = open_directory(path, progress).await?;
         progress.begin(format!("applying {}", path.display()), readable_bytes(path));
@@ -103,7 +90,7 @@ impl OfflineCheck {
     pub async fn read_state(
         path: &Path,
         progress: &Arc<dyn ProgressReporter>,
-    ) -> Result<(u64, OfflineState), OfflineCheckError> {
+    ) -> Result<(u64, OfflineState), RecoveryError> {
         progress.begin(format!("checking the log of {}", path.display()), readable_bytes(path));
         let reading = open_directory(path, progress).await?;
         let state = OfflineState::of(&reading).await;

@@ -9,7 +9,7 @@ use mainstay_world::DataDirError;
 
 use crate::offline::new_directory::NewDirectoryError;
 
-/// The recovery was refused or failed. The given directories are unchanged.
+/// A recovery, or the check of a directory, was refused or failed. The given directories are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoveryError {
     /// A directory is in use or cannot be read.
@@ -109,6 +109,12 @@ impl RecoveryError {
                 | Self::Unreadable { source: OfflineReadError::Empty, .. }
                 | Self::NotSalvaged { source: SalvageError::Files(OfflineReadError::Empty), .. }
         )
+    }
+
+    /// Whether a running process has locked the directory. Its content was not read then.
+    #[must_use]
+    pub const fn is_in_use(&self) -> bool {
+        matches!(self, Self::Directory(DataDirError::InUse { .. }))
     }
 
     /// Whether a directory has files that a start would refuse.
