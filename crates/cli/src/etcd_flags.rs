@@ -209,11 +209,7 @@ fn explain(error: ConfigError, settings: &Settings) -> UsageError {
     let sources: Vec<_> = match settings.get(&option.replace('_', "-")) {
         Some(namesake) => vec![namesake.source.as_str()],
         None => {
-            let quoted = format!("`{option}`");
-            let of_option = settings.iter().filter(|setting| {
-                let row = setting.flag.row;
-                row.decision == Decision::Mapped && row.text.contains(&quoted)
-            });
+            let of_option = settings.iter().filter(|it| it.flag.row.options.contains(&option));
             of_option.map(|setting| setting.source.as_str()).collect()
         }
     };

@@ -25,7 +25,9 @@ pub(super) enum Decision {
 pub(super) struct Row {
     pub(super) flags: &'static [(&'static str, Kind)],
     pub(super) decision: Decision,
-    /// The options that a mapped flag sets; for other flags, the reason and the alternative.
+    /// The options of other names that mapped flags set. An error about one of them names the flags.
+    pub(super) options: &'static [&'static str],
+    /// For the help: what a mapped flag sets; for other flags, the reason and the alternative.
     pub(super) text: &'static str,
 }
 
@@ -39,44 +41,47 @@ pub(super) struct Flag {
 
 type Flags = &'static [(&'static str, Kind)];
 
-const fn mapped(flags: Flags, text: &'static str) -> Row {
-    Row { flags, decision: Decision::Mapped, text }
+const fn mapped(flags: Flags, options: &'static [&'static str], text: &'static str) -> Row {
+    Row { flags, decision: Decision::Mapped, options, text }
 }
 
 const fn ignored(flags: Flags, text: &'static str) -> Row {
-    Row { flags, decision: Decision::Ignored, text }
+    Row { flags, decision: Decision::Ignored, options: &[], text }
 }
 
 const fn refused(flags: Flags, unless: &'static [&'static str], text: &'static str) -> Row {
-    Row { flags, decision: Decision::Refused(unless), text }
+    Row { flags, decision: Decision::Refused(unless), options: &[], text }
 }
 
 #[rustfmt::skip]
 pub(super) static TABLE: &[Row] = &[
-    mapped(&[("config-file", Text), ("version", Bool)], "as in etcd"),
+    mapped(&[("config-file", Text), ("version", Bool)], &[], "as in etcd"),
     mapped(&[("name", Text), ("data-dir", Text), ("listen-client-urls", Text),
         ("listen-peer-urls", Text), ("listen-metrics-urls", Text), ("advertise-client-urls", Text),
         ("listen-client-http-urls", Text), ("host-whitelist", Text),
-        ("force-new-cluster", Bool)],
+        ("force-new-cluster", Bool)], &[],
         "the options of the same names"),
-    mapped(&[("wal-dir", Text)],
+    mapped(&[("wal-dir", Text)], &["etcd_wal_dir"],
         "`etcd_wal_dir`, where the conversion reads etcd's log; the new log is in the data directory"),
-    mapped(&[("enable-grpc-gateway", Bool)], "`grpc_gateway`"),
-    mapped(&[("auto-compaction-mode", Text), ("auto-compaction-retention", Text)],
+    mapped(&[("enable-grpc-gateway", Bool)], &["grpc_gateway"], "`grpc_gateway`"),
+    mapped(&[("auto-compaction-mode", Text), ("auto-compaction-retention", Text)], &[],
         "the options of the same names; the mode `revision` compacts every five minutes"),
-    mapped(&[("initial-advertise-peer-urls", Text)], "`advertise_peer_urls`"),
+    mapped(&[("initial-advertise-peer-urls", Text)], &["advertise_peer_urls"],
+        "`advertise_peer_urls`"),
     mapped(&[("initial-cluster", Text), ("initial-cluster-state", Text)],
-        "`bootstrap`, or with `existing` `join_peers`"),
-    mapped(&[("election-timeout", Number)],
+        &["bootstrap", "join_peers"], "`bootstrap`, or with `existing` `join_peers`"),
+    mapped(&[("election-timeout", Number)], &["profile"],
         "`profile` of a new cluster: `wan` above 1000, else `lan`"),
-    mapped(&[("quota-backend-bytes", Number)],
+    mapped(&[("quota-backend-bytes", Number)], &["quota_bytes"],
         "`quota_bytes`, also of a running cluster; it counts logical bytes, and is at least 16 MiB"),
-    mapped(&[("max-request-bytes", Number)],
+    mapped(&[("max-request-bytes", Number)], &["request_bytes_max"],
         "`request_bytes_max`, and the size of a whole write over the etcd API"),
-    mapped(&[("max-txn-ops", Number)], "`txn_operations_max`"),
-    mapped(&[("watch-progress-notify-interval", Duration)], "`watch_progress_interval_ms`"),
-    mapped(&[("log-level", Text), ("debug", Bool), ("log-format", Text)], "`log`, `log_format`"),
-    mapped(&[("client-cert-auth", Bool)],
+    mapped(&[("max-txn-ops", Number)], &["txn_operations_max"], "`txn_operations_max`"),
+    mapped(&[("watch-progress-notify-interval", Duration)], &["watch_progress_interval_ms"],
+        "`watch_progress_interval_ms`"),
+    mapped(&[("log-level", Text), ("debug", Bool), ("log-format", Text)], &["log", "log_format"],
+        "`log`, `log_format`"),
+    mapped(&[("client-cert-auth", Bool)], &["client_cert_auth", "client_cert_login"],
         "`client_cert_auth` and `client_cert_login`; as in etcd, an authority alone makes \
          certificates required, but not users"),
     mapped(&[("cert-file", Text), ("key-file", Text), ("trusted-ca-file", Text),
@@ -85,14 +90,15 @@ pub(super) static TABLE: &[Row] = &[
         ("peer-client-cert-auth", Bool), ("peer-crl-file", Text), ("peer-client-cert-file", Text),
         ("peer-client-key-file", Text), ("peer-cert-allowed-cn", Text),
         ("peer-cert-allowed-hostname", Text), ("tls-min-version", Text), ("tls-max-version", Text),
-        ("cipher-suites", Text)],
+        ("cipher-suites", Text)], &[],
         "the options of the same names"),
-    mapped(&[("auth-token", Text), ("auth-token-ttl", Number)], "`auth_token`"),
-    mapped(&[("cors", Text)], "`cors_origins`; unlike in etcd, `*` admits no web page"),
-    mapped(&[("peer-skip-client-san-verification", Bool)],
+    mapped(&[("auth-token", Text), ("auth-token-ttl", Number)], &["auth_token"], "`auth_token`"),
+    mapped(&[("cors", Text)], &["cors_origins"],
+        "`cors_origins`; unlike in etcd, `*` admits no web page"),
+    mapped(&[("peer-skip-client-san-verification", Bool)], &[],
         "no option: a peer is checked by its certificate and the cluster's secret, never by its \
          source address"),
-    mapped(&[("client-cert-file", Text), ("client-key-file", Text)],
+    mapped(&[("client-cert-file", Text), ("client-key-file", Text)], &[],
         "no option: they only tell whether the gateway of etcd would work on a plain port"),
 
     ignored(&[("snapshot-count", Number), ("snapshot-catchup-entries", Number),
