@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use mainstay_kv::{
+use mainstay_kv_types::{
     KeyRange, RangeEnd,
     auth::{KeyAccess, Permission},
 };

@@ -1,7 +1,7 @@
 //! JSON of the API for request bodies, and for programs that read or print it.
 
 use mainstay_api::{Pair, TxnForm, TxnResult};
-use mainstay_kv::{command::Txn, outcome::TxnOutcome, query::KeyValue};
+use mainstay_kv_types::{command::Txn, outcome::TxnOutcome, query::KeyValue};
 use mainstay_world::decode_text;
 use serde::{Serialize, de::Error};
 use serde_json::value::Serializer;

@@ -103,7 +103,7 @@ pub use mainstay_api::{
     WitnessRequest, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
-pub use mainstay_kv::{
+pub use mainstay_kv_types::{
     Event, EventKind, Import, ImportedLease, Origin, RevisionChanges,
     auth::{KeyAccess, Permission},
     command, lock_key, outcome,

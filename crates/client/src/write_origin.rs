@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use bytes::Bytes;
-use mainstay_kv::Origin;
+use mainstay_kv_types::Origin;
 use mainstay_world::random_bytes;
 use parking_lot::Mutex;
 

@@ -14,23 +14,20 @@
 
 mod command;
 mod grants;
-mod refusal;
 mod rows;
 mod secret;
 mod state;
 mod table;
 
 pub(crate) use self::state::changes::TokenKeyChange;
-pub use command::{AuthCommand, KeyAccess, Permission};
+pub use command::AuthCommand;
 pub use grants::Grants;
-pub use refusal::AuthRefusal;
+use mainstay_kv_types::auth::RESERVED_PREFIX;
+pub use mainstay_kv_types::auth::{AUTH_FORMAT, AuthRefusal, KeyAccess, NAME_LEN_MAX, Permission};
 pub(crate) use rows::AuthRow;
 pub use secret::Secret;
 pub use state::{Auth, User};
 pub(crate) use table::AuthTable;
-
-/// The lowest replicated format that has users and roles.
-pub const AUTH_FORMAT: u64 = 3;
 
 /// The replicated format from which the store records who has lost a right, and who has granted a
 /// lease. Before it, any change of users or roles invalidates the checks of all users.
@@ -47,12 +44,6 @@ pub const SEVERAL_USERS: &str = "mainstay:users";
 
 /// The user that must exist while authentication is enabled, and the role that allows everything.
 pub const ROOT: &str = "root";
-
-/// The longest name of a user or role in bytes.
-pub const NAME_LEN_MAX: usize = 256;
-
-/// The prefix of principals that are not users: the cluster itself proposes some entries.
-const RESERVED_PREFIX: &str = "mainstay:";
 
 /// The most users and the most roles of a store.
 const NAMES_MAX: usize = 10_000;

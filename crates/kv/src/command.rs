@@ -1,28 +1,26 @@
 //! The store's commands, as they are sent and as they are stored in the log.
 //!
-//! The order of variants and fields is part of the log's format. The client exports this module, so
-//! its enums get no variants. A new command is added at the end of [`SiteCommand`] or
-//! [`AuthCommand`], together with the lowest replicated format in which it may be proposed.
+//! The order of variants and fields is part of the log's format. A new command is added at the end
+//! of [`SiteCommand`] or [`AuthCommand`], together with the lowest replicated format in which it may
+//! be proposed.
 
 pub(crate) mod compressed_values;
-pub(crate) mod duplicate_keys;
 pub(crate) mod envelope;
-mod guard;
-pub(crate) mod import;
-pub(crate) mod validation;
 
 use bytes::Bytes;
+use mainstay_kv_types::{check_ttl, import::split_compaction};
 use serde::{Deserialize, Serialize};
 
-use self::import::{Import, split_compaction};
 use crate::{
-    auth::AuthCommand,
-    query::RangeQuery,
-    settings::{SettingValues, Settings},
+    Import, LOCK_RETRY_FORMAT, Refusal, SettingValues, Settings,
+    auth::{AuthCommand, TOKEN_VERIFIERS_FORMAT},
+    pair::PAIR_FORMAT,
     site::SiteCommand,
 };
 
-pub use crate::key_range::{KeyRange, RangeEnd};
+pub use mainstay_kv_types::command::{
+    Compare, Delete, KeyRange, Operand, Operation, Put, RangeEnd, Relation, Txn,
+};
 
 /// A command of the replicated state machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,7 +58,7 @@ pub enum Command {
     /// Opens a session of numbered writes; its id is the sequence of this command.
     SessionOpen,
     /// Replaces all replicated settings; only the first settings of a cluster choose the format.
-    /// [`Settings::change`] makes the command for a change of some.
+    /// [`Self::change_settings`] makes the command for a change of some.
     Configure(Settings),
     /// At a standby: applies the next envelope of the primary, its source.
     Replicated {
@@ -88,96 +86,46 @@ pub enum Command {
     Site(Box<SiteCommand>),
 }
 
-/// Writes one key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Put {
-    /// The key; not empty.
-    pub key: Bytes,
-    /// The new value; `None` keeps the present one, and the key must exist.
-    pub value: Option<Bytes>,
-    /// The lease to attach, 0 for none; `None` keeps the present one, and the key must exist.
-    pub lease: Option<u64>,
-    /// Whether the response includes the previous pair.
-    pub want_previous: bool,
-}
-
-/// Deletes a range of keys.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Delete {
-    /// The keys.
-    pub range: KeyRange,
-    /// Whether the response includes the deleted pairs.
-    pub want_previous: bool,
-}
-
-/// A transaction: runs `success` if all compares hold, else `failure`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Txn {
-    /// The conditions; an empty list holds.
-    pub compares: Vec<Compare>,
-    /// Run if all conditions hold.
-    pub success: Vec<Operation>,
-    /// Run if one does not hold.
-    pub failure: Vec<Operation>,
-}
-
-/// One operation of a transaction.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Operation {
-    /// Reads; sees the writes of earlier operations of the transaction.
-    Range(RangeQuery),
-    /// Writes one key.
-    Put(Put),
-    /// Deletes a range.
-    Delete(Delete),
-    /// A nested transaction.
-    Txn(#[serde(deserialize_with = "crate::txn_depth::deserialize_nested")] Txn),
-}
-
-/// One condition of a transaction. For a range, it must hold for every key in it; an empty range is
-/// treated as one missing key.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Compare {
-    /// The keys.
-    pub range: KeyRange,
-    /// How the key's attribute must relate to the operand.
-    pub relation: Relation,
-    /// The attribute and the operand.
-    pub operand: Operand,
-}
-
-/// How an attribute must relate to its operand.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Relation {
-    /// Equal.
-    Equal,
-    /// Greater than the operand.
-    Greater,
-    /// Less than the operand.
-    Less,
-    /// Not equal.
-    NotEqual,
-}
-
-/// The attribute that a condition tests, and the operand it is compared with.
-///
-/// A missing key has version, revisions and lease 0; a condition on its value never holds, whatever
-/// the relation.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Operand {
-    /// The number of writes since the key was created.
-    Version(i64),
-    /// The revision that created the key.
-    CreateRevision(i64),
-    /// The revision that last wrote the key.
-    ModRevision(i64),
-    /// The value.
-    Value(Bytes),
-    /// The attached lease.
-    Lease(i64),
-}
-
 impl Command {
+    /// Validates the command against the settings, independent of the keys.
+    ///
+    /// # Errors
+    /// The [`Refusal`] that applying the command would return.
+    pub fn check(&self, settings: &Settings) -> Result<(), Refusal> {
+        match self {
+            Self::Put(put) => put.check(settings),
+            Self::Delete(delete) => delete.range.check(),
+            Self::Txn(txn) => txn.check(settings),
+            Self::Configure(next) => next.check(),
+            Self::Import(step) => step.check(settings),
+            Self::Auth(command) => Ok(command.check(settings.format)?),
+            Self::Replicated { .. } => Err(Refusal::Unsupported),
+            Self::Site(command) => match &**command {
+                SiteCommand::ChangePair { .. } | SiteCommand::RecordLoss(_)
+                    if settings.format < PAIR_FORMAT =>
+                {
+                    Err(Refusal::Unsupported)
+                }
+                SiteCommand::ExtendLease { .. } if settings.format < LOCK_RETRY_FORMAT => {
+                    Err(Refusal::Unsupported)
+                }
+                SiteCommand::AddTokenVerifier(_) if settings.format < TOKEN_VERIFIERS_FORMAT => {
+                    Err(Refusal::Unsupported)
+                }
+                SiteCommand::ExtendLease { ttl_ms, .. } => check_ttl(*ttl_ms),
+                SiteCommand::ChangeSettings(values) => settings.with(values).map(drop),
+                _ => Ok(()),
+            },
+            Self::Tick
+            | Self::Compact { .. }
+            | Self::LeaseGrant { .. }
+            | Self::LeaseRevoke { .. }
+            | Self::LeaseKeepAlive { .. }
+            | Self::SessionOpen
+            | Self::RaiseFormat { .. } => Ok(()),
+        }
+    }
+
     /// Whether the command is refused while the setting `read_only` is on. That applies to writes
     /// that clients initiate; lease renewals and revocations, sessions, the clock and operators'
     /// commands continue.
@@ -254,32 +202,10 @@ impl Command {
             | Self::Site(_) => None,
         }
     }
-}
 
-impl Command {
     /// The command that changes `values` and no other setting.
     #[must_use]
     pub fn change_settings(values: SettingValues) -> Self {
         Self::Site(Box::new(SiteCommand::ChangeSettings(values)))
-    }
-}
-
-impl Txn {
-    fn attaches_lease(&self) -> bool {
-        self.success.iter().chain(&self.failure).any(|operation| match operation {
-            Operation::Put(put) => put.lease > Some(0),
-            Operation::Txn(nested) => nested.attaches_lease(),
-            Operation::Range(_) | Operation::Delete(_) => false,
-        })
-    }
-
-    /// Whether neither branch writes; such a transaction is a read and needs no log entry.
-    #[must_use]
-    pub fn is_read_only(&self) -> bool {
-        self.success.iter().chain(&self.failure).all(|operation| match operation {
-            Operation::Range(_) => true,
-            Operation::Put(_) | Operation::Delete(_) => false,
-            Operation::Txn(nested) => nested.is_read_only(),
-        })
     }
 }

@@ -15,6 +15,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use mainstay_kv_types::check_ttl;
 use serde::{Deserialize, Serialize};
 
 use self::lock_keys::LockKeys;
@@ -23,13 +24,6 @@ use crate::{
     outcome::Refusal,
     state_hash::{HashedRowKind, RowHasher, StateHash},
 };
-
-/// The longest time to live of a lease, as in etcd: 9,000,000,000 seconds.
-pub const LEASE_TTL_MS_MAX: u64 = 9_000_000_000 * 1_000;
-
-/// The replicated format from which the time to live of a lease can be changed, and a
-/// guard does not count as an operation of its transaction.
-pub const LOCK_RETRY_FORMAT: u64 = 6;
 
 /// The most leases a store holds.
 pub const LEASES_MAX: u64 = 10_000_000;
@@ -301,13 +295,6 @@ impl LeaseTable {
     pub(crate) fn damage(&mut self, id: u64) {
         self.leases.get_mut(&id).expect("there is such a lease").ttl_ms ^= 1;
     }
-}
-
-pub(crate) const fn check_ttl(ttl_ms: u64) -> Result<(), Refusal> {
-    if ttl_ms > LEASE_TTL_MS_MAX {
-        return Err(Refusal::LeaseTtlTooLarge { ttl_ms, limit_ms: LEASE_TTL_MS_MAX });
-    }
-    Ok(())
 }
 
 fn row_hash(id: u64, ttl_ms: u64, deadline_ms: u64) -> StateHash {

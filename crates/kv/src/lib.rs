@@ -27,7 +27,8 @@
 //!   of a program.
 //!
 //! This crate knows no network, disk, clock, thread or log line, and no Raft: terms are numbers to
-//! it. It stores [users and permissions](auth) and leaves the checks to its owner.
+//! it. It stores [users and permissions](auth) and leaves the checks to its owner. The values that it
+//! shares with clients are defined in [`mainstay_kv_types`] and exported here.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -38,7 +39,7 @@
 //! | `cold` | values that are in a file of the owner, and how reads get them |
 //! | `lease`, `session`, [`auth`] | the other tables; `session` also has the idempotency keys |
 //! | [`lock_key`] | how the keys of locks are named |
-//! | `settings`, `quota`, `site` | limits, used space, and the role as primary or standby |
+//! | `quota`, `site` | used space, and the role as primary or standby |
 //! | `origin` | the cluster that a restored one continues |
 //! | `pair` | the stored rules of an archive and of a pair of sites |
 //! | [`text`] | keys and commands in words |
@@ -51,23 +52,17 @@ mod cold;
 pub mod command;
 mod index;
 mod key;
-mod key_range;
 mod lease;
-pub mod lock_key;
 mod losses;
 mod mvcc;
 mod origin;
-pub mod outcome;
 mod pair;
-pub mod query;
 mod quota;
 mod session;
-mod settings;
 mod site;
 mod state_hash;
 mod store;
 pub mod text;
-mod txn_depth;
 mod version_log;
 
 pub use auth::{
@@ -80,15 +75,19 @@ pub use cold::{
 };
 pub use command::compressed_values::CompressedValue;
 pub use command::envelope::{
-    ClockStamp, ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Origin, Proposal,
+    ClockStamp, ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Proposal,
     WALL_SKEW_MS_MAX,
 };
-pub use command::import::{FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease};
 pub use command::{Command, Compare, Delete, Operand, Operation, Put, Relation, Txn};
-pub use key_range::{KeyRange, RangeEnd};
-pub use lease::{LEASE_TTL_MS_MAX, LEASES_MAX, LOCK_RETRY_FORMAT, LeaseView};
+pub use lease::{LEASES_MAX, LeaseView};
 pub use losses::RecordedLoss;
-pub use mvcc::changes::{Changes, Event, EventKind, PartlyReadRevision, RevisionChanges};
+pub use mainstay_kv_types::{
+    Event, EventKind, KeyRange, LEASE_TTL_MS_MAX, LOCK_RETRY_FORMAT, Origin, RangeEnd,
+    RevisionChanges, SettingValues, Settings, TXN_DEPTH_MAX,
+    import::{FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease},
+    lock_key, outcome, query,
+};
+pub use mvcc::changes::{Changes, PartlyReadRevision};
 pub use mvcc::stored_changes::{StoredChanges, StoredRevision};
 pub use origin::{ClusterOrigin, SeenChain};
 pub use outcome::{
@@ -105,7 +104,6 @@ pub use query::{
 pub use quota::QuotaUsage;
 pub use session::idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
-pub use settings::{SETTINGS_FORMAT, SettingValues, Settings};
 pub use site::high_water_marks::HighWaterMarks;
 pub use site::{
     Chain, DRAINING_FORMAT, PrimaryBaseSnapshot, SITE_FORMAT, Site, SiteChange, SiteCommand,
@@ -113,7 +111,7 @@ pub use site::{
 };
 pub use store::txn::OUTCOME_BYTES_MAX;
 pub use store::{
-    Store,
+    SETTINGS_FORMAT, Store,
     bulk_delete::PreparedDeletes,
     deferred_drop::DeferredDrop,
     epoch::EPOCH_JUMP,
@@ -130,5 +128,4 @@ pub use store::{
     },
     value_placement::{ValueBatch, ValuePlacement},
 };
-pub use txn_depth::TXN_DEPTH_MAX;
 pub use version_log::{ReleasedVersions, value_totals::COLD_LEN_MIN};

@@ -25,9 +25,9 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use crate::{
+    KeyRange, RangeEnd,
     index::KeyTrie,
     key::Key,
-    key_range::{KeyRange, RangeEnd},
     query::QueryError,
     version_log::{
         VersionLog,

@@ -5,7 +5,7 @@
 //! store refuses commands that make it grow. Deletions, compaction and leases continue, and the
 //! alarm clears by itself once there is room again.
 
-use crate::settings::Settings;
+use crate::Settings;
 
 /// Used space and the quota, in logical bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -25,9 +25,9 @@ use std::{fmt, sync::Arc};
 
 use self::site::seeding::IncomingBaseSnapshot;
 use crate::{
+    KeyRange, Settings,
     auth::{Auth, AuthTable},
     cold::LoadedValues,
-    key_range::KeyRange,
     lease::LeaseTable,
     losses::RecordedLoss,
     mvcc::{Keyspace, bulk_delete::BulkDeletes},
@@ -35,12 +35,28 @@ use crate::{
     pair::Pair,
     quota::QuotaUsage,
     session::{SessionTable, idempotency::IdempotencyTable},
-    settings::Settings,
     site::Site,
     state_hash::{HashedRowKind, RowHasher, StateHash},
     store::{import::import_hash, snapshot::SnapshotPin},
     version_log::version::ROW_OVERHEAD_BYTES,
 };
+
+/// The newest format that this version can apply; see [`Settings::format`].
+///
+/// `apply` does not read this constant, otherwise two versions could apply an entry differently:
+/// the owner of the log stops before an entry that raises the format further.
+///
+/// | format | adds |
+/// |---|---|
+/// | 1 | everything that is not named below |
+/// | 2 | imports, see [`Command::Import`](crate::Command::Import) |
+/// | 3 | users and roles, see [`auth`](crate::auth); standby sites, see [`Site`](crate::Site) |
+/// | 4 | imports that follow their source, see [`FOLLOW_FORMAT`](crate::FOLLOW_FORMAT); a limit on the values that a transaction compares, see [`COLD_FORMAT`](crate::COLD_FORMAT) |
+/// | 5 | the rules of a pair, and changes of single settings, see [`PAIR_FORMAT`](crate::PAIR_FORMAT) |
+/// | 6 | switchovers that can be taken back, see [`DRAINING_FORMAT`](crate::DRAINING_FORMAT); the leases of waiters, and the size of guarded transactions, see [`LOCK_RETRY_FORMAT`](crate::LOCK_RETRY_FORMAT) |
+/// | 7 | the record of revoked rights, and the owners of leases, see [`REVOCATIONS_FORMAT`](crate::REVOCATIONS_FORMAT) |
+/// | 8 | tokens are signed with keys that the state does not contain, see [`TOKEN_VERIFIERS_FORMAT`](crate::TOKEN_VERIFIERS_FORMAT) |
+pub const SETTINGS_FORMAT: u64 = 8;
 
 /// The most leases that expire with one entry.
 pub(crate) const ENDED_LEASES_MAX: usize = 1_000;

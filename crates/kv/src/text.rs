@@ -3,9 +3,8 @@
 //! No description contains a password or another secret.
 
 use crate::{
+    KeyRange, RangeEnd, SettingValues,
     auth::{AuthCommand, KeyAccess, Permission},
-    key_range::{KeyRange, RangeEnd},
-    settings::SettingValues,
 };
 
 /// The bytes of a key that are shown; `...` stands for the rest.

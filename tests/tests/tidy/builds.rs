@@ -34,6 +34,16 @@ fn the_packaged_program_has_no_clock_that_can_be_paused() {
     assert!(builds.iter().all(|features| !features.contains("test-util")), "{builds:?}");
 }
 
+#[test]
+fn a_program_with_the_client_compiles_neither_the_state_machine_nor_its_formats() {
+    let packages = features("--edges normal,build --package mainstay-client");
+    let compiles = |prefix: &str| packages.keys().any(|name| name.starts_with(prefix));
+    assert!(compiles("mainstay-kv-types v"), "{packages:?}");
+    for heavy in ["mainstay-kv v", "mainstay-codec v", "bincode v", "zstd"] {
+        assert!(!compiles(heavy), "the client depends on {heavy}");
+    }
+}
+
 /// Manifests switch off the kinds of test that a crate does not have, since each costs a build.
 #[test]
 fn no_manifest_switches_off_tests_that_its_library_has() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_kv::Settings;
+use mainstay_kv_types::Settings;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::{As, Decimal};

@@ -1,6 +1,6 @@
 //! Who wrote and who watches a key, as far as one node knows.
 
-use mainstay_kv::KeyRange;
+use mainstay_kv_types::KeyRange;
 use serde::{Deserialize, Serialize};
 
 use crate::{

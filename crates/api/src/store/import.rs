@@ -1,7 +1,7 @@
 //! Importing the keys and leases of another cluster into an empty one.
 
 use bytes::Bytes;
-use mainstay_kv::{Import, ImportedLease, KeyValue};
+use mainstay_kv_types::{Import, ImportedLease, KeyValue};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 
 use crate::{

@@ -1,7 +1,7 @@
 //! Writing, deleting, listing and compacting keys.
 
 use bytes::Bytes;
-use mainstay_kv::KeyValue;
+use mainstay_kv_types::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use crate::{

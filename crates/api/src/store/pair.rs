@@ -1,7 +1,7 @@
 //! Key-value pairs with their metadata.
 
 use bytes::Bytes;
-use mainstay_kv::KeyValue;
+use mainstay_kv_types::KeyValue;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::{As, Base64, Decimal, encoding_of_remote};

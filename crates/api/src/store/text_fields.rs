@@ -3,7 +3,7 @@
 //! Each field `NAME` in base64 has a counterpart `NAME_text`. A request uses one of the two.
 
 use bytes::Bytes;
-use mainstay_kv::{KeyRange, RangeEnd};
+use mainstay_kv_types::{KeyRange, RangeEnd};
 
 /// Why a transaction that is correct JSON is not a transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -60,8 +60,8 @@ macro_rules! object_with_range {
         }
 
         impl $name {
-            fn with_range(range: &mainstay_kv::KeyRange, $($field: $type),*) -> Self {
-                use mainstay_kv::RangeEnd;
+            fn with_range(range: &mainstay_kv_types::KeyRange, $($field: $type),*) -> Self {
+                use mainstay_kv_types::RangeEnd;
                 let range_end = match &range.end {
                     RangeEnd::Before(end) => Some(end.clone()),
                     RangeEnd::Single | RangeEnd::Unbounded => None,
@@ -78,7 +78,7 @@ macro_rules! object_with_range {
                 }
             }
 
-            fn take_range(&mut self) -> Result<mainstay_kv::KeyRange, MalformedTxn> {
+            fn take_range(&mut self) -> Result<mainstay_kv_types::KeyRange, MalformedTxn> {
                 use $crate::store::text_fields::{base64_or_text, range};
                 range(
                     base64_or_text!("key", self.key.take(), self.key_text.take())?,

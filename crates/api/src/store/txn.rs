@@ -5,7 +5,7 @@
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use mainstay_kv::{Compare, Delete, Operand, Operation, Put, RangeQuery, Relation, Txn};
+use mainstay_kv_types::{Compare, Delete, Operand, Operation, Put, RangeQuery, Relation, Txn};
 use serde::{
     Deserialize, Deserializer, Serialize,
     de::{Error as _, IgnoredAny, MapAccess, SeqAccess, Visitor},
@@ -393,7 +393,7 @@ impl TryFrom<PutJson> for Put {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mainstay_kv::{KeyRange, RangeEnd};
+    use mainstay_kv_types::{KeyRange, RangeEnd};
 
     fn read(text: &str) -> Result<Txn, String> {
         let form: TxnForm = serde_json::from_str(text).map_err(|error| error.to_string())?;

@@ -1,6 +1,6 @@
 //! The results of transactions.
 
-use mainstay_kv::{
+use mainstay_kv_types::{
     DeleteOutcome, KeyValue, OperationOutcome, PutOutcome, RangeOutcome, TxnOutcome,
 };
 use serde::{Deserialize, Serialize};

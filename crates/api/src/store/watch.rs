@@ -1,7 +1,7 @@
 //! The messages of a watch.
 
 use bytes::Bytes;
-use mainstay_kv::{Event, EventKind, KeyValue, RevisionChanges};
+use mainstay_kv_types::{Event, EventKind, KeyValue, RevisionChanges};
 use serde::{Deserialize, Serialize};
 
 use crate::{

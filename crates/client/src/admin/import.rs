@@ -5,7 +5,7 @@
 
 use http::Method;
 use mainstay_api::{ImportProgress, ImportRequest, ImportState};
-use mainstay_kv::Import;
+use mainstay_kv_types::Import;
 
 use crate::{
     client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,

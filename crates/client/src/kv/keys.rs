@@ -8,7 +8,7 @@ use http::{
     header::{CACHE_CONTROL, IF_MATCH, IF_NONE_MATCH},
 };
 use mainstay_api::{Deleted, ErrorCode, Page, Written};
-use mainstay_kv::{Origin, query::KeyValue};
+use mainstay_kv_types::{Origin, query::KeyValue};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_encode};
 
 use crate::{

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use http::Method;
 use mainstay_api::{Deleted, ErrorCode, SessionOpened, TookEffect, TxnResponse, Written};
-use mainstay_kv::Origin;
+use mainstay_kv_types::Origin;
 use mainstay_world::{Instant, timeout};
 use serde::de::DeserializeOwned;
 

@@ -2,7 +2,7 @@
 
 use http::Method;
 use mainstay_api::{CompactRequest, Compacted, TxnForm, TxnResponse};
-use mainstay_kv::{
+use mainstay_kv_types::{
     Origin,
     command::{Operation, Txn},
 };

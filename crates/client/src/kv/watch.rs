@@ -13,7 +13,7 @@ use http::{HeaderName, HeaderValue, StatusCode, header::ACCEPT};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use mainstay_api::{CancelReason, Cancelled, Change, InitialState, StartCompacted, TookEffect};
-use mainstay_kv::{Event, RevisionChanges};
+use mainstay_kv_types::{Event, RevisionChanges};
 use mainstay_resilience::Backoff;
 use mainstay_world::{Instant, random_u64, sleep, timeout, whole_ms};
 

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use mainstay_kv::{EventKind, RevisionChanges, query::KeyValue};
+use mainstay_kv_types::{EventKind, RevisionChanges, query::KeyValue};
 use mainstay_world::{sleep, spawn};
 use tokio::sync::watch;
 

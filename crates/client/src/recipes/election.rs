@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_kv::{command::Compare, lock_key};
+use mainstay_kv_types::{command::Compare, lock_key};
 
 use crate::{
     client::Client,

@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_kv::command::Compare;
+use mainstay_kv_types::command::Compare;
 
 use crate::{
     client::Client,

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mainstay_api::{ErrorCode, Problem, TookEffect};
-use mainstay_kv::{
+use mainstay_kv_types::{
     OperationOutcome,
     command::{Compare, KeyRange, Operand, Operation, Put, Relation, Txn},
     lock_key,

@@ -9,7 +9,7 @@ use http::{
 };
 use http_body_util::Full;
 use mainstay_api::TookEffect;
-use mainstay_kv::Origin;
+use mainstay_kv_types::Origin;
 use mainstay_world::whole_ms;
 
 use crate::{

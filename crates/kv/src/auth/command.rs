@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    auth::{AUTH_FORMAT, AuthRefusal, NAME_LEN_MAX, RESERVED_PREFIX, Secret},
-    key_range::{KeyRange, RangeEnd},
+    KeyRange, RangeEnd,
+    auth::{AUTH_FORMAT, AuthRefusal, NAME_LEN_MAX, Permission, RESERVED_PREFIX, Secret},
 };
 
 /// A change of users, roles or permissions.
@@ -77,45 +77,6 @@ pub enum AuthCommand {
     },
 }
 
-/// A permission of a role.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Permission {
-    /// The keys.
-    pub range: KeyRange,
-    /// What is allowed with them.
-    pub access: KeyAccess,
-}
-
-/// What a permission allows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum KeyAccess {
-    /// Reading and watching.
-    Read,
-    /// Writing and deleting.
-    Write,
-    /// Both.
-    ReadWrite,
-}
-
-impl KeyAccess {
-    /// Whether it includes reading.
-    #[must_use]
-    pub const fn reads(self) -> bool {
-        matches!(self, Self::Read | Self::ReadWrite)
-    }
-
-    /// Whether it includes writing.
-    #[must_use]
-    pub const fn writes(self) -> bool {
-        matches!(self, Self::Write | Self::ReadWrite)
-    }
-
-    /// Whether it allows everything that `other` allows.
-    pub(crate) fn includes(self, other: Self) -> bool {
-        self == Self::ReadWrite || self == other
-    }
-}
-
 impl AuthCommand {
     /// Validates the command against the replicated format, independent of users and roles.
     pub(crate) fn check(&self, format: u64) -> Result<(), AuthRefusal> {
@@ -131,7 +92,7 @@ impl AuthCommand {
             Self::AddUser { name, .. } if name.starts_with(RESERVED_PREFIX) => {
                 Err(AuthRefusal::NameReserved)
             }
-            Self::GrantPermission { permission, .. } if !permission.has_keys() => {
+            Self::GrantPermission { permission, .. } if !has_keys(&permission.range) => {
                 Err(AuthRefusal::RangeEmpty)
             }
             _ => Ok(()),
@@ -139,10 +100,7 @@ impl AuthCommand {
     }
 }
 
-impl Permission {
-    /// Whether its range can contain a key.
-    fn has_keys(&self) -> bool {
-        let KeyRange { start, end } = &self.range;
-        !start.is_empty() && !matches!(end, RangeEnd::Before(end) if end <= start)
-    }
+/// Whether the range of a permission can contain a key.
+fn has_keys(KeyRange { start, end }: &KeyRange) -> bool {
+    !start.is_empty() && !matches!(end, RangeEnd::Before(end) if end <= start)
 }

@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 
-use super::command::Permission;
-use crate::key_range::{KeyRange, RangeEnd};
+use super::Permission;
+use crate::{KeyRange, RangeEnd};
 
 /// The smallest key.
 const FIRST_KEY: &[u8] = b"\0";

@@ -21,12 +21,11 @@ use mainstay_codec::{DecodeError, DecompressError, EncodeError};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    SiteCommand,
+    Origin, Settings, SiteCommand,
     command::{
         Command,
         compressed_values::{self, CompressedValue},
     },
-    settings::Settings,
 };
 
 /// The format of an envelope without compressed values.
@@ -83,24 +82,6 @@ pub struct Proposal {
     pub trace_id: [u8; 16],
     /// The command.
     pub command: Command,
-}
-
-/// The identity of a request, by which a repetition is recognised.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Origin {
-    /// None: the command is applied every time it is committed.
-    Unnumbered,
-    /// A numbered write of a session; see [`Command::SessionOpen`].
-    Session {
-        /// The session's id.
-        session: u64,
-        /// The number of this write, from 1, unique in the session.
-        number: u64,
-        /// The lowest number whose outcome the client still awaits; outcomes below are dropped.
-        lowest_awaited: u64,
-    },
-    /// A bare idempotency key of 1 to 64 bytes, scoped to the principal.
-    Key(Bytes),
 }
 
 /// Bytes that are not an envelope that this version can read.

@@ -22,6 +22,7 @@ use crate::version_log::version::VersionRef;
 
 /// The longest key, in bytes, whose nibbles can all be addressed.
 pub(crate) const KEY_LEN_MAX: usize = 1 << (NIBBLE_BITS - 1);
+const _: () = assert!(KEY_LEN_MAX as u64 == crate::Settings::KEY_BYTES_MAX);
 
 /// The index of a nibble, from 0.
 const NIBBLE_BITS: u32 = 17;

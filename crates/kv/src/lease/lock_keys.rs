@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeSet, ops::Bound};
 
-use crate::{key::Key, key_range::KeyRange};
+use crate::{KeyRange, key::Key};
 
 #[derive(Debug, Default)]
 pub(crate) struct LockKeys {

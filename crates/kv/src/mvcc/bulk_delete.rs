@@ -19,9 +19,9 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
+    KeyRange,
     index::arena::StagedLeaves,
     key::Key,
-    key_range::KeyRange,
     lease::LeaseTable,
     mvcc::{Keyspace, WriteTxn},
     version_log::{staged_versions::StagedVersions, version::VersionPosition},

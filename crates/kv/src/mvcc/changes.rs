@@ -10,8 +10,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    Event, EventKind, KeyRange, RangeEnd, RevisionChanges,
     cold::{ColdValue, StoredValue},
-    key_range::{KeyRange, RangeEnd},
     mvcc::Keyspace,
     query::{KeyValue, QueryError},
     version_log::version::{ROW_OVERHEAD_BYTES, Version, VersionPosition},
@@ -24,44 +24,6 @@ pub struct Changes {
     pub revisions: Vec<RevisionChanges>,
     /// The revision to continue from.
     pub next_revision: u64,
-}
-
-/// All events of one revision.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RevisionChanges {
-    /// The revision.
-    pub revision: u64,
-    /// Its events, in the order of its writes; each key at most once.
-    pub events: Vec<Event>,
-}
-
-/// One write as watchers see it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Event {
-    /// What happened to the key.
-    pub kind: EventKind,
-    /// The written pair; for a deletion only the key and `mod_revision` are set.
-    pub pair: KeyValue,
-    /// The replaced pair; `None` if the key did not exist or the pair is compacted.
-    pub previous: Option<KeyValue>,
-}
-
-/// What happened to a key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum EventKind {
-    /// It was written.
-    Put,
-    /// It was deleted.
-    Delete,
-}
-
-impl Event {
-    /// The size of the event in logical bytes.
-    #[must_use]
-    pub fn logical_bytes(&self) -> u64 {
-        let pair = |pair: &KeyValue| (pair.key.len() + pair.value.len()) as u64;
-        ROW_OVERHEAD_BYTES + pair(&self.pair) + self.previous.as_ref().map_or(0, pair)
-    }
 }
 
 /// The part already read of a revision that changed more keys than one step reads; see
@@ -307,10 +269,16 @@ impl ChangeCollector {
             pair: self.pair(version, revision, false),
             previous: keyspace.previous(version).map(|before| self.pair(before, revision, true)),
         };
-        self.bytes += event.logical_bytes();
+        self.bytes += logical_bytes(&event);
         match self.revisions.last_mut() {
             Some(last) if last.revision == revision => last.events.push(event),
             _ => self.revisions.push(RevisionChanges { revision, events: vec![event] }),
         }
     }
+}
+
+/// The size of an event in logical bytes.
+pub(super) fn logical_bytes(event: &Event) -> u64 {
+    let pair = |pair: &KeyValue| (pair.key.len() + pair.value.len()) as u64;
+    ROW_OVERHEAD_BYTES + pair(&event.pair) + event.previous.as_ref().map_or(0, pair)
 }

@@ -11,8 +11,8 @@
 use std::ops::Bound;
 
 use crate::{
+    KeyRange, RangeEnd,
     cold::{StoredPair, StoredRange},
-    key_range::{KeyRange, RangeEnd},
     mvcc::{Keyspace, bounds},
     query::{KeyValue, PartialCount, QueryError, RangeOutcome, RangeQuery, SortOrder, SortTarget},
     version_log::{

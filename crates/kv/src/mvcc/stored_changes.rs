@@ -7,8 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
+    EventKind, RevisionChanges,
     cold::{ColdValue, LoadedValues},
-    mvcc::changes::{Changes, ColdEventValue, Event, EventKind, FoundChanges, RevisionChanges},
+    mvcc::changes::{Changes, ColdEventValue, FoundChanges, logical_bytes},
     query::KeyValue,
 };
 
@@ -58,7 +59,7 @@ impl StoredRevision {
     /// The logical bytes of its events, without the cold values.
     #[must_use]
     pub fn bytes_in_memory(&self) -> u64 {
-        self.changes.events.iter().map(Event::logical_bytes).sum()
+        self.changes.events.iter().map(logical_bytes).sum()
     }
 
     /// The kind of each event, and its pair without the value.

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    TokenVerifier,
+    SettingValues, TokenVerifier,
     losses::RecordedLoss,
     pair::PairRules,
-    settings::SettingValues,
     site::{Chain, SiteEvent, SiteRole, Takeover, high_water_marks::HighWaterMarks},
 };
 

@@ -9,12 +9,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::{
-    TOKEN_VERIFIERS_FORMAT,
+    Origin, Settings, TOKEN_VERIFIERS_FORMAT,
     auth::TokenKeyChange,
     auth::{REVOCATIONS_FORMAT, ROOT},
     command::{
         Command,
-        envelope::{Envelope, Origin, Proposal},
+        envelope::{Envelope, Proposal},
     },
     lease::{self, LeaseOwner},
     mvcc::compaction::sweep_budget,
@@ -25,7 +25,6 @@ use crate::{
         cached_outcome::{CachedOutcome, request_digest},
         idempotency::{AUTH_SWITCH_FORMAT, IDEMPOTENCY_KEY_LEN_MAX, scoped_key},
     },
-    settings::Settings,
     store::{
         ENDED_LEASES_MAX, Store,
         txn::{TxnChecker, TxnExecutor},

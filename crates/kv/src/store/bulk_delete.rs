@@ -3,10 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use crate::{
+    KeyRange, RangeEnd,
     command::{Command, Delete, Operation, Txn, envelope::Envelope},
     index::arena::StagedLeaves,
     key::Key,
-    key_range::{KeyRange, RangeEnd},
     mvcc::bulk_delete::{BulkDelete, KeysToDelete},
     outcome::Applied,
     store::{ENDED_LEASES_MAX, Store, txn::collect_path},

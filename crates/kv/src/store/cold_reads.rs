@@ -5,9 +5,9 @@
 //! caller can count the bytes before it loads them.
 
 use crate::{
+    KeyRange,
     cold::{LoadedValues, MissingValues, StoredRange},
     command::{Command, Txn},
-    key_range::KeyRange,
     mvcc::{changes::PartlyReadRevision, range::CountMode, stored_changes::StoredChanges},
     outcome::{Outcome, Refusal, TxnOutcome},
     query::{QueryError, RangeOutcome, RangeQuery},

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_kv_types::import::{
+    FOLLOW_FORMAT, Import, ImportedLease, impossible, split_compaction,
+};
+
 use crate::{
-    command::{
-        import::{FOLLOW_FORMAT, Import, ImportedLease, split_compaction},
-        validation::impossible,
-    },
-    lease::{LEASE_TTL_MS_MAX, LEASES_MAX},
+    LEASE_TTL_MS_MAX,
+    lease::LEASES_MAX,
     outcome::{ImportRefusal, Outcome, Refusal},
     query::KeyValue,
     state_hash::{HashedRowKind, RowHasher, StateHash},

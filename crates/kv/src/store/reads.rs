@@ -6,9 +6,9 @@
 use bytes::Bytes;
 
 use crate::{
+    KeyRange,
     command::Txn,
     key::Key,
-    key_range::KeyRange,
     lease::LeaseView,
     mvcc::{
         changes::{Changes, FoundChanges, PartlyReadRevision},

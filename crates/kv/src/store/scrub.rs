@@ -237,7 +237,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        command::{Command, Put, envelope::Origin},
+        Origin,
+        command::{Command, Put},
         key::Key,
         version_log::value::Value,
     };

@@ -13,8 +13,8 @@ mod cold_values;
 use std::collections::BTreeMap;
 
 use crate::{
+    KeyRange, RangeEnd, Settings,
     command::{Compare, Delete, Operand, Operation, Put, Relation, Txn},
-    key_range::{KeyRange, RangeEnd},
     lease::LeaseTable,
     mvcc::{
         Keyspace, WriteTxn,
@@ -24,7 +24,6 @@ use crate::{
     outcome::{DeleteOutcome, OperationOutcome, PutOutcome, Refusal, TxnOutcome},
     query::{QueryError, RangeOutcome, RangeQuery},
     quota::QuotaUsage,
-    settings::Settings,
     version_log::{
         value::ValueAccess,
         version::{ROW_OVERHEAD_BYTES, Version},

@@ -2,7 +2,7 @@
 //! lives.
 
 use bytes::Bytes;
-use mainstay_kv::EventKind;
+use mainstay_kv_types::EventKind;
 use mainstay_world::{sleep, spawn};
 use tokio::sync::watch;
 

@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{Auth, User};
 use crate::{
-    TOKEN_VERIFIERS_FORMAT, TokenVerifier,
+    KeyRange, TOKEN_VERIFIERS_FORMAT, TokenVerifier,
     auth::{
         AuthCommand, AuthRefusal, GRANTS_MAX, NAMES_MAX, Permission, REVOCATIONS_FORMAT, ROOT,
         Secret,
         rows::{RowId, Subject},
     },
-    key_range::KeyRange,
 };
 
 /// The state after a command.

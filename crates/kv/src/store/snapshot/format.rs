@@ -24,9 +24,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    key::Key, lease::LeaseOwner, settings::Settings, version_log::version::VersionPosition,
-};
+use crate::{Settings, key::Key, lease::LeaseOwner, version_log::version::VersionPosition};
 
 /// The newest snapshot format that this version writes and reads.
 pub const SNAPSHOT_FORMAT: u16 = 6;

@@ -6,9 +6,9 @@
 //! those versions hidden, which finds every value that it reads and few others.
 
 use crate::{
+    RangeEnd,
     cold::COLD_FORMAT,
     command::{Command, Operand, Operation, Txn},
-    key_range::RangeEnd,
     outcome::Refusal,
     query::{RangeQuery, SortOrder, SortTarget},
     store::txn::{TxnChecker, collect_path, take_all},

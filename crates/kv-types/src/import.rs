@@ -36,13 +36,21 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::query::KeyValue;
+use crate::{
+    command::validation::{check_sizes, check_ttl},
+    outcome::{ImportRefusal, Refusal},
+    query::KeyValue,
+    settings::Settings,
+};
 
 /// The lowest replicated format that has imports.
 pub const IMPORT_FORMAT: u64 = 2;
 
 /// The lowest replicated format in which an import can follow the changes of its source.
 pub const FOLLOW_FORMAT: u64 = 4;
+
+/// The highest revision that is accepted; it leaves room to count on without overflow.
+const REVISION_MAX: u64 = i64::MAX as u64 / 2;
 
 /// One step of an import.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,10 +106,39 @@ impl Import {
     pub const fn compaction(revision: u64) -> KeyValue {
         Self::deletion(Bytes::new(), revision)
     }
+
+    /// Validates the step against the settings, independent of the store's content.
+    ///
+    /// # Errors
+    /// The [`Refusal`] that applying the step would return.
+    pub fn check(&self, settings: &Settings) -> Result<(), Refusal> {
+        if settings.format < IMPORT_FORMAT {
+            return Err(Refusal::Unsupported);
+        }
+        match self {
+            Self::Begin { source: 0 } => Err(impossible(0, "a source has an id")),
+            Self::Begin { .. } | Self::Forget { .. } => Ok(()),
+            Self::Leases { granted, .. } => {
+                for (at, lease) in granted.iter().enumerate() {
+                    if lease.id == 0 || lease.ttl_ms == 0 {
+                        return Err(impossible(at, "a lease has an id and a time to live"));
+                    }
+                    check_ttl(lease.ttl_ms)?;
+                }
+                Ok(())
+            }
+            Self::Pairs { after_revision, pairs } => check_pairs(*after_revision, pairs, settings),
+            Self::End { revision, .. } if *revision > REVISION_MAX => {
+                Err(impossible(0, "nobody has counted that far"))
+            }
+            Self::End { .. } => Ok(()),
+        }
+    }
 }
 
 /// Splits the pairs of a step into those of keys and the revision of an [`Import::compaction`].
-pub(crate) fn split_compaction(pairs: &[KeyValue]) -> (&[KeyValue], Option<u64>) {
+#[must_use]
+pub fn split_compaction(pairs: &[KeyValue]) -> (&[KeyValue], Option<u64>) {
     match pairs.split_last() {
         Some((last, rest)) if *last == Import::compaction(last.mod_revision) => {
             (rest, Some(last.mod_revision))
@@ -117,4 +154,33 @@ pub struct ImportedLease {
     pub id: u64,
     /// The granted time to live in milliseconds.
     pub ttl_ms: u64,
+}
+
+fn check_pairs(after: u64, pairs: &[KeyValue], settings: &Settings) -> Result<(), Refusal> {
+    let may_follow = settings.format >= FOLLOW_FORMAT;
+    let (pairs, compaction) = if may_follow { split_compaction(pairs) } else { (pairs, None) };
+    if compaction > Some(REVISION_MAX) {
+        return Err(impossible(pairs.len(), "nobody has counted that far"));
+    }
+    let mut last = after;
+    for (at, pair) in pairs.iter().enumerate() {
+        check_sizes(&pair.key, &pair.value, settings)?;
+        let (created, changed) = (pair.create_revision, pair.mod_revision);
+        if changed < last || (at == 0 && changed == after) || changed > REVISION_MAX {
+            return Err(impossible(at, "its revision does not come after those before it"));
+        }
+        let is_put = (1..=changed).contains(&created) && (1..=changed).contains(&pair.version);
+        let is_deletion = (created, pair.version, pair.lease, pair.value.len()) == (0, 0, 0, 0);
+        if !(is_put || (is_deletion && may_follow)) {
+            return Err(impossible(at, "its revisions and its count of writes do not fit"));
+        }
+        last = changed;
+    }
+    Ok(())
+}
+
+/// Refuses the item number `at` of a step, which no source can have had.
+#[must_use]
+pub fn impossible(at: usize, why: &str) -> Refusal {
+    ImportRefusal::Impossible { at: at as u64, why: why.to_owned() }.into()
 }

@@ -17,6 +17,7 @@ pub struct KeyRange {
 impl KeyRange {
     /// A range of one key.
     #[must_use]
+    #[inline]
     pub const fn key(key: Bytes) -> Self {
         Self { start: key, end: RangeEnd::Single }
     }
@@ -47,6 +48,7 @@ impl KeyRange {
 
     /// Whether `key` lies in the range.
     #[must_use]
+    #[inline]
     pub fn contains(&self, key: &[u8]) -> bool {
         match &self.end {
             RangeEnd::Single => key == self.start,

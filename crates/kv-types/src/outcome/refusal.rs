@@ -180,7 +180,8 @@ pub enum Refusal {
 impl Refusal {
     /// Whether a repeated request gets this refusal again without being run. Refusals that may be
     /// temporary, or that concern the idempotency key or session itself, are not kept.
-    pub(crate) const fn is_cached(&self) -> bool {
+    #[must_use]
+    pub const fn is_cached(&self) -> bool {
         match self {
             Self::KeyEmpty
             | Self::KeyTooLarge { .. }

@@ -1,8 +1,57 @@
-//! Why a command is refused for reasons of authentication.
+//! Permissions, and why a command is refused for reasons of authentication.
 
 use serde::{Deserialize, Serialize};
 
-use crate::auth::{AUTH_FORMAT, NAME_LEN_MAX, RESERVED_PREFIX};
+use crate::key_range::KeyRange;
+
+/// The lowest replicated format that has users and roles.
+pub const AUTH_FORMAT: u64 = 3;
+
+/// The longest name of a user or role in bytes.
+pub const NAME_LEN_MAX: usize = 256;
+
+/// The prefix of principals that are not users: the cluster itself proposes some entries.
+pub const RESERVED_PREFIX: &str = "mainstay:";
+
+/// A permission of a role.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Permission {
+    /// The keys.
+    pub range: KeyRange,
+    /// What is allowed with them.
+    pub access: KeyAccess,
+}
+
+/// What a permission allows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyAccess {
+    /// Reading and watching.
+    Read,
+    /// Writing and deleting.
+    Write,
+    /// Both.
+    ReadWrite,
+}
+
+impl KeyAccess {
+    /// Whether it includes reading.
+    #[must_use]
+    pub const fn reads(self) -> bool {
+        matches!(self, Self::Read | Self::ReadWrite)
+    }
+
+    /// Whether it includes writing.
+    #[must_use]
+    pub const fn writes(self) -> bool {
+        matches!(self, Self::Write | Self::ReadWrite)
+    }
+
+    /// Whether it allows everything that `other` allows.
+    #[must_use]
+    pub fn includes(self, other: Self) -> bool {
+        self == Self::ReadWrite || self == other
+    }
+}
 
 /// Why a command was refused; it changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]

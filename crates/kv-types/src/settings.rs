@@ -8,24 +8,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{index::arena::KEY_LEN_MAX, lease::LEASE_TTL_MS_MAX, outcome::Refusal};
+use crate::outcome::Refusal;
 
-/// The newest format that this version can apply; see [`Settings::format`].
-///
-/// `apply` does not read this constant, otherwise two versions could apply an entry differently:
-/// the owner of the log stops before an entry that raises the format further.
-///
-/// | format | adds |
-/// |---|---|
-/// | 1 | everything that is not named below |
-/// | 2 | imports, see [`Command::Import`](crate::Command::Import) |
-/// | 3 | users and roles, see [`auth`](crate::auth); standby sites, see [`Site`](crate::Site) |
-/// | 4 | imports that follow their source, see [`FOLLOW_FORMAT`](crate::FOLLOW_FORMAT); a limit on the values that a transaction compares, see [`COLD_FORMAT`](crate::COLD_FORMAT) |
-/// | 5 | the rules of a pair, and changes of single settings, see [`PAIR_FORMAT`](crate::PAIR_FORMAT) |
-/// | 6 | switchovers that can be taken back, see [`DRAINING_FORMAT`](crate::DRAINING_FORMAT); the leases of waiters, and the size of guarded transactions, see [`LOCK_RETRY_FORMAT`](crate::LOCK_RETRY_FORMAT) |
-/// | 7 | the record of revoked rights, and the owners of leases, see [`REVOCATIONS_FORMAT`](crate::REVOCATIONS_FORMAT) |
-/// | 8 | tokens are signed with keys that the state does not contain, see [`TOKEN_VERIFIERS_FORMAT`](crate::TOKEN_VERIFIERS_FORMAT) |
-pub const SETTINGS_FORMAT: u64 = 8;
+/// The longest time to live of a lease, as in etcd: 9,000,000,000 seconds.
+pub const LEASE_TTL_MS_MAX: u64 = 9_000_000_000 * 1_000;
 
 /// New values of some settings, by the names of their fields; a switch is 0 or 1.
 pub type SettingValues = BTreeMap<String, u64>;
@@ -71,8 +57,8 @@ pub struct Settings {
     /// How long a voter must be silent before it is removed, once its replacement is there, in
     /// milliseconds.
     pub dead_after_ms: u64,
-    /// Whether an operator made the cluster read-only: commands that clients start are refused; see
-    /// [`Command::is_held_back`](crate::Command::is_held_back).
+    /// Whether an operator made the cluster read-only: commands that clients start are refused,
+    /// except for the renewal and revocation of leases.
     pub read_only: bool,
 }
 
@@ -105,7 +91,7 @@ impl Default for Settings {
 
 impl Settings {
     /// The highest [`key_bytes_max`](Self::key_bytes_max).
-    pub const KEY_BYTES_MAX: u64 = KEY_LEN_MAX as u64;
+    pub const KEY_BYTES_MAX: u64 = 64 * 1024;
 
     /// The highest [`value_bytes_max`](Self::value_bytes_max): a key and a value must fit into an
     /// entry, with room for a transaction around them.
@@ -226,17 +212,22 @@ impl Settings {
     }
 
     /// The logical bytes that the table of idempotency keys may use.
-    pub(crate) const fn idempotency_bytes_max(&self) -> u64 {
+    #[must_use]
+    #[inline]
+    pub const fn idempotency_bytes_max(&self) -> u64 {
         percent_of(self.quota_bytes, self.idempotency_share_percent)
     }
 
     /// The logical bytes at which a warning is raised.
-    pub(crate) const fn warning_bytes(&self) -> u64 {
+    #[must_use]
+    #[inline]
+    pub const fn warning_bytes(&self) -> u64 {
         percent_of(self.quota_bytes, self.quota_warning_percent)
     }
 }
 
 /// Rounded down; exact, without overflow.
+#[inline]
 const fn percent_of(bytes: u64, percent: u64) -> u64 {
     (bytes / 100).saturating_mul(percent) + bytes % 100 * percent / 100
 }

@@ -37,6 +37,7 @@ pub struct RangeQuery {
 impl RangeQuery {
     /// A query for all of `range` at the present revision, in key order.
     #[must_use]
+    #[inline]
     pub const fn new(range: KeyRange) -> Self {
         Self {
             range,
@@ -55,12 +56,14 @@ impl RangeQuery {
 
     /// Whether the response is the complete range in key order, so that it can be read in pages.
     #[must_use]
+    #[inline]
     pub fn is_plain(&self) -> bool {
         self.target == SortTarget::Key && self.order != SortOrder::Descend && !self.has_filters()
     }
 
     /// Whether a pair is within the query's bounds on revisions.
     #[must_use]
+    #[inline]
     pub const fn admits(&self, pair: &KeyValue) -> bool {
         self.admits_revisions(pair.mod_revision, pair.create_revision)
     }
@@ -73,7 +76,9 @@ impl RangeQuery {
     }
 
     /// The order of two pairs, each with its value, in the response.
-    pub(crate) fn order_of(
+    #[must_use]
+    #[inline]
+    pub fn order_of(
         &self,
         (left, left_value): (&KeyValue, &[u8]),
         (right, right_value): (&KeyValue, &[u8]),
@@ -90,7 +95,10 @@ impl RangeQuery {
         by_target.then_with(|| left.key.cmp(&right.key))
     }
 
-    pub(crate) const fn admits_revisions(&self, modified: u64, created: u64) -> bool {
+    /// Whether a pair that was written and created at these revisions is within the bounds.
+    #[must_use]
+    #[inline]
+    pub const fn admits_revisions(&self, modified: u64, created: u64) -> bool {
         const fn within(revision: u64, min: u64, max: u64) -> bool {
             revision >= min && (max == 0 || revision <= max)
         }
@@ -100,6 +108,7 @@ impl RangeQuery {
 
     /// Whether the query has bounds on revisions.
     #[must_use]
+    #[inline]
     pub const fn has_filters(&self) -> bool {
         self.min_mod_revision != 0
             || self.max_mod_revision != 0
