@@ -33,7 +33,6 @@ use tonic::{Status, body::Body};
 use self::{error_response::last_line, requests::JsonRequests};
 use crate::{
     grpc::{
-        body_budget::MESSAGE_TIMEOUT,
         context::{RETRY_HEADERS, TRACEPARENT, context_of, lacks_leader},
         deadline::GRPC_TIMEOUT,
         frames::{FrameReader, streamed},
@@ -95,15 +94,13 @@ async fn call_service(
     }
     authenticate_early(api, &context, call).await?;
     let limits = MessageLimits::new(call, &api.service.settings());
-    let mut requests = JsonRequests::new(body, limits, api.service.body_budget().reservation());
+    let mut requests = JsonRequests::new(body, limits, api.service.body_budget().clone());
     let body = if call.client_streams {
         // Waits for the first message, so that malformed JSON is refused with its own error.
         let first = stream::iter(requests.next().await?.map(Ok));
         streamed(first.chain(requests.frames()).boxed())
     } else {
-        let only = mainstay_world::timeout(MESSAGE_TIMEOUT, requests.only()).await;
-        let late = |_| Status::deadline_exceeded("the body did not arrive");
-        Body::new(Full::new(only.map_err(late)??))
+        Body::new(Full::new(requests.only().await?))
     };
     let mut request = Request::new(body);
     *request.method_mut() = Method::POST;

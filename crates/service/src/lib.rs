@@ -16,11 +16,11 @@
 //! | `request_id` | idempotency keys for requests that take several writes, or none |
 //! | `leader_contact` | whether watches and waiters at this node can still learn of changes |
 //! | `audit` | the audit log, and the record of refused requests |
-//! | [`request_limits`] | the limits that apply before a request is decoded |
+//! | [`request_limits`] | reading a body, and the limits that apply before it is decoded |
 //!
 //! Invariants: a handler reaches the store only through an operation or an [`Authorized`]; every
 //! wait has a deadline and every queue a limit; a write that may still take effect is never
-//! reported as refused. This crate knows no HTTP or sockets. Replication is the task of
+//! reported as refused. This crate knows no routes or sockets. Replication is the task of
 //! `consensus`, the semantics of commands that of `kv`.
 //!
 //! Start reading at `service/kv.rs`, then at `pipeline.rs`.

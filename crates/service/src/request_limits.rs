@@ -5,12 +5,14 @@
 //! content is validated after decoding, in `read::validation` and by
 //! [`mainstay_kv::Command::check`].
 
+mod arriving_body;
 mod body_budget;
 mod json_scan;
 
 use mainstay_kv::{Settings, TXN_DEPTH_MAX};
 
 pub use self::{
+    arriving_body::{ArrivingBody, BODY_TIMEOUT, BodyError},
     body_budget::{BodyBudget, BodyReservation, BudgetExceeded},
     json_scan::JsonLimitScanner,
 };

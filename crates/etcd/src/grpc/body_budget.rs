@@ -6,21 +6,17 @@
 use std::{
     pin::Pin,
     task::{Context, Poll},
-    time::Duration,
 };
 
 use bytes::{Buf as _, Bytes};
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use mainstay_service::request_limits::{BodyBudget, BodyReservation};
+use mainstay_service::request_limits::{BODY_TIMEOUT, BodyBudget, BodyReservation};
 use tonic::{Status, body::Body};
 
 use crate::{
     error,
     grpc::{frames::HEAD_BYTES, limits::MESSAGE_BYTES_CEILING},
 };
-
-/// The longest time between the first and the last byte of a message.
-pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A body of gRPC frames that counts the bytes of incomplete messages.
 pub(crate) struct BudgetedRequestBody {
@@ -114,7 +110,7 @@ impl HttpBody for BudgetedRequestBody {
             if this.progress.unfinished_bytes() == 0 {
                 this.late = None;
             } else if this.late.is_none() {
-                this.late = Some(Box::pin(mainstay_world::sleep(MESSAGE_TIMEOUT)));
+                this.late = Some(Box::pin(mainstay_world::sleep(BODY_TIMEOUT)));
             }
         }
         Poll::Ready(Some(Ok(frame)))
