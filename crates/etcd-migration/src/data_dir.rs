@@ -26,8 +26,6 @@ mod error;
 mod exchange;
 pub mod fence;
 mod files;
-#[cfg(test)]
-mod fixture;
 pub mod layout;
 mod marker;
 mod members;
@@ -35,6 +33,8 @@ mod progress;
 pub mod revert;
 mod steps;
 pub mod survey;
+#[cfg(test)]
+mod tests;
 mod wal;
 
 use std::{path::Path, sync::Arc};

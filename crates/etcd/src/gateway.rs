@@ -10,11 +10,11 @@
 
 mod error_response;
 pub(crate) mod json;
-mod large_json;
 mod paths;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod transcoder;
 
 use std::net::SocketAddr;
 
@@ -116,7 +116,7 @@ async fn call_service(
         return Err(status);
     }
     if response.extensions().get::<ChunkedResponse>().is_some() {
-        return Ok(json_response(large_json::converted(response.into_body(), &call.output)));
+        return Ok(json_response(transcoder::converted(response.into_body(), &call.output)));
     }
     let frames = FrameReader::new(response.into_body());
     if call.server_streams {

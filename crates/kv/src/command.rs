@@ -4,7 +4,6 @@
 //! of [`SiteCommand`] or [`AuthCommand`], together with the lowest replicated format in which it may
 //! be proposed.
 
-pub(crate) mod compressed_values;
 pub(crate) mod envelope;
 
 use bytes::Bytes;

@@ -73,7 +73,7 @@ pub use cold::{
     COLD_FORMAT, ColdValue, LoadedValues, MissingValues, StoredPair, StoredRange, StoredValue,
     ValueReference,
 };
-pub use command::compressed_values::CompressedValue;
+pub use command::envelope::compressed_values::CompressedValue;
 pub use command::envelope::{
     ClockStamp, ENVELOPE_BYTES_MAX, ENVELOPE_FORMAT, Envelope, EnvelopeError, Proposal,
     WALL_SKEW_MS_MAX,

@@ -7,7 +7,10 @@
 //!
 //! Both begin with [`Pipeline::admit`], and continue in `write` and `read`. Keep-alives are
 //! authorized one by one and then take the way of a write in batches (`keep_alive`).
+//! `command` lists the writes, `sampler` chooses those that are timed or traced, and `fallback`
+//! serves a read without a leader.
 
+pub(crate) mod fallback;
 pub(crate) mod keep_alive;
 pub(crate) mod load_sampler;
 mod read;
@@ -22,6 +25,7 @@ use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_kv::Command;
 use mainstay_world::{History, World};
 
+use self::{fallback::StaleFallback, sampler::WriteSampler};
 use crate::{
     admission::{
         AdmissionController, AdmissionPermit, AdmissionRequest, cost::RequestCost,
@@ -34,8 +38,6 @@ use crate::{
     },
     context::RequestContext,
     error::{Denied, ServiceError},
-    read::fallback::StaleFallback,
-    write::sampler::WriteSampler,
 };
 
 /// The stages that reads and writes pass.
@@ -162,3 +164,6 @@ impl Pipeline {
         self.refusals.refused(history, operation, principal, *client, *trace_id, error);
     }
 }
+
+pub(crate) mod command;
+pub(crate) mod sampler;

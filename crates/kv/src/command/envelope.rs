@@ -16,17 +16,14 @@
 //! The wall time is informational and for point-in-time recovery; no outcome depends on it but the
 //! id of a new lease. It is what the leader's clock showed, so it can jump in both directions.
 
+pub(crate) mod compressed_values;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use mainstay_codec::{DecodeError, DecompressError, EncodeError};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    Origin, Settings, SiteCommand,
-    command::{
-        Command,
-        compressed_values::{self, CompressedValue},
-    },
-};
+use self::compressed_values::CompressedValue;
+use crate::{Origin, Settings, SiteCommand, command::Command};
 
 /// The format of an envelope without compressed values.
 pub const ENVELOPE_FORMAT: u16 = 1;

@@ -22,11 +22,10 @@ use crate::{
     context::RequestContext,
     error::{Denied, ServiceError, limit::Limit},
     pipeline::{
-        Pipeline,
+        Pipeline, command,
         write::{ATTEMPTS_MAX, MISMATCHED_OUTCOME},
     },
     response::WriteResult,
-    write::command,
 };
 
 /// The most keep-alives that wait to be proposed.

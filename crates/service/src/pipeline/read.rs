@@ -11,8 +11,8 @@ use crate::{
     context::RequestContext,
     error::ServiceError,
     pipeline::Pipeline,
-    read::values::read_with_values,
     response::{Consistency, Freshness, ReadResult},
+    store_reader::values::read_with_values,
 };
 
 impl Pipeline {

@@ -14,14 +14,14 @@ use crate::{
     auth::{authorizer::Caller, rules::Access},
     context::{Priority, RequestContext},
     error::{Denied, ServiceError},
-    pipeline::Pipeline,
-    read::values::read_with_values,
-    request_id::{RequestId, has_changed_store, has_effect},
-    response::WriteResult,
-    write::{
+    pipeline::{
+        Pipeline,
         command::{TypedCommand, cost},
         sampler::WriteSample,
     },
+    request_id::{RequestId, has_changed_store, has_effect},
+    response::WriteResult,
+    store_reader::values::read_with_values,
 };
 
 /// How often a write is checked and proposed again because the permissions have changed.

@@ -15,8 +15,8 @@ use crate::{
     admission::limits::{InFlightCounters, InFlightLimits},
     auth::authorizer::Caller,
     error::ServiceError,
-    read::StoreReader as _,
-    test_store::TestStore,
+    store_reader::StoreReader as _,
+    tests::store::TestStore,
 };
 
 /// A hub over a store, with small limits.

@@ -15,9 +15,8 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::data_dir::{
-    DataDirKind, complete, files,
-    fixture::{CLUSTER_ID, EtcdMember, put_request},
-    inspect,
+    DataDirKind, complete, files, inspect,
+    tests::fixture::{CLUSTER_ID, EtcdMember, put_request},
 };
 
 /// Fails every call after some that change or open names, as if the process had ended.

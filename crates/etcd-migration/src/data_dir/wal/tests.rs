@@ -9,7 +9,7 @@ use proptest::{
 };
 
 use super::*;
-use crate::data_dir::fixture::{CLUSTER_ID, LogWriter, put_request};
+use crate::data_dir::tests::fixture::{CLUSTER_ID, LogWriter, put_request};
 
 /// The contents of files by name.
 type Files = BTreeMap<String, Vec<u8>>;

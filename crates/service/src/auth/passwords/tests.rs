@@ -4,7 +4,7 @@ use std::assert_matches;
 
 use mainstay_kv::{AuthCommand, Command};
 
-use crate::{auth::passwords::*, read::StoreReader as _, test_store::TestStore};
+use crate::{auth::passwords::*, store_reader::StoreReader as _, tests::store::TestStore};
 
 fn secret(text: &str) -> Secret {
     Secret::new(Bytes::copy_from_slice(text.as_bytes()))

@@ -8,7 +8,7 @@ use mainstay_kv::{
     auth::{KeyAccess, Permission},
 };
 
-use crate::{auth::rules::*, read::StoreReader as _, test_store::TestStore};
+use crate::{auth::rules::*, store_reader::StoreReader as _, tests::store::TestStore};
 
 impl LeaseKeys for TestStore {
     fn with_store(&self, holds: impl FnOnce(&Store) -> bool) -> bool {

@@ -1,0 +1,3 @@
+//! What the unit tests of the data directory share.
+
+pub(super) mod fixture;

@@ -1,0 +1,169 @@
+//! The operations on keys: put, delete, transaction, compaction and range reads.
+
+use bytes::Bytes;
+use mainstay_kv::{
+    Delete, DeleteOutcome, KeyRange, KeyValue, LoadedValues, Put, PutOutcome, RangeOutcome,
+    RangeQuery, Store, Txn,
+};
+
+use crate::{
+    auth::rules::Access,
+    context::RequestContext,
+    error::ServiceError,
+    operations::Service,
+    pipeline::command,
+    response::{Consistency, Freshness, ReadResult, TxnResult, WriteResult},
+    store_reader::{
+        PageBounds, RangeRead,
+        range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
+        validation::check_range,
+    },
+};
+
+impl Service {
+    /// Writes one key.
+    ///
+    /// # Errors
+    /// [`ServiceError`]; the write had no effect, except with [`ServiceError::OutcomeUnknown`].
+    pub async fn put(
+        &self,
+        context: &RequestContext,
+        put: Put,
+    ) -> Result<WriteResult<PutOutcome>, ServiceError> {
+        self.0.pipeline.write(context, command::put(put)).await
+    }
+
+    /// Deletes a range of keys.
+    ///
+    /// # Errors
+    /// As [`Service::put`].
+    pub async fn delete(
+        &self,
+        context: &RequestContext,
+        delete: Delete,
+    ) -> Result<WriteResult<DeleteOutcome>, ServiceError> {
+        check_range(&delete.range, &self.settings())?;
+        self.0.pipeline.write(context, command::delete(delete)).await
+    }
+
+    /// Runs a transaction. One that only reads is served as a read with `consistency`.
+    ///
+    /// # Errors
+    /// As [`Service::put`] and [`Service::range`].
+    pub async fn txn(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        txn: Txn,
+    ) -> Result<TxnResult, ServiceError> {
+        if txn.is_read_only() && !context.has_own_origin() {
+            let operation = ("txn", Access::Txn(&txn));
+            let read = |store: &Store, loaded: &LoadedValues| {
+                Ok(store.read_with(&txn, loaded)?.map_err(ServiceError::from))
+            };
+            let ReadResult { value: outcome, revision, freshness } =
+                self.0.pipeline.read_values(context, operation, consistency, read).await?;
+            return Ok(TxnResult { outcome, revision, repeated: false, freshness });
+        }
+        let WriteResult { outcome, revision, repeated, .. } =
+            self.0.pipeline.write(context, command::txn(txn)).await?;
+        Ok(TxnResult { outcome, revision, repeated, freshness: Freshness::Linearizable })
+    }
+
+    /// Compacts up to `revision`: removes versions that are not the newest of their key there.
+    /// Returns the lowest readable revision.
+    ///
+    /// # Errors
+    /// As [`Service::put`].
+    pub async fn compact(
+        &self,
+        context: &RequestContext,
+        revision: u64,
+    ) -> Result<WriteResult<u64>, ServiceError> {
+        self.0.pipeline.write(context, command::compact(revision)).await
+    }
+
+    /// Reads one key at `revision`, 0 for the present one; `None` if it does not exist there.
+    ///
+    /// # Errors
+    /// As [`Service::range`].
+    pub async fn get(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        key: Bytes,
+        revision: u64,
+    ) -> Result<ReadResult<Option<KeyValue>>, ServiceError> {
+        let query = RangeQuery { revision, ..RangeQuery::new(KeyRange::key(key)) };
+        check_range(&query.range, &self.settings())?;
+        let operation = ("get", Access::Read(&query.range));
+        let read = |store: &Store, loaded: &LoadedValues| {
+            let found = store.range_with(&query, loaded)?;
+            Ok(found.map(|mut found| found.pairs.pop()).map_err(ServiceError::from))
+        };
+        self.0.pipeline.read_values(context, operation, consistency, read).await
+    }
+
+    /// Reads a range of keys.
+    ///
+    /// # Errors
+    /// [`ServiceError`]: the range is refused, the revision is compacted or in the future, the
+    /// response is too large, or there is no leader before the deadline.
+    pub async fn range(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+    ) -> Result<ReadResult<RangeOutcome>, ServiceError> {
+        self.range_or_page(context, consistency, query, None).await
+    }
+
+    /// As [`Service::range`], but returns at most a page of the keys.
+    ///
+    /// # Errors
+    /// As [`Service::range`].
+    pub async fn page(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+        bounds: PageBounds,
+    ) -> Result<ReadResult<RangeOutcome>, ServiceError> {
+        self.range_or_page(context, consistency, query, Some(bounds)).await
+    }
+
+    /// As [`Service::range`], for a response of any size.
+    ///
+    /// # Errors
+    /// As [`Service::range`].
+    pub async fn range_in_parts(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+        size: PairSize,
+    ) -> Result<ReadResult<ChunkedRange>, ServiceError> {
+        check_range(&query.range, &self.settings())?;
+        let operation = ("range", Access::Read(&query.range));
+        let mut reader =
+            ChunkedRangeReader::new(&self.0.pipeline.in_flight, context.deadline, size);
+        self.0
+            .pipeline
+            .read(context, operation, consistency, |store| reader.read(store, query))
+            .await
+    }
+
+    async fn range_or_page(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        query: &RangeQuery,
+        page: Option<PageBounds>,
+    ) -> Result<ReadResult<RangeOutcome>, ServiceError> {
+        check_range(&query.range, &self.settings())?;
+        let operation = ("range", Access::Read(&query.range));
+        let (in_flight, deadline) = (&*self.0.pipeline.in_flight, context.deadline);
+        let read = RangeRead { query, in_flight, deadline, page };
+        self.0.pipeline.read(context, operation, consistency, |store| read.run(store)).await
+    }
+}
