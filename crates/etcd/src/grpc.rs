@@ -9,10 +9,9 @@ pub(crate) mod deadline;
 pub(crate) mod fast_path;
 pub(crate) mod frames;
 pub(crate) mod large_response;
-pub(crate) mod leader_loss;
 pub(crate) mod limits;
 pub(crate) mod message;
-pub(crate) mod shutdown;
+pub(crate) mod stream_end;
 
 use std::{
     future::ready,
@@ -40,10 +39,9 @@ use tower::service_fn;
 use self::{
     context::requires_leader,
     large_response::{ChunkedResponse, UnaryResponse},
-    leader_loss::until_leaderless,
     limits::{MessageLimits, authenticate_early},
     message::OutgoingMessage,
-    shutdown::ResponseStream,
+    stream_end::{ResponseStream, until_leaderless},
 };
 use crate::{error, state::ApiState};
 

@@ -33,10 +33,9 @@ mod grpc;
 mod router;
 mod services;
 mod state;
-mod version;
 
 pub use api::EtcdApi;
 pub use grpc::fast_path::EtcdResponseBody;
 pub use router::CallCounts;
 pub use router::client_versions::ClientRequestCount;
-pub use version::{ETCD_VERSION, STORAGE_VERSION};
+pub use services::maintenance::{ETCD_VERSION, STORAGE_VERSION};

@@ -15,17 +15,20 @@
 mod command;
 mod grants;
 mod rows;
-mod secret;
 mod state;
 mod table;
 
 pub(crate) use self::state::changes::TokenKeyChange;
 pub use command::AuthCommand;
 pub use grants::Grants;
+use std::fmt;
+
+use bytes::Bytes;
 use mainstay_kv_types::auth::RESERVED_PREFIX;
+use serde::{Deserialize, Serialize};
+
 pub use mainstay_kv_types::auth::{AUTH_FORMAT, AuthRefusal, KeyAccess, NAME_LEN_MAX, Permission};
 pub(crate) use rows::AuthRow;
-pub use secret::Secret;
 pub use state::{Auth, User};
 pub(crate) use table::AuthTable;
 
@@ -50,3 +53,33 @@ const NAMES_MAX: usize = 10_000;
 
 /// The most permissions of a role, and the most roles of a user.
 const GRANTS_MAX: usize = 1_000;
+
+/// A secret, such as the hash of a password. Its `Debug` form does not contain it.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Secret(Bytes);
+
+impl Secret {
+    /// Wraps the bytes of a secret.
+    #[must_use]
+    pub const fn new(bytes: Bytes) -> Self {
+        Self(bytes)
+    }
+
+    /// The bytes.
+    #[must_use]
+    pub fn expose(&self) -> &[u8] {
+        &self.0
+    }
+
+    /// Whether it has no bytes, or only zeros, which bcrypt does not tell from none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.expose().iter().all(|byte| *byte == 0)
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Secret")
+    }
+}

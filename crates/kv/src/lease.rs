@@ -6,7 +6,6 @@
 //!
 //! Deleting the keys of an ended lease is the caller's task, because it needs a revision.
 
-pub(crate) mod id;
 mod lock_keys;
 
 use std::{
@@ -17,6 +16,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_kv_types::check_ttl;
 use serde::{Deserialize, Serialize};
+use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use self::lock_keys::LockKeys;
 use crate::{
@@ -304,4 +304,40 @@ fn row_hash(id: u64, ttl_ms: u64, deadline_ms: u64) -> StateHash {
 fn owner_hash(id: u64, LeaseOwner { user, auth_revision }: &LeaseOwner) -> StateHash {
     let mut row = RowHasher::new(HashedRowKind::LeaseOwner);
     row.word(id).word(*auth_revision).bytes(user.as_bytes()).finish()
+}
+
+/// The only replicated format in which ids have a checksum: the id of a user's lease ends with a
+/// checksum of its other bits and the user's name. Nothing reads that checksum, but replicas of all
+/// versions have to choose the same id.
+pub(crate) const CHECKSUM_FORMAT: u64 = 6;
+
+/// The bits of the checksum.
+const CHECKSUM_MASK: u64 = (1 << 24) - 1;
+
+/// Endless ids that follow from `seed`, for a lease of `user`: positive, of 63 bits, and the same on
+/// every replica.
+pub(crate) fn id_choices(seed: u64, user: Option<&str>) -> impl Iterator<Item = u64> {
+    (0_u64..)
+        .map(move |attempt| xxh3_64(&[seed.to_le_bytes(), attempt.to_le_bytes()].concat()) >> 1)
+        .map(move |id| user.map_or(id, |user| with_checksum(id, user)))
+        .filter(|id| *id != 0)
+}
+
+fn with_checksum(id: u64, user: &str) -> u64 {
+    let high = id & !CHECKSUM_MASK;
+    high | xxh3_64_with_seed(user.as_bytes(), high) & CHECKSUM_MASK
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Replicas of all versions have to choose the same.
+    #[test]
+    fn the_choice_is_fixed() {
+        assert_eq!(
+            [None, Some("ann")].map(|user| id_choices(7, user).next()),
+            [Some(2_587_749_873_546_980_831), Some(2_587_749_873_553_886_315)]
+        );
+    }
 }

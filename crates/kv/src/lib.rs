@@ -39,7 +39,7 @@
 //! | `cold` | values that are in a file of the owner, and how reads get them |
 //! | `lease`, `session`, [`auth`] | the other tables; `session` also has the idempotency keys |
 //! | [`lock_key`] | how the keys of locks are named |
-//! | `quota`, `site` | used space, and the role as primary or standby |
+//! | `site` | the role as primary or standby |
 //! | `origin` | the cluster that a restored one continues |
 //! | `pair` | the stored rules of an archive and of a pair of sites |
 //! | [`text`] | keys and commands in words |
@@ -57,7 +57,6 @@ mod losses;
 mod mvcc;
 mod origin;
 mod pair;
-mod quota;
 mod session;
 mod site;
 mod state_hash;
@@ -101,14 +100,14 @@ pub use pair::{
 pub use query::{
     KeyValue, PartialCount, QueryError, RangeOutcome, RangeQuery, SortOrder, SortTarget,
 };
-pub use quota::QuotaUsage;
 pub use session::idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
-pub use site::high_water_marks::HighWaterMarks;
+pub use site::HighWaterMarks;
 pub use site::{
     Chain, DRAINING_FORMAT, PrimaryBaseSnapshot, SITE_FORMAT, Site, SiteChange, SiteCommand,
     SiteEvent, SiteEventKind, SiteLogPosition, SiteRole, Successor, Takeover,
 };
+pub use store::QuotaUsage;
 pub use store::txn::OUTCOME_BYTES_MAX;
 pub use store::{
     SETTINGS_FORMAT, Store,

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::site::high_water_marks::HighWaterMarks;
+use crate::site::HighWaterMarks;
 
 /// Where a cluster that was made from old data continues its archive.
 ///

@@ -11,7 +11,6 @@
 
 mod command;
 mod event;
-pub(crate) mod high_water_marks;
 
 use serde::{Deserialize, Serialize};
 
@@ -151,5 +150,26 @@ impl Site {
     pub const fn change(&self) -> SiteChange {
         let Self { changes, role, chain, takeover, .. } = *self;
         SiteChange { changes, role, chain, takeover, jump_above: None, event: None }
+    }
+}
+
+/// The highest numbers that a cluster is known to have used. A new epoch must exceed them, after a
+/// recovery, a restore or a failover.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct HighWaterMarks {
+    /// The sequence.
+    pub sequence: u64,
+    /// The revision.
+    pub revision: u64,
+}
+
+impl HighWaterMarks {
+    /// The higher of each number.
+    #[must_use]
+    pub fn max(self, other: Self) -> Self {
+        Self {
+            sequence: self.sequence.max(other.sequence),
+            revision: self.revision.max(other.revision),
+        }
     }
 }

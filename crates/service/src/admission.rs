@@ -16,7 +16,6 @@
 //! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
 //! decisions are made under one lock, which is never held across a wait.
 
-pub(crate) mod cost;
 pub(crate) mod limits;
 mod memory;
 pub(crate) mod protection;
@@ -38,11 +37,11 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::{
-    cost::RequestCost,
     limits::{InFlightCounters, InFlightPermits},
     memory::MemoryGauge,
     protection::{Protection, ProtectionMechanism},
     rates::{RateLimiter, Throttled},
+    request::RequestCost,
     stats::{AdmissionLoad, QueueLoad},
 };
 use crate::{

@@ -47,10 +47,9 @@ mod watch;
 
 pub use admission::{
     AdmissionPermit, FIXED_MEMORY_PERCENT,
-    cost::RequestCost,
     limits::InFlightLimits,
     protection::{Protection, ProtectionError},
-    request::MEMORY_SHED_PERCENT,
+    request::{MEMORY_SHED_PERCENT, RequestCost},
     stats::{AdmissionLoad, LimitCounts, QueueLoad},
 };
 pub use audit::{
@@ -64,6 +63,7 @@ pub use auth::{
 pub use context::{CertificateUser, ClientApi, Identity, Priority, RequestContext};
 pub use error::{Denied, ServiceError, limit::Limit};
 pub use leader_contact::LeaderContact;
+pub use operations::facts::ReadOnlyConditions;
 pub use operations::locks::{
     request::{
         LockError, LockGrant, LockGuard, LockLease, LockName, LockRelease, LockRequest, LockState,
@@ -71,7 +71,6 @@ pub use operations::locks::{
     },
     stats::LockStats,
 };
-pub use operations::read_only_mode::ReadOnlyConditions;
 pub use operations::{
     Service, admin::AuditEntry, authorized::Authorized, large_txn::ChunkedTxnResult,
 };

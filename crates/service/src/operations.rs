@@ -3,12 +3,11 @@
 
 pub(crate) mod admin;
 pub(crate) mod authorized;
-mod facts;
+pub(crate) mod facts;
 mod keys;
 pub(crate) mod large_txn;
 mod leases;
 pub(crate) mod locks;
-pub(crate) mod read_only_mode;
 mod retries;
 mod status;
 mod users;
@@ -28,14 +27,14 @@ use self::{
 use crate::{
     admission::{
         AdmissionPermit,
-        cost::RequestCost,
         limits::{InFlightCounters, InFlightLimits},
+        request::RequestCost,
     },
     auth::{authorizer::detect_cut_off, rules::Access},
     context::RequestContext,
     error::ServiceError,
     leader_contact::ContactMonitor,
-    pipeline::{Pipeline, keep_alive::KeepAliveBatcher, load_sampler::sample_load},
+    pipeline::{Pipeline, keep_alive::KeepAliveBatcher, sample_load},
     request_limits::BodyBudget,
     watch::{hub::WatchHub, permit::wake_watches, slices::SliceQueue},
 };

@@ -12,24 +12,24 @@
 
 pub(crate) mod fallback;
 pub(crate) mod keep_alive;
-pub(crate) mod load_sampler;
 mod read;
 mod write;
 
 use std::{
     fmt,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, Weak, atomic::AtomicU64},
+    time::Duration,
 };
 
 use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_kv::Command;
-use mainstay_world::{History, World};
+use mainstay_world::{self as world, History, World};
 
 use self::{fallback::StaleFallback, sampler::WriteSampler};
 use crate::{
     admission::{
-        AdmissionController, AdmissionPermit, AdmissionRequest, cost::RequestCost,
-        limits::InFlightCounters,
+        AdmissionController, AdmissionPermit, AdmissionRequest, MemorySample,
+        limits::InFlightCounters, request::RequestCost,
     },
     audit::{self, refusals::RefusalLog},
     auth::{
@@ -167,3 +167,35 @@ impl Pipeline {
 
 pub(crate) mod command;
 pub(crate) mod sampler;
+
+/// The time between two measurements, and the same while no request arrives and the store keeps its
+/// size.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Only one of this many samples of an idle node asks the OS for the memory.
+const IDLE_SAMPLES: u32 = 4;
+
+/// Measures the node periodically, so that no request has to. Ends with the service.
+pub(crate) async fn sample_load(pipeline: Weak<Pipeline>) {
+    let (mut resident, mut last_activity, mut idle_samples) = (0, None, 0);
+    while let Some(pipeline) = pipeline.upgrade() {
+        let (fixed, cached) =
+            pipeline.replica.read(|store| (store.fixed_memory_bytes(), store.cached_value_bytes()));
+        let stored = fixed + cached;
+        pipeline.admission.record_fixed_memory(fixed);
+        let load = pipeline.admission.load();
+        let activity = Some((stored, load.admitted, load.urgent));
+        let is_idle = std::mem::replace(&mut last_activity, activity) == activity;
+        idle_samples = if is_idle { (idle_samples + 1) % IDLE_SAMPLES } else { 0 };
+        if idle_samples == 0 {
+            resident = world::memory_bytes_used().unwrap_or(stored);
+        }
+        pipeline
+            .admission
+            .record_load(MemorySample { resident, stored }, pipeline.log.take_queue_delay());
+        pipeline.fallback.record_staleness(pipeline.log.staleness_across_sites());
+        drop(pipeline);
+        world::sleep_aligned(if is_idle { IDLE_INTERVAL } else { SAMPLE_INTERVAL }).await;
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! A list item takes two bytes on the wire and over a hundred when decoded, so a limit on bytes
 //! does not bound memory. Lists are therefore counted first, in one pass that keeps no item. The
-//! content is validated after decoding, in `read::validation` and by
+//! content is validated after decoding, in `operations::keys` and by
 //! [`mainstay_kv::Command::check`].
 
 mod arriving_body;

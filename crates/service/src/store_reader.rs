@@ -11,7 +11,6 @@ pub(crate) mod history;
 pub(crate) mod range_parts;
 mod sorted;
 pub(crate) mod txn_plan;
-pub(crate) mod validation;
 pub(crate) mod values;
 
 use mainstay_consensus::Replica;

@@ -33,7 +33,7 @@ use sha2::{Digest as _, Sha256};
 use self::users::{AuthRows, SnapshotUsersAndRoles, new_token_key};
 use crate::{
     bbolt::{FileBytes, FileReader, ReadError},
-    db_file::rows::LeaseRow,
+    db_file::LeaseRow,
 };
 
 /// A step takes no further revisions once it has reached this size.

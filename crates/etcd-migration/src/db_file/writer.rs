@@ -23,7 +23,7 @@
 use bytes::Bytes;
 use mainstay_etcd_protocol::{
     authpb::UserAddOptions,
-    convert::{is_alarm, permission::permission_of, signed},
+    convert::{is_alarm, permission_of, signed},
 };
 use mainstay_kv::{
     Auth, HistoryIterator, HistoryVersion,
@@ -36,7 +36,7 @@ use prost::{
 
 use crate::{
     bbolt::{FileLayout, FileLayoutPlanner, FileWriter, PlanMismatch},
-    db_file::rows::{LeaseRow, RoleRow, UserRow},
+    db_file::{LeaseRow, RoleRow, UserRow},
 };
 
 /// The empty buckets between those of leases and metadata.

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use mainstay_client::{AuthChange, Client, ErrorCode};
 use mainstay_etcd_protocol::{
     authpb::UserAddOptions,
-    convert::permission::permission_of,
+    convert::permission_of,
     etcdserverpb::{
         AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,
         AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,

@@ -4,7 +4,7 @@
 //! transaction, for a read the one that it reads.
 
 use mainstay_etcd_protocol::{
-    convert::{key_range::key_range, signed},
+    convert::{key_range, signed},
     etcdserverpb::{
         self as proto, DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseHeader,
         ResponseOp, TxnRequest, TxnResponse,
@@ -18,10 +18,7 @@ use mainstay_service::has_written;
 use tonic::Status;
 
 use crate::{
-    convert::{
-        key_value::{pair, pairs},
-        operations::{delete_command, put_command, range_query, range_response},
-    },
+    convert::{delete_command, pair, pairs, put_command, range_query, range_response},
     error,
 };
 

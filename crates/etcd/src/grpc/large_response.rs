@@ -26,7 +26,7 @@ use prost::{
 use tonic::{Status, body::Body};
 
 use crate::{
-    convert::key_value::{encoded_len, pair},
+    convert::{encoded_len, pair},
     error,
     grpc::frames::HEAD_BYTES,
 };

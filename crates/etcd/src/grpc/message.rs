@@ -10,7 +10,7 @@ use prost::Message;
 use tonic::Status;
 
 use crate::{
-    convert::key_value,
+    convert,
     grpc::frames::{HEAD_BYTES, framed},
 };
 
@@ -56,6 +56,6 @@ impl OutgoingMessage {
 /// Encodes an event as a part of a `WatchResponse`: a message whose other fields are empty, and
 /// concatenated messages are merged.
 pub(crate) fn encoded_event(event: &Event, previous: bool) -> Vec<u8> {
-    let events = vec![key_value::event(event, previous)];
+    let events = vec![convert::event(event, previous)];
     WatchResponse { events, ..WatchResponse::default() }.encode_to_vec()
 }

@@ -7,7 +7,7 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
 use mainstay_etcd_protocol::{
     authpb::{self, permission::Type},
-    convert::permission::{copied_range, permission_of, stored_permission},
+    convert::{copied_range, permission_of, stored_permission},
     etcdserverpb::{
         AuthDisableRequest, AuthDisableResponse, AuthEnableRequest, AuthEnableResponse,
         AuthRoleAddRequest, AuthRoleAddResponse, AuthRoleDeleteRequest, AuthRoleDeleteResponse,

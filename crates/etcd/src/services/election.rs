@@ -22,11 +22,11 @@ use tonic::Status;
 
 use crate::{
     alarms::StoreSizeEffect,
-    convert::key_value::pair,
+    convert::pair,
     error,
     grpc::{
         context::with_new_deadline,
-        shutdown::{ResponseStream, until_damaged, until_stopped},
+        stream_end::{ResponseStream, until_damaged, until_stopped},
     },
     services::lock::acquire,
     state::ApiState,

@@ -20,7 +20,7 @@ use mainstay_etcd_protocol::{
 use mainstay_service::RequestContext;
 use tonic::Status;
 
-use crate::{grpc::shutdown::ResponseStream, state::ApiState};
+use crate::{grpc::stream_end::ResponseStream, state::ApiState};
 
 /// The interval at which watches check for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

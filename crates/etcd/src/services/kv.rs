@@ -21,11 +21,7 @@ use tonic::Status;
 
 use crate::{
     alarms::StoreSizeEffect,
-    convert::{
-        key_value::{pair, pairs},
-        operations::{delete_command, put_command, range_query, range_response},
-        txn,
-    },
+    convert::{delete_command, pair, pairs, put_command, range_query, range_response, txn},
     error,
     grpc::{
         frames::framed,

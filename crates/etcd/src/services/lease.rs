@@ -25,9 +25,8 @@ use crate::{
     grpc::{
         RequestStream,
         context::with_new_deadline,
-        leader_loss::until_leaderless,
         message::OutgoingMessage,
-        shutdown::{ResponseStream, until_stopped},
+        stream_end::{ResponseStream, until_leaderless, until_stopped},
     },
     state::ApiState,
 };

@@ -26,7 +26,6 @@ use crate::{
     alarms::{self, NO_MEMBER, lease_of},
     error,
     state::{ApiState, leader},
-    version::{ETCD_VERSION, STORAGE_VERSION},
 };
 
 pub(crate) async fn status(
@@ -222,3 +221,14 @@ fn text(alarm: &AlarmMember) -> String {
     };
     format!("{member}alarm:{} ", alarm.alarm().as_str_name())
 }
+
+/// The etcd release whose API this node serves. Clients parse it as plain numbers, and enable
+/// features accordingly.
+pub const ETCD_VERSION: &str = "3.6.14";
+
+/// The storage version of that release.
+pub const STORAGE_VERSION: &str = "3.6.0";
+
+/// The storage version of snapshots: the oldest one with everything that a snapshot contains. Newer
+/// releases upgrade it, and older ones ignore what they do not know.
+pub(crate) const SNAPSHOT_VERSION: &str = "3.5.0";

@@ -7,10 +7,8 @@
 //! A client that does not read blocks nobody: its stream is not polled, and each of its watches
 //! that falls too far behind reads the changes from the store again later.
 
-mod watchers;
-
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     future::Future,
     pin::Pin,
     sync::Arc,
@@ -21,7 +19,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream::BoxStream};
 use mainstay_etcd_protocol::{
-    convert::{key_range::key_range, signed},
+    convert::{key_range, signed},
     etcdserverpb::{
         WatchCreateRequest, WatchRequest, WatchResponse, watch_create_request::FilterType,
         watch_request::RequestUnion,
@@ -37,15 +35,13 @@ use prost::Message as _;
 use tokio::time::Sleep;
 use tonic::Status;
 
-use self::watchers::{StreamWatchers, WatcherOptions};
 use crate::{
     error,
     grpc::{
         RequestStream,
-        leader_loss::until_leaderless,
         limits::MESSAGE_BYTES_MAX,
         message::{EncodedWatchResponse, OutgoingMessage, encoded_event},
-        shutdown::{ResponseStream, stopped, until_damaged},
+        stream_end::{ResponseStream, stopped, until_damaged, until_leaderless},
     },
     state::ApiState,
 };
@@ -423,6 +419,53 @@ fn fragments(response: EncodedWatchResponse, bytes_max: usize) -> Vec<EncodedWat
     fragments
 }
 
+/// The options of a watcher for its messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct WatcherOptions {
+    /// Events include the previous pair.
+    pub(crate) previous: bool,
+    /// Large revisions may be split.
+    pub(crate) fragment: bool,
+    /// It takes progress events.
+    pub(crate) progress: bool,
+}
+
+/// The watchers of one stream.
+#[derive(Default)]
+pub(crate) struct StreamWatchers {
+    by_id: BTreeMap<i64, WatcherOptions>,
+    next_id: i64,
+}
+
+impl StreamWatchers {
+    /// The id for a new watcher: the requested one, or the next free one if that is 0. `None` if
+    /// the requested id is in use.
+    pub(crate) fn id_for(&mut self, wanted: i64) -> Option<i64> {
+        if wanted != 0 {
+            return (!self.by_id.contains_key(&wanted)).then_some(wanted);
+        }
+        while self.by_id.contains_key(&self.next_id) {
+            self.next_id += 1;
+        }
+        self.next_id += 1;
+        Some(self.next_id - 1)
+    }
+
+    /// Adds a watcher with an unused id.
+    pub(crate) fn insert(&mut self, id: i64, options: WatcherOptions) {
+        self.by_id.insert(id, options);
+    }
+
+    /// Makes the id of a watcher free.
+    pub(crate) fn remove(&mut self, id: i64) {
+        self.by_id.remove(&id);
+    }
+
+    /// The options of a watcher.
+    pub(crate) fn options(&self, id: i64) -> Option<WatcherOptions> {
+        self.by_id.get(&id).copied()
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -9,7 +9,7 @@ use crate::{
     SettingValues, TokenVerifier,
     losses::RecordedLoss,
     pair::PairRules,
-    site::{Chain, SiteEvent, SiteRole, Takeover, high_water_marks::HighWaterMarks},
+    site::{Chain, HighWaterMarks, SiteEvent, SiteRole, Takeover},
 };
 
 /// A command that concerns the site.

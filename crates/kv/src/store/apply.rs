@@ -282,8 +282,8 @@ impl Store {
     fn grant_lease(&mut self, principal: &str, id: u64, ttl_ms: u64) -> Result<Outcome, Refusal> {
         let (format, auth) = (self.settings.format, self.auth.shared());
         let ttl_ms = ttl_ms.max(self.settings.lease_ttl_ms_min);
-        let has_checksum = auth.is_enabled() && format == lease::id::CHECKSUM_FORMAT;
-        let ids = lease::id::choices(self.lease_id_seed(), has_checksum.then_some(principal));
+        let has_checksum = auth.is_enabled() && format == lease::CHECKSUM_FORMAT;
+        let ids = lease::id_choices(self.lease_id_seed(), has_checksum.then_some(principal));
         let id = self.leases.grant(id, ttl_ms, self.clock_ms, ids)?;
         // A user with the role `root` may use every lease anyway.
         let has_owner = auth.is_enabled()

@@ -23,7 +23,7 @@ use crate::{
     auth::{Secret, TokenKeyChange},
     command::envelope::Envelope,
     origin::ClusterOrigin,
-    site::{Chain, Site, high_water_marks::HighWaterMarks},
+    site::{Chain, HighWaterMarks, Site},
     store::{ENDED_LEASES_MAX, Store},
 };
 

@@ -23,7 +23,7 @@ use crate::{
     },
     outcome::{DeleteOutcome, OperationOutcome, PutOutcome, Refusal, TxnOutcome},
     query::{QueryError, RangeOutcome, RangeQuery},
-    quota::QuotaUsage,
+    store::QuotaUsage,
     version_log::{
         value::ValueAccess,
         version::{ROW_OVERHEAD_BYTES, Version},

@@ -13,7 +13,7 @@ use bytesize::ByteSize;
 use tokio::sync::Semaphore;
 
 use crate::{
-    admission::{cost::RequestCost, stats::LimitStats},
+    admission::{request::RequestCost, stats::LimitStats},
     error::{
         ServiceError,
         limit::{Limit, RETRY_AFTER},

@@ -3,7 +3,6 @@
 use std::net::IpAddr;
 
 use crate::{
-    admission::cost::RequestCost,
     auth::{authorizer::Caller, rules::Access},
     context::{Priority, RequestContext},
 };
@@ -69,4 +68,36 @@ fn hash(bytes: &[u8]) -> u64 {
     let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
     let hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325, step);
     hash ^ (hash >> 32)
+}
+
+/// A write takes one more slot in the queue for every this many bytes.
+pub(crate) const BYTES_PER_SLOT: usize = 4 * 1024;
+
+/// What a request occupies while it runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RequestCost {
+    /// It is served by this node alone: a stale read, or the start of a watch.
+    Local,
+    /// It waits for a read index.
+    Read,
+    /// It waits for an entry in the log.
+    Write {
+        /// The size of its keys and values.
+        bytes: usize,
+        /// Whether it may make the store grow.
+        grows: bool,
+    },
+}
+
+impl RequestCost {
+    pub(super) const fn bytes(self) -> usize {
+        match self {
+            Self::Local | Self::Read => 0,
+            Self::Write { bytes, .. } => bytes,
+        }
+    }
+
+    pub(super) fn slots(self) -> u32 {
+        u32::try_from(self.bytes() / BYTES_PER_SLOT + 1).unwrap_or(u32::MAX)
+    }
 }

@@ -16,7 +16,6 @@
 
 mod acquire;
 mod attempt;
-pub(crate) mod name;
 mod new_lease;
 mod place;
 pub(crate) mod queue;
@@ -45,12 +44,9 @@ use crate::{
     context::{Priority, RequestContext},
     error::ServiceError,
     leader_contact::LeaderContact,
-    operations::Service,
+    operations::{Service, keys::check_range},
     response::{Consistency, ReadResult, TxnResult},
-    store_reader::{
-        validation::check_range,
-        values::{complete, pairs_bytes},
-    },
+    store_reader::values::{complete, pairs_bytes},
 };
 
 /// The lower bounds of [`Service::step_deadline`] and [`Service::wait_grace`].

@@ -16,7 +16,7 @@ use crate::{
     },
     context::RequestContext,
     error::ServiceError,
-    operations::{Service, read_only_mode::ReadOnlyConditions},
+    operations::{Service, facts::ReadOnlyConditions},
 };
 
 impl Service {

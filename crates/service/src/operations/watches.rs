@@ -5,13 +5,12 @@ use std::sync::{Arc, atomic::Ordering};
 use mainstay_kv::Store;
 
 use crate::{
-    admission::{AdmissionRequest, cost::RequestCost},
+    admission::{AdmissionRequest, request::RequestCost},
     auth::rules::Access,
     context::RequestContext,
     error::ServiceError,
     leader_contact::LeaderContact,
-    operations::Service,
-    store_reader::validation::check_range,
+    operations::{Service, keys::check_range},
     watch::{CancelReason, Watch, WatchRequest, permit::WatchPermits, set::WatchSet},
 };
 

@@ -6,7 +6,7 @@ use mainstay_kv::{
     PutOutcome, SettingValues, SiteCommand, Txn, TxnOutcome,
 };
 
-use crate::admission::cost::RequestCost;
+use crate::admission::request::RequestCost;
 
 /// A command whose outcome is a `T`.
 pub(crate) struct TypedCommand<T> {

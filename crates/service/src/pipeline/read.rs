@@ -6,7 +6,7 @@ use mainstay_consensus::Replica;
 use mainstay_kv::{LoadedValues, MissingValues, Operation, Site, SiteRole, Store, Txn};
 
 use crate::{
-    admission::{AdmissionPermit, cost::RequestCost},
+    admission::{AdmissionPermit, request::RequestCost},
     auth::{authorizer::Caller, rules::Access},
     context::RequestContext,
     error::ServiceError,

@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, io};
 use bytes::Bytes;
 use mainstay_etcd_protocol::{
     authpb::{self, permission::Type},
-    convert::permission::stored_permission,
+    convert::stored_permission,
 };
 use mainstay_kv::{AuthCommand, Command, auth::Secret};
 use mainstay_world::secret_bytes;
@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     bbolt::{FileBytes, FileReader},
     db_file::{
+        RoleRow, UserRow,
         reader::{SavedDatabaseError, StoreBuilder, entries, number, open, value},
-        rows::{RoleRow, UserRow},
     },
 };
 

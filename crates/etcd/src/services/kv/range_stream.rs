@@ -16,11 +16,11 @@ use mainstay_service::{Consistency, PageBounds, RequestContext};
 use tonic::Status;
 
 use crate::{
-    convert::operations::{range_query, range_response},
+    convert::{range_query, range_response},
     error,
     grpc::{
         context::with_new_deadline,
-        shutdown::{ResponseStream, until_stopped},
+        stream_end::{ResponseStream, until_stopped},
     },
     services::kv::consistency,
     state::ApiState,

@@ -19,9 +19,9 @@ use tracing::debug;
 
 use crate::{
     error,
-    grpc::shutdown::{ResponseStream, until_damaged, until_stopped},
+    grpc::stream_end::{ResponseStream, until_damaged, until_stopped},
+    services::maintenance::SNAPSHOT_VERSION,
     state::ApiState,
-    version::SNAPSHOT_VERSION,
 };
 
 /// The size of a chunk, as in etcd.

@@ -19,11 +19,11 @@ use super::{
     require,
 };
 use crate::db_file::{
+    RoleRow, UserRow,
     reader::{
         SavedDatabaseError,
         users::{AuthRows, TokenKey, decoded},
     },
-    rows::{RoleRow, UserRow},
 };
 
 /// The name of the user and of the role that may do everything.

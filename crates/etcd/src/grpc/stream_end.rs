@@ -1,12 +1,12 @@
-//! Ends streams when the node stops, or its store is damaged.
+//! Ends streams when the node stops, loses its leader, or has a damaged store.
 //!
 //! A stopping node waits for running calls. Streams have no end of their own, so they end with an
 //! error that makes clients continue on another node.
 
-use std::{future::Future, pin::Pin, task::Poll};
+use std::{future::Future, pin::Pin, sync::Arc, task::Poll, time::Duration};
 
 use futures_util::{FutureExt as _, Stream, stream::poll_fn};
-use mainstay_world::PollWhenWoken;
+use mainstay_world::{Instant, PollWhenWoken};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -55,4 +55,36 @@ pub(crate) fn until<T: 'static>(
         }
         stream.as_mut().poll_next(context)
     }))
+}
+
+/// The interval of checks for a leader, and the number of failed ones in a row that end a stream.
+const LEADER_CHECK: Duration = Duration::from_millis(300);
+const LEADERLESS_CHECKS_MAX: u32 = 3;
+
+/// How long a check waits for an election that is under way.
+const ELECTION_MAX: Duration = Duration::from_secs(30);
+
+/// Ends `responses` with the error "no leader" once there is none, if the client `requires_leader`
+/// (`hasleader`).
+///
+/// The client then continues on another node, instead of waiting at one that is cut off. An election
+/// does not end a stream.
+pub(crate) fn until_leaderless<T: 'static>(
+    responses: ResponseStream<T>,
+    api: &Arc<ApiState>,
+    requires_leader: bool,
+) -> ResponseStream<T> {
+    if !requires_leader {
+        return responses;
+    }
+    let api = Arc::clone(api);
+    until(responses, async move {
+        let mut leaderless = 0;
+        while leaderless < LEADERLESS_CHECKS_MAX {
+            mainstay_world::sleep(LEADER_CHECK).await;
+            let has_leader = api.require_leader(Instant::now() + ELECTION_MAX).await.is_ok();
+            leaderless = if has_leader { 0 } else { leaderless + 1 };
+        }
+        error::no_leader()
+    })
 }
