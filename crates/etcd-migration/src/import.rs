@@ -33,8 +33,8 @@ use self::{
 };
 pub use self::{
     destination::{Login, REVISION_JUMP, administrator},
-    error::ImportError,
-    etcd_client::{EtcdError, EtcdStatus},
+    error::{EtcdError, ImportError},
+    etcd_client::EtcdStatus,
     follow::{Fence, FollowLag, Follower, SwitchOutcome},
     users::{ImportedUsers, unmark_users},
 };

@@ -12,9 +12,8 @@ use mainstay_client::{
 use mainstay_world::Net;
 
 use super::{
-    ImportError, ImportProgress, ImportSourceData, OnProgress,
-    etcd_client::{EtcdClient, EtcdError, EtcdStatus},
-    limit_check::step_bytes,
+    EtcdError, ImportError, ImportProgress, ImportSourceData, OnProgress,
+    etcd_client::{EtcdClient, EtcdStatus},
     spool::ImportSpool,
 };
 
@@ -26,6 +25,9 @@ pub(super) const STEP_BYTES: usize = 1024 * 1024;
 
 /// The maximum number of keys or leases in a step. A step with a single revision may have more.
 pub(super) const STEP_ROWS: usize = 2_000;
+
+/// The approximate size of the numeric fields of a pair in a step, which is JSON.
+const PAIR_OVERHEAD_BYTES: usize = 160;
 
 /// How far the revision jumps when an import ends although its source takes writes, so that the two
 /// never use the same revision: eleven days of 1,000 writes a second.
@@ -367,4 +369,9 @@ fn setting(cluster: &Cluster, name: &'static str) -> Result<u64, ImportError> {
     number.ok_or_else(|| {
         ImportError::Refused(format!("the cluster does not say what its setting {name} is"))
     })
+}
+
+/// The approximate size of a pair in a step.
+pub(super) fn step_bytes(pair: &KeyValue) -> usize {
+    pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES
 }

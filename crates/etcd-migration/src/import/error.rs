@@ -1,11 +1,9 @@
-//! Why an import failed.
+//! Why an import failed, and why one of its servers could not be read.
 
 use std::error::Error;
 
 use mainstay_client::{CallError, ErrorCode, Failure};
 use tonic::Code;
-
-use crate::import::etcd_client::EtcdError;
 
 /// A step of an import that failed.
 #[derive(Debug, thiserror::Error)]
@@ -105,5 +103,49 @@ impl ImportError {
             }
             other => other,
         }
+    }
+}
+
+/// Why a server could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum EtcdError {
+    /// No endpoint responds.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The server refused the request.
+    #[error("{address} refuses to {what}: {message}")]
+    Refused {
+        /// The address of the server.
+        address: String,
+        /// The request, as a verb phrase.
+        what: &'static str,
+        /// The gRPC status code.
+        code: Code,
+        /// The message of the server.
+        message: String,
+    },
+    /// The revision was compacted while it was read.
+    #[error("revision {revision} was compacted while it was read")]
+    Compacted {
+        /// The revision that was read.
+        revision: u64,
+    },
+}
+
+impl EtcdError {
+    /// Whether it is a refusal with this text; etcd's codes do not tell its errors apart.
+    pub(super) fn says(&self, text: &str) -> bool {
+        matches!(self, Self::Refused { message, .. } if message.contains(text))
+    }
+
+    /// Whether the request had no user, or a token that has expired.
+    pub(super) fn needs_login(&self) -> bool {
+        let texts = [
+            "user name is empty",
+            "user name not found",
+            "invalid auth token",
+            "auth store is old",
+        ];
+        texts.iter().any(|text| self.says(text))
     }
 }

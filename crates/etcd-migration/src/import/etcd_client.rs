@@ -31,9 +31,10 @@ use mainstay_etcd_protocol::{
 use mainstay_world::{self as world, Net};
 use tonic::{Code, Response, Status};
 
-pub(super) use self::auth_state::{AuthState, AuthVersion};
 use self::scan_width::ScanWidth;
-use super::ImportError;
+use super::{EtcdError, ImportError};
+
+pub(super) use self::auth_state::{AuthState, AuthVersion};
 
 /// The timeout for a call.
 const CALL_DEADLINE: Duration = Duration::from_secs(30);
@@ -54,50 +55,6 @@ const PAGE_BYTES: usize = 1024 * 1024;
 /// The size limit for a response, much larger than a page, because the next keys may be much larger
 /// than those that the page size was estimated from.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// Why a server could not be read.
-#[derive(Debug, thiserror::Error)]
-pub enum EtcdError {
-    /// No endpoint responds.
-    #[error("{0}")]
-    Unavailable(String),
-    /// The server refused the request.
-    #[error("{address} refuses to {what}: {message}")]
-    Refused {
-        /// The address of the server.
-        address: String,
-        /// The request, as a verb phrase.
-        what: &'static str,
-        /// The gRPC status code.
-        code: Code,
-        /// The message of the server.
-        message: String,
-    },
-    /// The revision was compacted while it was read.
-    #[error("revision {revision} was compacted while it was read")]
-    Compacted {
-        /// The revision that was read.
-        revision: u64,
-    },
-}
-
-impl EtcdError {
-    /// Whether it is a refusal with this text; etcd's codes do not tell its errors apart.
-    pub(super) fn says(&self, text: &str) -> bool {
-        matches!(self, Self::Refused { message, .. } if message.contains(text))
-    }
-
-    /// Whether the request had no user, or a token that has expired.
-    pub(super) fn needs_login(&self) -> bool {
-        let texts = [
-            "user name is empty",
-            "user name not found",
-            "invalid auth token",
-            "auth store is old",
-        ];
-        texts.iter().any(|text| self.says(text))
-    }
-}
 
 /// The status of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]

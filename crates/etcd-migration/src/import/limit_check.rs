@@ -5,12 +5,9 @@ use mainstay_client::KeyValue;
 
 use super::{
     ImportError, ImportSourceData,
-    destination::{DestinationLimits, STEP_BYTES_MAX},
+    destination::{DestinationLimits, STEP_BYTES_MAX, step_bytes},
     spool::KEY_OVERHEAD_BYTES,
 };
-
-/// The approximate size of the numeric fields of a pair in a step, which is JSON.
-const PAIR_OVERHEAD_BYTES: usize = 160;
 
 /// The maximum number of keys that an error message names.
 const NAMED_MAX: usize = 10;
@@ -119,11 +116,6 @@ impl ImportLimitCheck {
         }
         Ok(())
     }
-}
-
-/// The approximate size of a pair in a step.
-pub(super) fn step_bytes(pair: &KeyValue) -> usize {
-    pair.key.len() + pair.value.len() + PAIR_OVERHEAD_BYTES
 }
 
 /// The beginning of a key, as printable text.

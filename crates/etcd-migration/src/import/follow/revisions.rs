@@ -7,9 +7,8 @@ use mainstay_etcd_protocol::mvccpb::{Event, event::EventType};
 
 use crate::import::{
     ImportError,
-    destination::{STEP_BYTES, STEP_BYTES_MAX, STEP_ROWS},
+    destination::{STEP_BYTES, STEP_BYTES_MAX, STEP_ROWS, step_bytes},
     etcd_client::pair_of,
-    limit_check::step_bytes,
 };
 
 /// The events that were received and are not known to be written.
