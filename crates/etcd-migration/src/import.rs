@@ -329,10 +329,7 @@ impl<'a> Importer<'a> {
         let ids = data.leases.iter().map(|lease| lease.id).collect();
         let leases =
             etcd.leases(&ids).await.map_err(ImportError::during("read the leases back"))?;
-        let has_arrived = |lease: &&ImportedLease| {
-            leases.iter().any(|here| (here.id, here.ttl_ms) == (lease.id, lease.ttl_ms))
-        };
-        let leases = data.alive_leases().iter().filter(has_arrived).count() as u64;
+        let leases = data.alive_leases().iter().filter(|it| leases.contains(it)).count() as u64;
         if found.value() != expected.value() {
             return Err(ImportError::Mismatch {
                 found: found.keys(),
@@ -380,14 +377,10 @@ impl<'a> Importer<'a> {
         walked.await?;
         // Leases have no revisions, so they are read after the keys. A lease that is missing now
         // has expired since, and its keys were deleted with it.
-        let alive = self.source.leases(&attached).await?;
-        let mut leases: Vec<_> = alive
-            .iter()
-            .map(|lease| ImportedLease { id: lease.id, ttl_ms: lease.ttl_ms })
-            .collect();
-        let ids: BTreeSet<u64> = alive.iter().map(|lease| lease.id).collect();
+        let mut leases = self.source.leases(&attached).await?;
+        let alive: BTreeSet<u64> = leases.iter().map(|lease| lease.id).collect();
         let ttl_ms = self.destination.limits().lease_ttl_ms_min;
-        leases.extend(attached.difference(&ids).map(|&id| ImportedLease { id, ttl_ms }));
+        leases.extend(attached.difference(&alive).map(|&id| ImportedLease { id, ttl_ms }));
         Ok(ImportSourceData { revision, spool, ended_leases: leases.len() - alive.len(), leases })
     }
 }

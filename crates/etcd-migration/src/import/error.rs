@@ -80,12 +80,6 @@ impl ImportError {
         }
     }
 
-    /// The message with those of its causes.
-    pub(super) fn with_causes(&self) -> String {
-        let causes = std::iter::successors(Some(self as &dyn Error), |error| (*error).source());
-        causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
-    }
-
     /// Explains an error of the source, by which time the destination is unchanged.
     pub(super) fn of_source(error: impl Into<Self>) -> Self {
         match error.into() {

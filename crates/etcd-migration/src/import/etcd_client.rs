@@ -16,7 +16,7 @@ use std::{
 
 use bytes::Bytes;
 use http::HeaderValue;
-use mainstay_client::{Endpoint, KeyValue};
+use mainstay_client::{Endpoint, ImportedLease, KeyValue};
 use mainstay_etcd_protocol::{
     channel::Channel,
     etcdserverpb::{
@@ -80,14 +80,6 @@ struct Scan {
     seen: u64,
     /// The number of keys, which the first page tells.
     all: u64,
-}
-
-/// A lease of a server.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct EtcdLease {
-    pub(super) id: u64,
-    pub(super) ttl_ms: u64,
-    pub(super) remaining_ms: u64,
 }
 
 /// An etcd cluster, reached through its endpoints.
@@ -186,22 +178,13 @@ impl EtcdClient {
                 clients.cluster.member_list(MemberListRequest::default()).await
             })
             .await?;
-        let users = self
-            .call("list its users", |mut clients: GrpcServiceClients| async move {
-                clients.auth.user_list(AuthUserListRequest {}).await
-            })
-            .await?;
-        let roles = self
-            .call("list its roles", |mut clients: GrpcServiceClients| async move {
-                clients.auth.role_list(AuthRoleListRequest {}).await
-            })
-            .await?;
+        let (users, roles) = (self.user_names().await?, self.role_names().await?);
         Ok(EtcdStatus {
             cluster_id: status.header.unwrap_or_default().cluster_id,
             version: status.version,
             members: members.members.len(),
             errors: status.errors,
-            has_users: !users.users.is_empty() || !roles.roles.is_empty(),
+            has_users: !users.is_empty() || !roles.is_empty(),
         })
     }
 
@@ -262,15 +245,8 @@ impl EtcdClient {
     pub(super) async fn leases(
         &mut self,
         attached: &BTreeSet<u64>,
-    ) -> Result<Vec<EtcdLease>, EtcdError> {
-        let listed = self
-            .call("list its leases", |mut clients: GrpcServiceClients| async move {
-                clients.kv.range(linearizable_probe()).await?;
-                clients.lease.lease_leases(LeaseLeasesRequest {}).await
-            })
-            .await?;
-        let mut ids: BTreeSet<u64> = attached.clone();
-        ids.extend(listed.leases.iter().map(|lease| lease.id.cast_unsigned()));
+    ) -> Result<Vec<ImportedLease>, EtcdError> {
+        let ids = &self.listed_leases().await? | attached;
         let mut leases = Vec::new();
         for id in ids {
             let request = LeaseTimeToLiveRequest { id: id.cast_signed(), keys: false };
@@ -280,18 +256,35 @@ impl EtcdClient {
                 })
                 .await?;
             // The lease may have expired since it was listed.
-            if let (Ok(remaining), Ok(granted)) =
-                (u64::try_from(shown.ttl), u64::try_from(shown.granted_ttl))
-                && granted > 0
-            {
-                leases.push(EtcdLease {
-                    id,
-                    ttl_ms: granted.saturating_mul(1_000),
-                    remaining_ms: remaining.saturating_mul(1_000),
-                });
+            if shown.ttl >= 0 && shown.granted_ttl > 0 {
+                let ttl_ms = shown.granted_ttl.unsigned_abs().saturating_mul(1_000);
+                leases.push(ImportedLease { id, ttl_ms });
             }
         }
         Ok(leases)
+    }
+
+    /// The ids of the leases that the server lists after a linearizable read.
+    async fn listed_leases(&mut self) -> Result<BTreeSet<u64>, EtcdError> {
+        let listed = self.call("list its leases", |mut clients| async move {
+            clients.kv.range(linearizable_probe()).await?;
+            clients.lease.lease_leases(LeaseLeasesRequest {}).await
+        });
+        Ok(listed.await?.leases.iter().map(|lease| lease.id.cast_unsigned()).collect())
+    }
+
+    async fn user_names(&mut self) -> Result<Vec<String>, EtcdError> {
+        let listed = self.call("list its users", |mut clients| async move {
+            clients.auth.user_list(AuthUserListRequest {}).await
+        });
+        Ok(listed.await?.users)
+    }
+
+    async fn role_names(&mut self) -> Result<Vec<String>, EtcdError> {
+        let listed = self.call("list its roles", |mut clients| async move {
+            clients.auth.role_list(AuthRoleListRequest {}).await
+        });
+        Ok(listed.await?.roles)
     }
 
     async fn range(&mut self, request: RangeRequest) -> Result<RangeResponse, EtcdError> {

@@ -168,7 +168,7 @@ impl<'a> Follower<'a> {
                 let now = Instant::now();
                 if self.failing.is_none_or(|(_, noted)| now.since(noted) >= NOTE_INTERVAL) {
                     self.failing = Some((self.failing.map_or(now, |(since, _)| since), now));
-                    self.note(&format!("{}; trying again", error.with_causes()));
+                    self.note(&format!("{}; trying again", world::with_causes(&error)));
                 }
                 world::sleep(RETRY_PAUSE).await;
                 if !matches!(error, ImportError::Call(_)) {

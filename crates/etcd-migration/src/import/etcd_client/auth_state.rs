@@ -1,8 +1,7 @@
 //! Tells whether the users and roles of a server have changed, without reading a snapshot.
 
 use mainstay_etcd_protocol::etcdserverpb::{
-    AuthRoleGetRequest, AuthRoleListRequest, AuthStatusRequest, AuthUserGetRequest,
-    AuthUserListRequest,
+    AuthRoleGetRequest, AuthStatusRequest, AuthUserGetRequest,
 };
 use prost::Message as _;
 use tonic::{Code, Response, Status};
@@ -46,10 +45,7 @@ impl EtcdClient {
     }
 
     async fn hash_users(&mut self, hash: &mut Xxh3) -> Result<(), EtcdError> {
-        let listed = self.call("list its users", |mut clients| async move {
-            clients.auth.user_list(AuthUserListRequest {}).await
-        });
-        for name in &listed.await?.users {
+        for name in &self.user_names().await? {
             let shown = self.call("show a user", |mut clients: GrpcServiceClients| async move {
                 or_deleted(clients.auth.user_get(AuthUserGetRequest { name: name.clone() }).await)
             });
@@ -59,10 +55,7 @@ impl EtcdClient {
     }
 
     async fn hash_roles(&mut self, hash: &mut Xxh3) -> Result<(), EtcdError> {
-        let listed = self.call("list its roles", |mut clients| async move {
-            clients.auth.role_list(AuthRoleListRequest {}).await
-        });
-        for role in &listed.await?.roles {
+        for role in &self.role_names().await? {
             let shown = self.call("show a role", |mut clients: GrpcServiceClients| async move {
                 or_deleted(clients.auth.role_get(AuthRoleGetRequest { role: role.clone() }).await)
             });

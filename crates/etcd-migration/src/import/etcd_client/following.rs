@@ -8,9 +8,8 @@ use mainstay_client::ImportedLease;
 use mainstay_etcd_protocol::{
     convert::is_alarm,
     etcdserverpb::{
-        AlarmRequest, AlarmType, LeaseLeasesRequest, LeaseTimeToLiveRequest, RangeRequest,
-        WatchCreateRequest, WatchRequest, WatchResponse, alarm_request::AlarmAction,
-        watch_request::RequestUnion,
+        AlarmRequest, AlarmType, LeaseTimeToLiveRequest, RangeRequest, WatchCreateRequest,
+        WatchRequest, WatchResponse, alarm_request::AlarmAction, watch_request::RequestUnion,
     },
 };
 use mainstay_world as world;
@@ -76,12 +75,7 @@ impl EtcdClient {
 
     /// The ids of all leases, without those in which a Mainstay stores its alarms.
     pub(in crate::import) async fn lease_ids(&mut self) -> Result<BTreeSet<u64>, EtcdError> {
-        let listed = self.call("list its leases", |mut clients| async move {
-            clients.kv.range(linearizable_probe()).await?;
-            clients.lease.lease_leases(LeaseLeasesRequest {}).await
-        });
-        let ids = listed.await?.leases.into_iter().map(|lease| lease.id.cast_unsigned());
-        Ok(ids.filter(|id| !is_alarm(*id)).collect())
+        Ok(self.listed_leases().await?.into_iter().filter(|id| !is_alarm(*id)).collect())
     }
 
     /// The granted time to live of each lease; `ended_ttl_ms` for one that does not exist any more.

@@ -149,7 +149,7 @@ async fn a_lagging_member_does_not_hide_live_leases() {
     let endpoint = address.parse().expect("an endpoint");
     let mut etcd = EtcdClient::connect(Arc::new(RealNet), vec![endpoint]).await.expect("connects");
     let leases = etcd.leases(&BTreeSet::from([7, 9])).await.expect("answers");
-    let lease = |id| EtcdLease { id, ttl_ms: 60_000, remaining_ms: 50_000 };
+    let lease = |id| ImportedLease { id, ttl_ms: 60_000 };
     assert_eq!(leases, [lease(7), lease(8)]);
     assert_eq!(asked.lock()[..2], ["Range", "LeaseLeases"]);
 }
