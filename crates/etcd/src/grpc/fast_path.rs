@@ -124,9 +124,9 @@ where
 }
 
 /// The body of a response of the etcd API.
-pub struct EtcdResponseBody(RequestBodyKind);
+pub struct EtcdResponseBody(ResponseBodyKind);
 
-enum RequestBodyKind {
+enum ResponseBodyKind {
     /// One message and the status `OK`.
     Message { frame: Option<Bytes>, ended: bool },
     /// A body from tonic or the gateway.
@@ -135,11 +135,11 @@ enum RequestBodyKind {
 
 impl EtcdResponseBody {
     const fn message(frame: Bytes) -> Self {
-        Self(RequestBodyKind::Message { frame: Some(frame), ended: false })
+        Self(ResponseBodyKind::Message { frame: Some(frame), ended: false })
     }
 
     pub(crate) const fn general(body: Body) -> Self {
-        Self(RequestBodyKind::General(body))
+        Self(ResponseBodyKind::General(body))
     }
 }
 
@@ -152,8 +152,8 @@ impl HttpBody for EtcdResponseBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         match &mut self.0 {
-            RequestBodyKind::General(body) => Pin::new(body).poll_frame(context),
-            RequestBodyKind::Message { frame, ended } => Poll::Ready(match frame.take() {
+            ResponseBodyKind::General(body) => Pin::new(body).poll_frame(context),
+            ResponseBodyKind::Message { frame, ended } => Poll::Ready(match frame.take() {
                 Some(frame) => Some(Ok(Frame::data(frame))),
                 None if *ended => None,
                 None => {
@@ -167,16 +167,16 @@ impl HttpBody for EtcdResponseBody {
 
     fn is_end_stream(&self) -> bool {
         match &self.0 {
-            RequestBodyKind::General(body) => body.is_end_stream(),
-            RequestBodyKind::Message { ended, .. } => *ended,
+            ResponseBodyKind::General(body) => body.is_end_stream(),
+            ResponseBodyKind::Message { ended, .. } => *ended,
         }
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.0 {
-            RequestBodyKind::General(body) => body.size_hint(),
+            ResponseBodyKind::General(body) => body.size_hint(),
             // An exact size would add `content-length`, which gRPC does not use.
-            RequestBodyKind::Message { .. } => SizeHint::default(),
+            ResponseBodyKind::Message { .. } => SizeHint::default(),
         }
     }
 }

@@ -44,6 +44,41 @@ async fn change(
     Ok(Some(api.header_at(changed.revision)))
 }
 
+/// Declares the handlers of the calls that are one command and respond with only a header.
+macro_rules! commands {
+    ($($name:ident($request:ident $fields:tt) -> $response:ident: $command:expr;)*) => {$(
+        pub(crate) async fn $name(
+            api: &ApiState,
+            context: &RequestContext,
+            $request $fields: $request,
+        ) -> Result<$response, Status> {
+            Ok($response { header: change(api, context, $command).await? })
+        }
+    )*};
+}
+
+commands! {
+    disable(AuthDisableRequest {}) -> AuthDisableResponse: AuthCommand::Disable;
+    user_delete(AuthUserDeleteRequest { name }) -> AuthUserDeleteResponse:
+        AuthCommand::DeleteUser { name };
+    user_grant_role(AuthUserGrantRoleRequest { user, role }) -> AuthUserGrantRoleResponse:
+        AuthCommand::GrantRole { user, role };
+    user_revoke_role(AuthUserRevokeRoleRequest { name, role }) -> AuthUserRevokeRoleResponse:
+        AuthCommand::RevokeRole { user: name, role };
+    role_add(AuthRoleAddRequest { name }) -> AuthRoleAddResponse: AuthCommand::AddRole { name };
+    role_delete(AuthRoleDeleteRequest { role }) -> AuthRoleDeleteResponse:
+        AuthCommand::DeleteRole { name: role };
+    role_grant_permission(AuthRoleGrantPermissionRequest { name, perm })
+        -> AuthRoleGrantPermissionResponse:
+        AuthCommand::GrantPermission {
+            role: name,
+            permission: stored_permission(&perm.ok_or_else(error::permission_not_given)?),
+        };
+    role_revoke_permission(AuthRoleRevokePermissionRequest { role, key, range_end })
+        -> AuthRoleRevokePermissionResponse:
+        AuthCommand::RevokePermission { role, range: copied_range(&key, &range_end) };
+}
+
 pub(crate) async fn enable(
     api: &ApiState,
     context: &RequestContext,
@@ -52,15 +87,6 @@ pub(crate) async fn enable(
     let enabled = api.service.enable_auth(context).await.map_err(error::from_service)?;
     let header = Some(api.header_at(enabled.revision));
     Ok(AuthEnableResponse { header })
-}
-
-pub(crate) async fn disable(
-    api: &ApiState,
-    context: &RequestContext,
-    _request: AuthDisableRequest,
-) -> Result<AuthDisableResponse, Status> {
-    let header = change(api, context, AuthCommand::Disable).await?;
-    Ok(AuthDisableResponse { header })
 }
 
 pub(crate) async fn status(
@@ -77,9 +103,8 @@ pub(crate) async fn status(
 pub(crate) async fn authenticate(
     api: &ApiState,
     context: &RequestContext,
-    request: AuthenticateRequest,
+    AuthenticateRequest { name, password }: AuthenticateRequest,
 ) -> Result<AuthenticateResponse, Status> {
-    let AuthenticateRequest { name, password } = request;
     let token = api.service.log_in(context, &name, &secret(password)).await;
     let token = token.map_err(|error| login_status(error::from_service(error)))?;
     let token = String::from_utf8(token.to_vec())
@@ -90,9 +115,8 @@ pub(crate) async fn authenticate(
 pub(crate) async fn user_add(
     api: &ApiState,
     context: &RequestContext,
-    request: AuthUserAddRequest,
+    AuthUserAddRequest { name, password, options, hashed_password }: AuthUserAddRequest,
 ) -> Result<AuthUserAddResponse, Status> {
-    let AuthUserAddRequest { name, password, options, hashed_password } = request;
     let has_password = !options.is_some_and(|options| options.no_password);
     if has_password && let Some(hash) = given_hash(&password, &hashed_password)? {
         let header =
@@ -108,9 +132,8 @@ pub(crate) async fn user_add(
 pub(crate) async fn user_get(
     api: &ApiState,
     context: &RequestContext,
-    request: AuthUserGetRequest,
+    AuthUserGetRequest { name }: AuthUserGetRequest,
 ) -> Result<AuthUserGetResponse, Status> {
-    let AuthUserGetRequest { name } = request;
     let auth = api.service.auth(context, Access::User(&name)).await.map_err(error::from_service)?;
     let user = auth.user(&name).ok_or_else(error::user_not_found)?;
     let roles = user.roles().map(str::to_owned).collect();
@@ -125,16 +148,6 @@ pub(crate) async fn user_list(
     let auth = api.service.auth(context, Access::Administer).await.map_err(error::from_service)?;
     let users = auth.users().map(|(name, _user)| name.to_owned()).collect();
     Ok(AuthUserListResponse { header: Some(api.header()), users })
-}
-
-pub(crate) async fn user_delete(
-    api: &ApiState,
-    context: &RequestContext,
-    request: AuthUserDeleteRequest,
-) -> Result<AuthUserDeleteResponse, Status> {
-    let AuthUserDeleteRequest { name } = request;
-    let header = change(api, context, AuthCommand::DeleteUser { name }).await?;
-    Ok(AuthUserDeleteResponse { header })
 }
 
 pub(crate) async fn user_change_password(
@@ -152,42 +165,11 @@ pub(crate) async fn user_change_password(
     Ok(AuthUserChangePasswordResponse { header })
 }
 
-pub(crate) async fn user_grant_role(
-    api: &ApiState,
-    context: &RequestContext,
-    request: AuthUserGrantRoleRequest,
-) -> Result<AuthUserGrantRoleResponse, Status> {
-    let AuthUserGrantRoleRequest { user, role } = request;
-    let header = change(api, context, AuthCommand::GrantRole { user, role }).await?;
-    Ok(AuthUserGrantRoleResponse { header })
-}
-
-pub(crate) async fn user_revoke_role(
-    api: &ApiState,
-    context: &RequestContext,
-    request: AuthUserRevokeRoleRequest,
-) -> Result<AuthUserRevokeRoleResponse, Status> {
-    let AuthUserRevokeRoleRequest { name, role } = request;
-    let header = change(api, context, AuthCommand::RevokeRole { user: name, role }).await?;
-    Ok(AuthUserRevokeRoleResponse { header })
-}
-
-pub(crate) async fn role_add(
-    api: &ApiState,
-    context: &RequestContext,
-    request: AuthRoleAddRequest,
-) -> Result<AuthRoleAddResponse, Status> {
-    let AuthRoleAddRequest { name } = request;
-    let header = change(api, context, AuthCommand::AddRole { name }).await?;
-    Ok(AuthRoleAddResponse { header })
-}
-
 pub(crate) async fn role_get(
     api: &ApiState,
     context: &RequestContext,
-    request: AuthRoleGetRequest,
+    AuthRoleGetRequest { role }: AuthRoleGetRequest,
 ) -> Result<AuthRoleGetResponse, Status> {
-    let AuthRoleGetRequest { role } = request;
     let auth = api.service.auth(context, Access::Role(&role)).await.map_err(error::from_service)?;
     let permissions = auth.role(&role).ok_or_else(error::role_not_found)?;
     let perm = if role == ROOT {
@@ -206,40 +188,6 @@ pub(crate) async fn role_list(
     let auth = api.service.auth(context, Access::Administer).await.map_err(error::from_service)?;
     let roles = auth.roles().map(|(name, _permissions)| name.to_owned()).collect();
     Ok(AuthRoleListResponse { header: Some(api.header()), roles })
-}
-
-pub(crate) async fn role_delete(
-    api: &ApiState,
-    context: &RequestContext,
-    request: AuthRoleDeleteRequest,
-) -> Result<AuthRoleDeleteResponse, Status> {
-    let AuthRoleDeleteRequest { role } = request;
-    let header = change(api, context, AuthCommand::DeleteRole { name: role }).await?;
-    Ok(AuthRoleDeleteResponse { header })
-}
-
-pub(crate) async fn role_grant_permission(
-    api: &ApiState,
-    context: &RequestContext,
-    request: AuthRoleGrantPermissionRequest,
-) -> Result<AuthRoleGrantPermissionResponse, Status> {
-    let AuthRoleGrantPermissionRequest { name, perm } = request;
-    let perm = perm.ok_or_else(error::permission_not_given)?;
-    let permission = stored_permission(&perm);
-    let command = AuthCommand::GrantPermission { role: name, permission };
-    let header = change(api, context, command).await?;
-    Ok(AuthRoleGrantPermissionResponse { header })
-}
-
-pub(crate) async fn role_revoke_permission(
-    api: &ApiState,
-    context: &RequestContext,
-    request: AuthRoleRevokePermissionRequest,
-) -> Result<AuthRoleRevokePermissionResponse, Status> {
-    let AuthRoleRevokePermissionRequest { role, key, range_end } = request;
-    let range = copied_range(&key, &range_end);
-    let header = change(api, context, AuthCommand::RevokePermission { role, range }).await?;
-    Ok(AuthRoleRevokePermissionResponse { header })
 }
 
 /// The path of a login over gRPC.

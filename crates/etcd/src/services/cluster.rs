@@ -45,9 +45,8 @@ pub(crate) async fn member_list(
 pub(crate) async fn member_add(
     api: &ApiState,
     context: &RequestContext,
-    request: MemberAddRequest,
+    MemberAddRequest { peer_ur_ls, is_learner }: MemberAddRequest,
 ) -> Result<MemberAddResponse, Status> {
-    let MemberAddRequest { peer_ur_ls, is_learner } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     let peer_address = address(&peer_ur_ls)?;
     let reserve =
@@ -66,9 +65,8 @@ pub(crate) async fn member_add(
 pub(crate) async fn member_remove(
     api: &ApiState,
     context: &RequestContext,
-    request: MemberRemoveRequest,
+    MemberRemoveRequest { id }: MemberRemoveRequest,
 ) -> Result<MemberRemoveResponse, Status> {
-    let MemberRemoveRequest { id } = request;
     let authorized = api.authorize(context, "change_members", Access::Status).await?;
     change(api, context, MemberOperation::Remove { id }).await.map_err(error::from_service)?;
     // The leader does not respond to a removed node, which therefore cannot catch up.
@@ -84,9 +82,8 @@ pub(crate) async fn member_remove(
 pub(crate) async fn member_update(
     api: &ApiState,
     context: &RequestContext,
-    request: MemberUpdateRequest,
+    MemberUpdateRequest { id, peer_ur_ls: peer_urls }: MemberUpdateRequest,
 ) -> Result<MemberUpdateResponse, Status> {
-    let MemberUpdateRequest { id, peer_ur_ls: peer_urls } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     let peer_address = address(&peer_urls)?;
     if !authorized.cluster().status().members.contains_key(&id) {
@@ -101,9 +98,8 @@ pub(crate) async fn member_update(
 pub(crate) async fn member_promote(
     api: &ApiState,
     context: &RequestContext,
-    request: MemberPromoteRequest,
+    MemberPromoteRequest { id }: MemberPromoteRequest,
 ) -> Result<MemberPromoteResponse, Status> {
-    let MemberPromoteRequest { id } = request;
     let authorized = api.authorize(context, "change_members", Access::Administer).await?;
     if authorized.cluster().status().members.get(&id).is_some_and(|known| !is_learner(known)) {
         return Err(error::not_a_learner());

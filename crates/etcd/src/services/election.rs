@@ -35,9 +35,8 @@ use crate::{
 pub(crate) async fn campaign(
     api: &ApiState,
     context: &RequestContext,
-    request: CampaignRequest,
+    CampaignRequest { name, lease, value }: CampaignRequest,
 ) -> Result<CampaignResponse, Status> {
-    let CampaignRequest { name, lease, value } = request;
     let value = Some(Bytes::copy_from_slice(&value));
     let LockGrant { key, token, lease, joined_revision, .. } =
         acquire(api, context, name.clone(), lease, value).await?;
@@ -50,9 +49,8 @@ pub(crate) async fn campaign(
 pub(crate) async fn proclaim(
     api: &ApiState,
     context: &RequestContext,
-    request: ProclaimRequest,
+    ProclaimRequest { leader, value }: ProclaimRequest,
 ) -> Result<ProclaimResponse, Status> {
-    let ProclaimRequest { leader, value } = request;
     let leader = leader.ok_or_else(leader_key_missing)?;
     api.may_write(context, StoreSizeEffect::Grows).await?;
     let (value, lease) = (Some(Bytes::copy_from_slice(&value)), Some(leader.lease.cast_unsigned()));
@@ -78,9 +76,8 @@ pub(crate) async fn leader(
 pub(crate) async fn observe(
     api: &Arc<ApiState>,
     context: RequestContext,
-    request: LeaderRequest,
+    LeaderRequest { name }: LeaderRequest,
 ) -> Result<ResponseStream<LeaderResponse>, Status> {
-    let LeaderRequest { name } = request;
     let observer = ElectionObserver { api: Arc::clone(api), context, name, leader: None };
     let leaders = stream::try_unfold(observer, |mut observer| async move {
         Ok::<_, Status>(Some((observer.next().await?, observer)))

@@ -162,9 +162,8 @@ fn whole(response: &impl Message) -> Result<UnaryResponse, Status> {
 pub(crate) async fn compact(
     api: &ApiState,
     context: &RequestContext,
-    request: CompactionRequest,
+    CompactionRequest { revision, .. }: CompactionRequest,
 ) -> Result<CompactionResponse, Status> {
-    let CompactionRequest { revision, .. } = request;
     api.may_write(context, StoreSizeEffect::Frees).await?;
     // A negative revision is refused like revision 0.
     let revision = u64::try_from(revision).unwrap_or_default();

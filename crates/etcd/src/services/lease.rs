@@ -39,9 +39,8 @@ const MS_PER_SECOND: u64 = 1_000;
 pub(crate) async fn grant(
     api: &ApiState,
     context: &RequestContext,
-    request: LeaseGrantRequest,
+    LeaseGrantRequest { ttl, id }: LeaseGrantRequest,
 ) -> Result<LeaseGrantResponse, Status> {
-    let LeaseGrantRequest { ttl, id } = request;
     api.may_write(context, StoreSizeEffect::Grows).await?;
     // A negative time to live becomes the minimum, like all that are too short.
     let ttl_ms = u64::try_from(ttl).unwrap_or_default().saturating_mul(MS_PER_SECOND);
@@ -59,9 +58,8 @@ pub(crate) async fn grant(
 pub(crate) async fn revoke(
     api: &ApiState,
     context: &RequestContext,
-    request: LeaseRevokeRequest,
+    LeaseRevokeRequest { id }: LeaseRevokeRequest,
 ) -> Result<LeaseRevokeResponse, Status> {
-    let LeaseRevokeRequest { id } = request;
     api.may_write(context, StoreSizeEffect::Frees).await?;
     let revoked =
         api.service.lease_revoke(context, id.cast_unsigned()).await.map_err(error::from_service)?;
@@ -86,9 +84,8 @@ pub(crate) fn keep_alive(
 pub(crate) async fn time_to_live(
     api: &ApiState,
     context: &RequestContext,
-    request: LeaseTimeToLiveRequest,
+    LeaseTimeToLiveRequest { id, keys }: LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Status> {
-    let LeaseTimeToLiveRequest { id, keys } = request;
     let read = api
         .service
         .lease(context, Consistency::Linearizable, id.cast_unsigned(), keys)

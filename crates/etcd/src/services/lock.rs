@@ -15,9 +15,8 @@ const LEASE_TTL_MS: u64 = 60_000;
 pub(crate) async fn lock(
     api: &ApiState,
     context: &RequestContext,
-    request: LockRequest,
+    LockRequest { name, lease }: LockRequest,
 ) -> Result<LockResponse, Status> {
-    let LockRequest { name, lease } = request;
     let LockGrant { key, revision, .. } = acquire(api, context, name, lease, None).await?;
     Ok(LockResponse { header: Some(api.header_at(revision)), key })
 }
@@ -55,9 +54,8 @@ pub(super) async fn acquire(
 pub(crate) async fn unlock(
     api: &ApiState,
     context: &RequestContext,
-    request: UnlockRequest,
+    UnlockRequest { key }: UnlockRequest,
 ) -> Result<UnlockResponse, Status> {
-    let UnlockRequest { key } = request;
     if key.is_empty() {
         return Err(error::key_empty());
     }

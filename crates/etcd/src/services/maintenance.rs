@@ -65,9 +65,8 @@ pub(crate) async fn status(
 pub(crate) async fn alarm(
     api: &ApiState,
     context: &RequestContext,
-    request: AlarmRequest,
+    AlarmRequest { action, member_id, alarm }: AlarmRequest,
 ) -> Result<AlarmResponse, Status> {
-    let AlarmRequest { action, member_id, alarm } = request;
     let action = AlarmAction::try_from(action).map_err(|_unknown| unknown("action", action))?;
     let kind = AlarmType::try_from(alarm).map_err(|_unknown| unknown("kind", alarm))?;
     let reads = action == AlarmAction::Get;
@@ -154,9 +153,8 @@ fn check_data(authorized: &Authorized<'_>) -> Result<(), Status> {
 pub(crate) async fn hash_kv(
     api: &ApiState,
     context: &RequestContext,
-    request: HashKvRequest,
+    HashKvRequest { revision }: HashKvRequest,
 ) -> Result<HashKvResponse, Status> {
-    let HashKvRequest { revision } = request;
     let authorized = api.authorize(context, "hash_kv", Access::Administer).await?;
     check_data(&authorized)?;
     let revision = u64::try_from(revision).unwrap_or_default();
@@ -176,9 +174,8 @@ pub(crate) async fn hash_kv(
 pub(crate) async fn move_leader(
     api: &ApiState,
     context: &RequestContext,
-    request: MoveLeaderRequest,
+    MoveLeaderRequest { target_id }: MoveLeaderRequest,
 ) -> Result<MoveLeaderResponse, Status> {
-    let MoveLeaderRequest { target_id } = request;
     let authorized = api.authorize(context, "transfer_leadership", Access::Administer).await?;
     if authorized.cluster().status().role != Role::Leader {
         return Err(error::not_leader());
@@ -195,9 +192,8 @@ pub(crate) async fn move_leader(
 pub(crate) async fn downgrade(
     api: &ApiState,
     context: &RequestContext,
-    request: DowngradeRequest,
+    DowngradeRequest { action, version }: DowngradeRequest,
 ) -> Result<DowngradeResponse, Status> {
-    let DowngradeRequest { action, version } = request;
     api.authorize(context, "downgrade", Access::Administer).await?;
     let numbers: Vec<&str> = version.split('.').collect();
     let is_version = (2..=3).contains(&numbers.len())
