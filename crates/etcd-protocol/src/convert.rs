@@ -38,11 +38,6 @@ pub fn key_range(key: Bytes, range_end: Bytes) -> KeyRange {
     KeyRange { start: key, end }
 }
 
-/// The range of all keys with a prefix.
-pub fn prefix(prefix: &[u8]) -> KeyRange {
-    KeyRange::prefix(Bytes::copy_from_slice(prefix))
-}
-
 /// A range with its own memory: messages share the read buffer of the connection.
 pub fn copied_range(key: &[u8], range_end: &[u8]) -> KeyRange {
     key_range(Bytes::copy_from_slice(key), Bytes::copy_from_slice(range_end))

@@ -104,8 +104,8 @@ pub use session::idempotency::IDEMPOTENCY_KEY_LEN_MAX;
 pub use session::{SESSION_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX};
 pub use site::HighWaterMarks;
 pub use site::{
-    Chain, DRAINING_FORMAT, PrimaryBaseSnapshot, SITE_FORMAT, Site, SiteChange, SiteCommand,
-    SiteEvent, SiteEventKind, SiteLogPosition, SiteRole, Successor, Takeover,
+    Chain, DRAINING_FORMAT, PrimaryBaseSnapshot, Site, SiteChange, SiteCommand, SiteEvent,
+    SiteEventKind, SiteLogPosition, SiteRole, Successor, Takeover,
 };
 pub use store::QuotaUsage;
 pub use store::txn::OUTCOME_BYTES_MAX;

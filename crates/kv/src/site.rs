@@ -17,9 +17,6 @@ use serde::{Deserialize, Serialize};
 pub use command::{PrimaryBaseSnapshot, SiteChange, SiteCommand};
 pub use event::{SiteEvent, SiteEventKind};
 
-/// The first format in which [`SiteCommand`]s may be proposed.
-pub const SITE_FORMAT: u64 = 3;
-
 /// The first format with [`SiteRole::Draining`], and in which a closed site may open again in the
 /// same chain.
 pub const DRAINING_FORMAT: u64 = 6;

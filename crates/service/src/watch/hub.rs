@@ -22,9 +22,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{
-    Changes, KeyRange, PartlyReadRevision, QueryError, RevisionChanges, StoredChanges,
-};
+use mainstay_kv::{Changes, QueryError, RevisionChanges, StoredChanges};
 use mainstay_replica::values::load::{ValueError, load_values};
 use mainstay_world::{Buggify, planted};
 use parking_lot::Mutex;
@@ -60,7 +58,7 @@ const BATCH_PAUSE: Duration = Duration::from_millis(2);
 
 /// All watches of one node.
 pub(crate) struct WatchHub {
-    source: Box<dyn ChangeSource>,
+    pub(crate) source: Box<dyn ChangeSource>,
     in_flight: Arc<InFlightCounters>,
     subscribers: Mutex<Subscribers>,
     /// All changes up to this revision are in the queues, and their watches are woken.
@@ -314,18 +312,7 @@ impl WatchHub {
         self.subscribers.lock().closed
     }
 
-    /// Reads past changes for one watch.
-    pub(crate) fn changes_of(
-        &self,
-        range: &KeyRange,
-        from_revision: u64,
-        bytes_max: usize,
-        unfinished: &mut PartlyReadRevision,
-    ) -> Result<StoredChanges, QueryError> {
-        self.source.changes_of(range, from_revision, bytes_max, unfinished)
-    }
-
-    /// Loads their cold values, those of `previous` pairs if the watch wants them.
+    /// Loads the cold values of past changes, those of `previous` pairs if the watch wants them.
     pub(crate) async fn load_past(
         &self,
         stored: StoredChanges,

@@ -179,7 +179,8 @@ async fn read_past(
         }
         // Without room, one revision is read at a time, so that every watch makes progress.
         let bytes_max = if hub.has_room() { SLICE_BYTES } else { 1 };
-        let read = hub.changes_of(&selector.range, from_revision, bytes_max, &mut unfinished);
+        let read =
+            hub.source.changes_of(&selector.range, from_revision, bytes_max, &mut unfinished);
         let changes = read.map_err(|error| match error {
             QueryError::Compacted { compact_revision, .. } => {
                 WatchEnd::Compacted { compact_revision }
