@@ -8,15 +8,19 @@ use std::{collections::BTreeMap, sync::Arc};
 use mainstay_admin::Node;
 use mainstay_api::Alert;
 use mainstay_consensus::{Cluster, ReadOnlyReason};
-use mainstay_world::{History, wall_clock_ms};
+use mainstay_world::{EventLog, History, wall_clock_ms};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::format::label;
 
-/// The kind of records in the node's history, and how many are kept.
-const KIND: &str = "events";
-const KEPT: usize = 1_000;
+/// The stored entries.
+const ENTRIES: EventLog<Entry> = EventLog {
+    kind: "events",
+    keep: 1_000,
+    encode: |event| serde_json::to_vec(event).ok(),
+    decode: |bytes| serde_json::from_slice(bytes).ok(),
+};
 
 /// The readings for each look at the alerts, which takes a whole report.
 const READINGS_PER_REPORT: u32 = 5;
@@ -94,16 +98,14 @@ impl Journal {
         let read_only = read_only.filter(|reason| *reason != ReadOnlyReason::DisasterRecovery);
         let reading = Reading { members: members.collect(), read_only, alerts };
         for entry in last.iter().flat_map(|last| reading.changes_since(last, wall_clock_ms())) {
-            let record = serde_json::to_vec(&entry).expect("an entry is plain data");
-            self.history.append(KIND, record.into(), KEPT);
+            ENTRIES.append(self.history.as_ref(), &entry);
         }
         (*last, *readings) = (Some(reading), readings.wrapping_add(1));
     }
 
     /// The newest entries, newest first.
     pub(super) fn newest(&self, limit: usize) -> Vec<Entry> {
-        let records = self.history.newest(KIND, limit).into_iter();
-        records.filter_map(|record| serde_json::from_slice(&record.bytes).ok()).collect()
+        ENTRIES.newest(self.history.as_ref(), limit).collect()
     }
 }
 

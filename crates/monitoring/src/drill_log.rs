@@ -5,13 +5,17 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use bytes::Bytes;
 use mainstay_api::Drill;
-use mainstay_world::History;
+use mainstay_world::{EventLog, History};
 use tokio::sync::Notify;
 
-/// The kind of records in the node's history.
-const KIND: &str = "drill";
+/// The stored drills. Records of another version may lack fields or have others.
+const DRILLS: EventLog<Drill> = EventLog {
+    kind: "drill",
+    keep: KEPT,
+    encode: |event| serde_json::to_vec(event).ok(),
+    decode: |bytes| serde_json::from_slice(bytes).ok(),
+};
 
 /// The drills that are kept.
 pub(crate) const KEPT: usize = 200;
@@ -37,15 +41,12 @@ impl DrillLog {
 
     /// The newest drills, newest first.
     pub fn newest(&self, limit: usize) -> Vec<Drill> {
-        let records = self.history.newest(KIND, limit);
-        // Records of another version of the program may lack fields or have others.
-        records.iter().filter_map(|record| serde_json::from_slice(&record.bytes).ok()).collect()
+        DRILLS.newest(self.history.as_ref(), limit).collect()
     }
 
     /// Records a finished drill.
     pub fn add(&self, drill: &Drill) {
-        let record = serde_json::to_vec(drill).expect("a drill has string keys and cannot fail");
-        self.history.append(KIND, Bytes::from(record), KEPT);
+        DRILLS.append(self.history.as_ref(), drill);
     }
 
     /// Requests a drill now; `None` if this node does none, false if one is running. A dry run
@@ -79,6 +80,7 @@ impl DrillLog {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
     use mainstay_world::MemoryHistory;
 
     use super::*;
@@ -90,8 +92,8 @@ mod tests {
         for revision in [7, 8] {
             log.add(&Drill { revision, point: "newest".to_owned(), ..Drill::default() });
         }
-        history.append(KIND, Bytes::from_static(b"{\"revision\":\"9\",\"later\":1}"), KEPT);
-        history.append(KIND, Bytes::from_static(b"damaged"), KEPT);
+        history.append("drill", Bytes::from_static(b"{\"revision\":\"9\",\"later\":1}"), KEPT);
+        history.append("drill", Bytes::from_static(b"damaged"), KEPT);
         let after_a_restart = DrillLog::new(history);
         let revisions: Vec<_> =
             after_a_restart.newest(9).into_iter().map(|drill| drill.revision).collect();

@@ -2,16 +2,17 @@
 //!
 //! They are for people; no decision depends on them. Recording needs neither storage nor Raft.
 
-use bytes::Bytes;
-use mainstay_world::{self as world, History};
+use mainstay_world::{self as world, EventLog, History};
 use serde::{Deserialize, Serialize};
 use tracing::{error, info, warn};
 
-/// Kind of the records in the history.
-const RECORD_KIND: &str = "repair";
-
-/// The number of events that are kept.
-const EVENTS_KEPT: usize = 1_000;
+/// The stored events.
+pub(crate) const REPAIR_EVENTS: EventLog<RepairEvent> = EventLog {
+    kind: "repair",
+    keep: 1_000,
+    encode: |event| mainstay_codec::encode(event).ok(),
+    decode: |bytes| mainstay_codec::decode(bytes, RECORD_BYTES_MAX).ok(),
+};
 
 /// The maximum size of a record in bytes, and of its text.
 const RECORD_BYTES_MAX: usize = 8 * 1024;
@@ -82,22 +83,7 @@ pub(crate) fn record_repair_event(history: &dyn History, step: RepairStep, text:
     }
     let text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
     let event = RepairEvent { wall_ms: world::wall_clock_ms(), step: word.to_owned(), text };
-    if let Ok(bytes) = mainstay_codec::encode(&event) {
-        history.append(RECORD_KIND, Bytes::from(bytes), EVENTS_KEPT);
-    }
-}
-
-/// The newest events of `history`, at most `limit`, newest first.
-pub(crate) fn repair_events(history: &dyn History, limit: usize) -> Vec<RepairEvent> {
-    let records = history.newest(RECORD_KIND, limit).into_iter();
-    records
-        .filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX).ok())
-        .collect()
-}
-
-/// The number of events since `history` began, including those that it no longer has.
-pub(crate) fn event_count(history: &dyn History) -> u64 {
-    history.newest(RECORD_KIND, 1).first().map_or(0, |newest| newest.sequence.saturating_add(1))
+    REPAIR_EVENTS.append(history, &event);
 }
 
 #[cfg(test)]
@@ -111,7 +97,7 @@ mod tests {
         let history = MemoryHistory::default();
         record_repair_event(&history, RepairStep::Found, "a");
         record_repair_event(&history, RepairStep::GaveUp, &"€".repeat(TEXT_BYTES_MAX));
-        let events = repair_events(&history, 9);
+        let events: Vec<_> = REPAIR_EVENTS.newest(&history, 9).collect();
         let found: Vec<_> =
             events.iter().map(|event| (event.step.as_str(), event.text.len())).collect();
         assert_eq!(found, [("gave_up", TEXT_BYTES_MAX - 1), ("found", 1)]);

@@ -4,19 +4,22 @@
 use std::sync::Arc;
 
 use mainstay_peer::peers::Peers;
-use mainstay_world::History;
+use mainstay_world::{EventLog, History};
 
-/// Kind of the record in the history.
-const RECORD_KIND: &str = "peers";
+/// The stored addresses; only the newest list is kept.
+const ADDRESSES: EventLog<Vec<String>> = EventLog {
+    kind: "peers",
+    keep: 1,
+    encode: |addresses| mainstay_codec::encode(addresses).ok(),
+    decode: |bytes| mainstay_codec::decode(bytes, RECORD_BYTES_MAX).ok(),
+};
 
 /// The maximum size of the record in bytes.
 const RECORD_BYTES_MAX: usize = 64 * 1024;
 
 /// The peer addresses of the other members, as last recorded in `history`; empty if there are none.
 pub(crate) fn load(history: &dyn History) -> Vec<String> {
-    let newest = history.newest(RECORD_KIND, 1).pop();
-    let decoded = newest.map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX));
-    decoded.and_then(Result::ok).unwrap_or_default()
+    ADDRESSES.newest(history, 1).next().unwrap_or_default()
 }
 
 /// Records the other members' peer addresses in `history` whenever they change, until the node
@@ -26,12 +29,8 @@ pub(crate) async fn keep_current(history: Arc<dyn History>, mut peers: Peers) {
         let membership = Arc::clone(&peers.membership.borrow_and_update());
         let addresses: Vec<_> = membership.other_addresses(peers.node_id).cloned().collect();
         let is_member = membership.record(peers.node_id).is_some();
-        if is_member
-            && addresses != load(history.as_ref())
-            && let Ok(bytes) = mainstay_codec::encode(&addresses)
-        {
-            let records_to_keep = 1;
-            history.append(RECORD_KIND, bytes.into(), records_to_keep);
+        if is_member && addresses != load(history.as_ref()) {
+            ADDRESSES.append(history.as_ref(), &addresses);
         }
         if peers.membership.changed().await.is_err() {
             return;

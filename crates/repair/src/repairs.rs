@@ -12,7 +12,7 @@ use mainstay_world::{self as world, BoxFuture, World};
 use tokio::sync::mpsc;
 
 use crate::{
-    events::{RepairEvent, event_count, repair_events},
+    events::{REPAIR_EVENTS, RepairEvent},
     mode::RepairMode,
     record::Pending,
     running::node::RunningNode,
@@ -102,13 +102,13 @@ impl Repairs {
     /// The newest steps of this node's repairs, at most `limit`, newest first.
     #[must_use]
     pub fn events(&self, limit: usize) -> Vec<RepairEvent> {
-        repair_events(self.state.history.as_ref(), limit)
+        REPAIR_EVENTS.newest(self.state.history.as_ref(), limit).collect()
     }
 
     /// The number of repair events since the node's local history began.
     #[must_use]
     pub fn event_count(&self) -> u64 {
-        event_count(self.state.history.as_ref())
+        REPAIR_EVENTS.count(self.state.history.as_ref())
     }
 
     /// Returns when a repair needs the node to be shut down and started again.

@@ -36,6 +36,41 @@ pub trait History: Send + Sync + 'static {
     fn newest(&self, kind: &'static str, limit: usize) -> Vec<HistoryRecord>;
 }
 
+/// The latest events of type `T` in a [`History`]. The module that records them declares this as a
+/// constant.
+#[derive(Debug)]
+pub struct EventLog<T> {
+    /// The kind of their records in the history.
+    pub kind: &'static str,
+    /// The number of events that are kept.
+    pub keep: usize,
+    /// The stored form of an event; `None` if it cannot be encoded.
+    pub encode: fn(&T) -> Option<Vec<u8>>,
+    /// The event in a record; `None` if the record is damaged, or in an unknown format.
+    pub decode: fn(&[u8]) -> Option<T>,
+}
+
+impl<T> EventLog<T> {
+    /// Appends `event`, and drops the oldest events beyond the limit.
+    pub fn append(&self, history: &dyn History, event: &T) {
+        if let Some(bytes) = (self.encode)(event) {
+            history.append(self.kind, bytes.into(), self.keep);
+        }
+    }
+
+    /// The events in the newest `limit` records, newest first. Records that cannot be decoded are
+    /// skipped.
+    pub fn newest(&self, history: &dyn History, limit: usize) -> impl Iterator<Item = T> + use<T> {
+        let decode = self.decode;
+        history.newest(self.kind, limit).into_iter().filter_map(move |record| decode(&record.bytes))
+    }
+
+    /// The number of events since `history` began, including those that it has dropped.
+    pub fn count(&self, history: &dyn History) -> u64 {
+        history.newest(self.kind, 1).first().map_or(0, |newest| newest.sequence.saturating_add(1))
+    }
+}
+
 /// The records that a history keeps of one kind.
 #[derive(Debug, Default)]
 pub struct HistoryRecordBuffer {
@@ -104,5 +139,23 @@ mod tests {
         let texts: Vec<_> = history.newest("election", 9).into_iter().map(|r| r.bytes).collect();
         assert_eq!(texts, ["three", "two"]);
         assert!(history.newest("health", 9).is_empty());
+    }
+
+    #[test]
+    fn an_event_log_skips_damaged_records_and_counts_dropped_ones() {
+        let log = EventLog::<u16> {
+            kind: "numbers",
+            keep: 3,
+            encode: |number| Some(number.to_le_bytes().to_vec()),
+            decode: |bytes| bytes.try_into().ok().map(u16::from_le_bytes),
+        };
+        let history = MemoryHistory::default();
+        assert_eq!(log.count(&history), 0);
+        for number in 1..=3 {
+            log.append(&history, &number);
+        }
+        history.append(log.kind, Bytes::from_static(b"damaged"), log.keep);
+        assert_eq!(log.newest(&history, 9).collect::<Vec<_>>(), [3, 2]);
+        assert_eq!(log.count(&history), 4);
     }
 }

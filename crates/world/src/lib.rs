@@ -56,7 +56,7 @@ pub use disk::tracked::TrackedDisk;
 pub use disk::{Disk, DiskFuture, FileId};
 pub use error_chain::with_causes;
 pub use error_class::ErrorClass;
-pub use history::{History, HistoryRecord, HistoryRecordBuffer, MemoryHistory};
+pub use history::{EventLog, History, HistoryRecord, HistoryRecordBuffer, MemoryHistory};
 pub use net::merged::merge_listeners;
 pub use net::real::RealNet;
 pub use net::shared::SharedListener;

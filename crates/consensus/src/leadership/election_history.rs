@@ -9,16 +9,20 @@ use std::{
     sync::Arc,
 };
 
-use bytes::Bytes;
 use mainstay_peer::message::{Election, ElectionCause};
-use mainstay_world::History;
+use mainstay_world::{EventLog, History};
 use parking_lot::Mutex;
 
-/// Kind of the records in the history.
-const KIND: &str = "elections";
+/// The stored elections.
+const ELECTIONS: EventLog<Election> = EventLog {
+    kind: "elections",
+    keep: 1_000,
+    encode: |event| mainstay_codec::encode(event).ok(),
+    decode: |bytes| mainstay_codec::decode(bytes, RECORD_BYTES_MAX).ok(),
+};
 
-/// The number of elections that are kept.
-const KEPT: usize = 1_000;
+/// The maximum size of a record in bytes.
+const RECORD_BYTES_MAX: usize = 1_000;
 
 /// The number of elections for which a report of the winner is awaited at the same time.
 const PENDING_MAX: usize = 8;
@@ -74,10 +78,7 @@ impl ElectionHistory {
     pub(crate) fn newest(&self, limit: usize) -> Vec<Election> {
         let mut elections: Vec<Election> =
             self.state.lock().pending.iter().rev().map(|known| known.election.clone()).collect();
-        let kept = self.history.newest(KIND, limit);
-        elections.extend(
-            kept.iter().filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_MAX).ok()),
-        );
+        elections.extend(ELECTIONS.newest(self.history.as_ref(), limit));
         elections.truncate(limit);
         elections
     }
@@ -176,14 +177,9 @@ impl ElectionHistory {
         assert!(election.term > state.stored_term, "each term is stored once, in order");
         state.stored_term = election.term;
         *state.counts.entry(election.cause.as_str()).or_default() += 1;
-        if let Ok(bytes) = mainstay_codec::encode(&election) {
-            self.history.append(KIND, Bytes::from(bytes), KEPT);
-        }
+        ELECTIONS.append(self.history.as_ref(), &election);
     }
 }
-
-/// The maximum size of a record in bytes.
-const RECORD_MAX: usize = 1_000;
 
 #[cfg(test)]
 mod tests {

@@ -4,11 +4,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use mainstay_peer::message::{
     AutopilotDecision, AutopilotState, DowntimeReport, MembershipError, Recommendation,
 };
-use mainstay_world::{self as world, History, Instant};
+use mainstay_world::{self as world, EventLog, History, Instant};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -17,11 +16,13 @@ use crate::{
     members::downtime::MemberDowntimes,
 };
 
-/// Kind of the records in the history.
-const RECORD_KIND: &str = "autopilot";
-
-/// The number of decisions that are kept.
-const DECISIONS_KEPT: usize = 1_000;
+/// The stored decisions.
+const DECISIONS: EventLog<AutopilotDecision> = EventLog {
+    kind: "autopilot",
+    keep: 1_000,
+    encode: |event| mainstay_codec::encode(event).ok(),
+    decode: |bytes| mainstay_codec::decode(bytes, RECORD_BYTES_MAX).ok(),
+};
 
 /// The maximum size of a record in bytes.
 const RECORD_BYTES_MAX: usize = 16 * 1024;
@@ -52,11 +53,7 @@ impl AutopilotHistory {
     /// decisions.
     pub(crate) fn report(&self, enabled: bool, leader: u64, limit: usize) -> AutopilotState {
         let advice = self.state.lock().advice.clone();
-        let records = self.history.newest(RECORD_KIND, limit);
-        let decisions = records
-            .iter()
-            .filter_map(|record| mainstay_codec::decode(&record.bytes, RECORD_BYTES_MAX).ok())
-            .collect();
+        let decisions = DECISIONS.newest(self.history.as_ref(), limit).collect();
         AutopilotState { enabled, leader, advice, decisions }
     }
 
@@ -127,9 +124,7 @@ impl AutopilotHistory {
                 Ok(_tolerated) => info!(what = action.as_str(), name, why, "autopilot"),
                 Err(error) => warn!(what = action.as_str(), name, error, "autopilot did nothing"),
             }
-            if let Ok(bytes) = mainstay_codec::encode(&decision) {
-                self.history.append(RECORD_KIND, Bytes::from(bytes), DECISIONS_KEPT);
-            }
+            DECISIONS.append(self.history.as_ref(), &decision);
         }
         state.last = Some(decision);
     }

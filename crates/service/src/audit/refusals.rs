@@ -6,9 +6,8 @@
 
 use std::{fmt, net::SocketAddr, ops::RangeInclusive};
 
-use bytes::Bytes;
 use mainstay_kv::auth::NAME_LEN_MAX;
-use mainstay_world::{History, Instant};
+use mainstay_world::{EventLog, History, Instant};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::info;
@@ -18,8 +17,13 @@ use crate::audit::{self, TEXT_BYTES_MAX, bounded};
 /// The kind of these records in the history.
 pub const REFUSED_KIND: &str = "refused";
 
-/// The number of records that are kept.
-const REFUSED_KEEP: usize = 10_000;
+/// The stored refusals.
+const REFUSALS: EventLog<RefusedRequest> = EventLog {
+    kind: REFUSED_KIND,
+    keep: 10_000,
+    encode: |event| mainstay_codec::encode(event).ok(),
+    decode: |bytes| mainstay_codec::decode(bytes, RECORD_BYTES_MAX).ok(),
+};
 
 /// More than any record has bytes.
 const RECORD_BYTES_MAX: usize = 16 * 1024;
@@ -58,15 +62,11 @@ pub struct RefusalQuery {
 impl RefusalQuery {
     /// The newest refusals that match, newest first. It may decode all that are kept.
     pub(crate) fn run(&self, history: &dyn History) -> Vec<RefusedRequest> {
-        let records = history.newest(REFUSED_KIND, REFUSED_KEEP).into_iter();
-        let refusals = records.filter_map(|record| {
-            mainstay_codec::decode::<RefusedRequest>(&record.bytes, RECORD_BYTES_MAX).ok()
-        });
         let matches = |refusal: &RefusedRequest| {
             self.wall_ms.contains(&refusal.wall_ms)
                 && self.principal.as_ref().is_none_or(|wanted| *wanted == refusal.principal)
         };
-        refusals.filter(matches).take(self.limit).collect()
+        REFUSALS.newest(history, REFUSALS.keep).filter(matches).take(self.limit).collect()
     }
 }
 
@@ -111,9 +111,7 @@ impl RefusalLog {
             why: error,
             skipped,
         };
-        if let Ok(bytes) = mainstay_codec::encode(&record) {
-            history.append(REFUSED_KIND, Bytes::from(bytes), REFUSED_KEEP);
-        }
+        REFUSALS.append(history, &record);
     }
 
     /// The number of refusals skipped since the last record, or `None` if this one is skipped, too.
@@ -138,6 +136,7 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
+    use bytes::Bytes;
     use mainstay_world::MemoryHistory;
 
     use crate::error::ServiceError;
@@ -149,7 +148,7 @@ mod tests {
     #[test]
     fn refusals_are_selected_by_time_and_user() {
         let history = MemoryHistory::default();
-        history.append(REFUSED_KIND, Bytes::from_static(b"\xff"), REFUSED_KEEP);
+        history.append(REFUSED_KIND, Bytes::from_static(b"\xff"), REFUSALS.keep);
         for (wall_ms, user) in [(1, "ann"), (2, ""), (3, "ann"), (4, "bob"), (5, "ann")] {
             let (operation, principal, why) = (String::new(), user.to_owned(), String::new());
             let refusal = RefusedRequest {
@@ -161,7 +160,7 @@ mod tests {
                 skipped: 0,
             };
             let bytes = mainstay_codec::encode(&refusal).expect("encodes");
-            history.append(REFUSED_KIND, bytes.into(), REFUSED_KEEP);
+            history.append(REFUSED_KIND, bytes.into(), REFUSALS.keep);
         }
         let times = |wall_ms, user: Option<&str>, limit| -> Vec<u64> {
             let query = RefusalQuery { wall_ms, principal: user.map(str::to_owned), limit };
