@@ -20,6 +20,7 @@ use mainstay_client::{
     Client, ClientOptions, Credentials, Endpoint, EndpointError, MemberChange, NewMember,
 };
 use mainstay_consensus::LocalNode;
+use mainstay_resilience::Backoff;
 use mainstay_world::{self as world, Instant, Net};
 use tracing::info;
 
@@ -136,7 +137,7 @@ pub(crate) async fn join(
     };
     let mut joiners: Vec<_> = endpoints.into_iter().map(joiner).collect();
     let give_up = Instant::now() + timeout;
-    let mut pause = PAUSE;
+    let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
     let mut last_logged: Option<(String, Instant)> = None;
     loop {
         let why = match attempt_each(&mut joiners).await {
@@ -173,8 +174,7 @@ pub(crate) async fn join(
             ));
             last_logged = Some((why, now));
         }
-        world::sleep(pause.min(left)).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        world::sleep(backoff.advance().min(left)).await;
     }
 }
 

@@ -29,6 +29,7 @@ mod net;
 mod node_clock;
 mod object_store;
 mod process_limits;
+mod retry;
 mod rng;
 mod scope;
 mod secret_bytes;
@@ -70,6 +71,7 @@ pub use process_limits::{
     address_space_max, lower_priority, memory_bytes_max, memory_bytes_used, open_value_files_max,
     raise_open_files_limit,
 };
+pub use retry::retry;
 pub use rng::Rng;
 pub use scope::task_group::TaskGroup;
 pub use scope::{BoxFuture, JoinHandle, Scope, random_bytes, random_u64, spawn, task_supervisor};

@@ -10,6 +10,7 @@ use mainstay_peer::{
     member_record::MemberRecord,
     message::{MemberOperation, MemberRequest, MembershipError},
 };
+use mainstay_resilience::Backoff;
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
@@ -29,7 +30,7 @@ pub(crate) async fn keep_current(cluster: Cluster) {
     let peer_urls = &cluster.core.options().peer_urls;
     let mut membership = cluster.core.signals.membership.subscribe();
     let mut stopping = cluster.core.signals.stopping.subscribe();
-    let mut pause = PAUSE;
+    let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
     let mut has_warned = false;
     loop {
         let members = Arc::clone(&membership.borrow_and_update());
@@ -54,7 +55,7 @@ pub(crate) async fn keep_current(cluster: Cluster) {
         // A node that is not in the membership has no record to update.
         let is_current = recorded.is_none_or(|recorded| *recorded == recorded.updated_by(&record));
         if is_current {
-            pause = PAUSE;
+            backoff = Backoff::new(PAUSE, PAUSE_MAX);
         } else {
             let operation = MemberOperation::Describe(record.clone());
             let request = MemberRequest { operation, force: false, dry_run: false };
@@ -82,7 +83,9 @@ pub(crate) async fn keep_current(cluster: Cluster) {
                 return;
             }
             changed = membership.changed() => if changed.is_err() { return },
-            () = world::sleep(pause), if !is_current => pause = (pause * 2).min(PAUSE_MAX),
+            () = world::sleep(backoff.pause()), if !is_current => {
+                backoff.advance();
+            }
         }
     }
 }

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use mainstay_consensus::{ClaimError, Entitlement, LocalNode};
+use mainstay_resilience::Backoff;
 use mainstay_world::{Instant, sleep};
 use tracing::info;
 
@@ -23,7 +24,7 @@ pub(crate) async fn claim(
         return Ok(());
     }
     let give_up = Instant::now() + timeout;
-    let mut pause = PAUSE;
+    let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);
     loop {
         let mut reasons = Vec::new();
         for peer in peers {
@@ -56,7 +57,6 @@ pub(crate) async fn claim(
             return Err(JoinError::TimedOut { waited: timeout, why });
         }
         node.set_unavailable_reason(&format!("this node could not join yet: {why}"));
-        sleep(pause.min(left)).await;
-        pause = (pause * 2).min(PAUSE_MAX);
+        sleep(backoff.advance().min(left)).await;
     }
 }

@@ -20,6 +20,7 @@ use mainstay_peer::{
     log_id::log_order_key,
     message::{KnownMembers, LogOutline, NodePhase},
 };
+use mainstay_resilience::Backoff;
 use mainstay_storage::{
     DamagedDirectory, FileAction, KnownTerms, LogPosition, OpenError, RepairedLog, SurveyOptions,
     TermSpan, keep_first_copy, value_file_id,
@@ -239,7 +240,7 @@ impl<'a> LogRepair<'a> {
     ///
     /// Fails if it is certain that an entry has no copy, or if this node was removed.
     async fn find_log(&mut self, damage: &str) -> Result<Option<RepairedLog>, StartError> {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         loop {
             // Purged entries exist only in a snapshot, so one is fetched if this node's is lost.
             if let Some(purged) = self.directory.purged() {
@@ -261,8 +262,7 @@ impl<'a> LogRepair<'a> {
             // is safe. So the node neither pauses nor gives up before it has asked twice.
             if self.rounds >= 2 {
                 self.check_worth_waiting(damage, &gap)?;
-                world::sleep(pause).await;
-                pause = PAUSE_MAX.min(2 * pause);
+                world::sleep(backoff.advance()).await;
             }
             self.ask_for_outlines().await;
             if self.contacts.is_removed() {

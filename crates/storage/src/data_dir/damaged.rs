@@ -14,11 +14,12 @@ mod prefix;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
+    iter::repeat_n,
     sync::Arc,
 };
 
 use bytes::Bytes;
-use mainstay_world::{Buggify, Disk, sleep};
+use mainstay_world::{Buggify, Disk, retry, sleep};
 use parking_lot::Mutex;
 
 use crate::{
@@ -559,14 +560,8 @@ async fn retried<T, F>(read: impl Fn() -> F) -> Result<T, OpenError>
 where
     F: Future<Output = Result<T, OpenError>>,
 {
-    for _attempt in 1..READ_ATTEMPTS {
-        match read().await {
-            Err(OpenError::File { .. }) => {}
-            outcome => return outcome,
-        }
-        sleep(READ_PAUSE).await;
-    }
-    read().await
+    let pauses = repeat_n(READ_PAUSE, READ_ATTEMPTS - 1);
+    retry(pauses, |error| matches!(error, OpenError::File { .. }), read).await
 }
 
 /// Where the damage begins that `error` reports; the error itself if it reports none.

@@ -8,7 +8,7 @@ use mainstay_world::{Disk, ErrorClass, FileId, sleep};
 use crate::disk::SECTOR_LEN;
 
 /// How often a read fails before that counts as damage, and the pause in between.
-pub(crate) const READ_ATTEMPTS: u32 = 3;
+pub(crate) const READ_ATTEMPTS: usize = 3;
 pub(crate) const READ_PAUSE: Duration = Duration::from_millis(20);
 
 /// A disk with more unreadable sectors in one file is not worth the wait.

@@ -4,11 +4,11 @@
 //! record is written to a temporary file, which is synced and renamed over the old one, and then
 //! the directory is synced. So a complete record exists at all times.
 
-use std::{io, sync::Arc};
+use std::{io, iter::repeat_n, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileHeader, checksum};
-use mainstay_world::{Disk, sleep};
+use mainstay_world::{Disk, retry};
 
 use crate::disk::{
     lenient_read::{READ_ATTEMPTS, READ_PAUSE},
@@ -56,13 +56,8 @@ pub(crate) async fn read(
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         opened => opened?,
     };
-    let mut read = disk.read_at(file, 0, BODY_AT + body_len_max).await;
-    for _retry in 0..READ_ATTEMPTS {
-        if read.is_err() {
-            sleep(READ_PAUSE).await;
-            read = disk.read_at(file, 0, BODY_AT + body_len_max).await;
-        }
-    }
+    let attempt = || disk.read_at(file, 0, BODY_AT + body_len_max);
+    let read = retry(repeat_n(READ_PAUSE, READ_ATTEMPTS), |_any_error| true, attempt).await;
     drop(disk.close(file));
     read.map(Some)
 }

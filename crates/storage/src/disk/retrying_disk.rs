@@ -7,6 +7,7 @@
 use std::{io, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use mainstay_resilience::Backoff;
 use mainstay_world::{Disk, DiskFuture, ErrorClass, FileId, Instant, sleep};
 
 /// How long a shortage is tolerated; after that, a restart has to free the resources.
@@ -16,11 +17,17 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Backoff and time limit for transient errors, from the first failed call to the next success.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct TransientRetry {
     since: Option<Instant>,
-    pause: Duration,
+    backoff: Backoff,
     was_logged: bool,
+}
+
+impl Default for TransientRetry {
+    fn default() -> Self {
+        Self { since: None, backoff: Backoff::new(PAUSE_MIN, PAUSE_MAX), was_logged: false }
+    }
 }
 
 impl TransientRetry {
@@ -44,8 +51,7 @@ impl TransientRetry {
     pub(crate) async fn pause_for_retry(&mut self, error: &io::Error) -> bool {
         let allows = self.should_retry(error);
         if allows {
-            self.pause = (self.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
-            sleep(self.pause).await;
+            sleep(self.backoff.advance()).await;
         }
         allows
     }
