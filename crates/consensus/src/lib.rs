@@ -8,17 +8,19 @@
 //! ```text
 //! node, offline    the crate's handles; the data directories of stopped nodes
 //! members          membership changes and autopilot
-//! leadership       failure detection, when to campaign, slow voters, leader transfer
+//! leadership       when to campaign, leadership transfers, the causes of elections
+//! option_exchange  the options of the other voters
+//! health           heartbeats, failure detection, slow voters, the progress of replication
 //! propose, read    the paths of a write and of a linearizable read
-//! log              log retention and disk space
-//! node_handle      the parts of a running node that its tasks share
-//! append_guard     the check that a leader overwrites nothing committed
+//! retention        when to take a snapshot, how much log to keep, and disk space
+//! task_context     the parts of a running node that its tasks share
 //! network          openraft's network, on the links of `mainstay_peer`
 //! apply            the state machine and its snapshots
 //! raft             openraft's types, runtime and log store, and its messages in the peer protocol
+//! status           what a node reports: its status, the known leader, past elections
 //! ```
 //!
-//! The single files at the root (`error`, `status`, `leader` and so on) are in the lowest layer.
+//! The other files at the root (`error`, `write_trace` and so on) are in the lowest layer.
 //! The store itself, its cold values and its damage are in `mainstay_replica`, below this crate.
 //! It repairs nothing: `mainstay_repair`, above it, gets a [`ClusterMember`] and [`RepairInput`]s.
 //!
@@ -31,34 +33,31 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
-mod append_guard;
 mod apply;
-mod apply_lag;
 mod batch_linger;
 mod batch_window;
 mod error;
-mod leader;
+mod health;
 mod leadership;
-mod log;
 mod members;
 mod network;
 mod node;
-mod node_handle;
 mod offline;
+mod option_exchange;
 mod planted_bugs;
 mod propose;
 mod raft;
 mod read;
-mod repair_queue;
+mod retention;
 mod status;
+mod task_context;
 mod write_trace;
 
-pub use append_guard::AppendGuard;
 pub use error::{EnterError, ProposeError, ReadIndexError, RequestRejection, StartError};
-pub use leadership::failure_detection::DetectorStatus;
-pub use log::{archive_floor::ArchiveFloor, disk_space::frees_space};
+pub use health::failure_detection::DetectorStatus;
 #[cfg(any(test, feature = "fuzzing"))]
 pub use network::fuzzing;
+pub use network::repair_queue::RepairInput;
 pub use node::{
     LocalNode,
     claim::{ClaimError, Entitlement},
@@ -82,7 +81,9 @@ pub use propose::{
     format_upgrade::{BlockedFormatUpgrade, OtherSiteFormat},
     priority_lanes::ProposeOptions,
 };
-pub use repair_queue::RepairInput;
+pub use raft::append_guard::AppendGuard;
+pub use retention::archive_floor::ArchiveFloor;
+pub use retention::disk_space::frees_space;
 pub use status::{
     Counters, LogFault, MemberStatus, RaftPosition, ReadOnlyReason, ReplicationFailure, Role,
     Status,

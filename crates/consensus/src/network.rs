@@ -9,14 +9,14 @@ pub(crate) mod acknowledged;
 pub mod fuzzing;
 pub(crate) mod leader_call;
 mod log_stream;
+pub(crate) mod repair_queue;
 pub(crate) mod snapshot_slot;
 
 use std::{future::Future, sync::Arc};
 
 use futures_util::{Stream, StreamExt};
 use mainstay_peer::{
-    channel::RpcFailure,
-    link::{PeerLink, PeerLinks},
+    link::{PeerLink, PeerLinks, channel::RpcFailure},
     member_record::MemberRecord,
     message::{self, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
     snapshot_stream::{self, SnapshotSendError},
@@ -41,12 +41,12 @@ use crate::{
     network::{
         acknowledged::{Acknowledged, FollowerLog},
         log_stream::{IdleReplicationConnection, LogStreamError},
+        repair_queue::{RepairInput, RepairQueue},
     },
     raft::{
         messages::{Convert, append_outcome, vote_request},
         type_config::{AppendOutcome, RpcError, TypeConfig, Vote},
     },
-    repair_queue::{RepairInput, RepairQueue},
     write_trace::{LogTraceEvent, WriteRecorder},
 };
 

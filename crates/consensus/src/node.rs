@@ -32,7 +32,7 @@ mod state;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mainstay_peer::{
-    handshake::LocalIdentity, member_record::MemberRecord, message::ClusterAssignment,
+    connection::handshake::LocalIdentity, member_record::MemberRecord, message::ClusterAssignment,
 };
 use mainstay_world::{self as world, BoxFuture};
 use tokio::sync::watch;

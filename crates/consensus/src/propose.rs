@@ -6,7 +6,7 @@
 //! [`priority_lanes`] and support [`cancellation`]. [`auto_compaction`] and [`format_upgrade`]
 //! propose entries of their own.
 //!
-//! It does not decide who leads; it follows [`KnownLeader`](crate::leader::KnownLeader).
+//! It does not decide who leads; it follows [`KnownLeader`](crate::status::known_leader::KnownLeader).
 
 mod acknowledger;
 pub(crate) mod auto_compaction;

@@ -14,7 +14,7 @@
 //!
 //! Reads never rely on the leader lease, and so not on clocks (ADR 1).
 //! Confirmations are not counted by openraft alone, see
-//! [`ReadAcks`](mainstay_peer::read_acks::ReadAcks).
+//! [`ReadAcks`](mainstay_peer::link::read_acks::ReadAcks).
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -24,10 +24,9 @@ use futures_util::{
     future::{self, maybe_done},
 };
 use mainstay_peer::{
-    link::PeerLink,
+    link::{PeerLink, peers::Peers},
+    membership::quorum::has_quorum,
     message::{FollowedLeader, PeerRequest, PeerResponse},
-    peers::Peers,
-    quorum::has_quorum,
 };
 use mainstay_world::{self as world, planted};
 use openraft::{ReadPolicy, async_runtime::WatchReceiver};
@@ -38,10 +37,10 @@ use crate::{
     batch_linger::BatchLinger,
     batch_window::BatchWindow,
     error::{ReadIndexError, RequestRejection},
-    leader::KnownLeader,
     network::leader_call::CalledLeader,
-    node_handle::NodeHandle,
     raft::{runtime::with_timeouts, type_config::StoredMembership},
+    status::known_leader::KnownLeader,
+    task_context::NodeContext,
 };
 
 /// Readers that may wait on one node.
@@ -91,13 +90,13 @@ struct PendingLocalRead {
 }
 
 struct ReadTask {
-    node: NodeHandle,
+    node: NodeContext,
 }
 
 impl ReadQueue {
     /// Spawns the task that serves read requests in rounds, and returns its queue. The task ends
     /// when the last clone of the queue is dropped.
-    pub(crate) fn start(node: NodeHandle) -> Self {
+    pub(crate) fn start(node: NodeContext) -> Self {
         let task = ReadTask { node };
         let (queue, waiting) = mpsc::channel(READERS_MAX);
         let task = Arc::new(task);
@@ -371,7 +370,7 @@ impl ReadTask {
     /// Fetches the read index from openraft, with the term and the members. `None` if this node
     /// does not lead. The caller must still have a quorum confirm the leadership.
     async fn unconfirmed_index(&self, policy: ReadPolicy) -> Option<UnconfirmedReadIndex> {
-        let NodeHandle { raft, peers, buggify, .. } = &self.node;
+        let NodeContext { raft, peers, buggify, .. } = &self.node;
         let applied = self.node.applied_index();
         let reading = with_timeouts(&peers.links.quorum_timeouts, raft.get_read_linearizer(policy));
         let linearizer = reading.await.inspect_err(|error| debug!(%error, "no read index")).ok()?;

@@ -1,9 +1,14 @@
 //! The status of a node and its cluster, as one cheap value.
+//!
+//! [`known_leader`] is the part that tasks wait on, and [`election_history`] keeps past elections.
+
+pub(crate) mod election_history;
+pub(crate) mod known_leader;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use mainstay_failure_detector::IgnoredCounts;
-use mainstay_peer::{member_record::MemberRecord, traffic::PeerByteCounts};
+use mainstay_peer::{connection::traffic::PeerByteCounts, member_record::MemberRecord};
 use mainstay_replica::{histogram::DurationCounts, versions::PeerVersions};
 
 /// The role of a node in the cluster.

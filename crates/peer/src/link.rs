@@ -3,9 +3,19 @@
 //! There is one link per peer: a control and a forward channel, which connect on demand, and the
 //! newest response to a heartbeat. Links follow the membership; a peer whose address changes gets a
 //! new link once it responds there.
+//!
+//! A [`channel`] makes the calls on one connection, and [`peers`] combines the links with the
+//! membership. The other modules record what happens on a link, for the verdicts about health.
 
+mod address_change;
+pub mod channel;
 mod crash_evidence;
+pub mod failure_record;
+pub mod large_messages;
+pub mod peers;
 mod quality;
+pub mod read_acks;
+pub mod sample_buffer;
 
 use std::{
     collections::BTreeMap,
@@ -26,19 +36,21 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 
 use self::{crash_evidence::IncomingConnections, quality::LinkQuality};
 use crate::{
-    address_change::AddressSearch,
-    channel::RpcChannel,
-    dialer::{Connection, Connector, Dialer},
-    failure_record::FailureRecord,
-    handshake::{ConnectionKind, LocalIdentity},
-    large_messages::LargeMessageTest,
-    link_times::{LinkTimes, OwnTimes},
+    connection::{
+        dialer::{Connection, Connector, Dialer},
+        handshake::{ConnectionKind, LocalIdentity},
+        traffic::PeerTrafficCounters,
+    },
+    link::{
+        address_change::AddressSearch, channel::RpcChannel, failure_record::FailureRecord,
+        large_messages::LargeMessageTest, read_acks::ReadAcks, sample_buffer::SampleBuffer,
+    },
     member_record::MemberRecord,
     message::HeartbeatResponse,
-    read_acks::ReadAcks,
-    sample_buffer::SampleBuffer,
-    timeouts::SharedTimeouts,
-    traffic::PeerTrafficCounters,
+    timeouts::{
+        SharedTimeouts,
+        link_times::{LinkTimes, OwnTimes},
+    },
 };
 
 /// A peer is healthy for this long after its last response. Heartbeats do not wait for each other,

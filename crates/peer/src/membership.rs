@@ -3,6 +3,8 @@
 //! No type of the Raft library is serialised, so an update of it cannot change these bytes. The
 //! order of the fields never changes.
 
+pub mod quorum;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};

@@ -52,7 +52,7 @@ pub use self::{
 pub use mainstay_leadership::ElectionCause;
 use mainstay_replica::proposed_options::ProposedOptions;
 
-use crate::quorum::has_quorum;
+use crate::membership::quorum::has_quorum;
 
 /// Frame kind of a call on a control or forward connection.
 pub const REQUEST: u8 = 3;

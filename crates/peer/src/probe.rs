@@ -8,7 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_world::{self as world, BoxFuture, Net};
 
-use crate::{
+use crate::connection::{
     frame::split,
     handshake::{self, ConnectionKind, HelloResponse, LocalIdentity},
 };

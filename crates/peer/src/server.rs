@@ -5,6 +5,10 @@
 //! processed concurrently in its task, up to a limit, and the responses that are ready together leave
 //! in one write. What follows from a call is left to a [`PeerHandler`].
 
+pub mod in_flight;
+pub mod log_throttle;
+mod rejections;
+
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Buf;
@@ -15,15 +19,19 @@ use tokio::sync::Semaphore;
 use tracing::{debug, warn};
 
 use crate::{
-    authentication,
-    dialer::Connection,
-    frame::{Arrival, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
-    handshake::{self, ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
-    in_flight::{InFlightGuard, InFlightRequests},
+    connection::{
+        authentication,
+        dialer::Connection,
+        frame::{Arrival, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, split},
+        handshake::{self, ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
+    },
     link::PeerLinks,
-    log_throttle::LogThrottle,
     message::{PROGRESS, PeerRequest, PeerResponse, REQUEST, RESPONSE},
-    rejections,
+    server::{
+        in_flight::{InFlightGuard, InFlightRequests},
+        log_throttle::LogThrottle,
+        rejections,
+    },
     timeouts::RESPONSE_MAX,
 };
 

@@ -22,8 +22,10 @@ use mainstay_world::{self as world, Instant};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    dialer::Connection,
-    frame::{Arrival, Frame, FrameError, FrameReader, FrameWriter},
+    connection::{
+        dialer::Connection,
+        frame::{Arrival, Frame, FrameError, FrameReader, FrameWriter},
+    },
     message::{
         SNAPSHOT_BEGIN, SNAPSHOT_CHUNK, SNAPSHOT_COMPRESSED_CHUNK, SNAPSHOT_END, SNAPSHOT_RESPONSE,
         Vote,
@@ -285,7 +287,9 @@ mod tests {
     use mainstay_world::Stream;
 
     use super::*;
-    use crate::{frame::split, membership::StoredMembership, message::tests::assert_golden};
+    use crate::{
+        connection::frame::split, membership::StoredMembership, message::tests::assert_golden,
+    };
 
     /// Both ends of a connection that holds so many bytes.
     fn pair(bytes: usize) -> ((FrameReader, FrameWriter), (FrameReader, FrameWriter)) {

@@ -6,6 +6,8 @@
 //!
 //! Pure: `link_times` supplies the measurements.
 
+pub mod link_times;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use mainstay_peer::peers::Peers;
+use mainstay_peer::link::peers::Peers;
 use mainstay_world::{EventLog, History};
 
 /// The stored addresses; only the newest list is kept.

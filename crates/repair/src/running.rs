@@ -96,9 +96,9 @@ impl RunningNode {
 
 /// The voters 1 to `count`, as the first sees them while it has no link to any other.
 #[cfg(test)]
-fn peers_without_links(count: u64) -> mainstay_peer::peers::Peers {
+fn peers_without_links(count: u64) -> mainstay_peer::link::peers::Peers {
     use mainstay_peer::{
-        handshake::LocalIdentity,
+        connection::handshake::LocalIdentity,
         link::PeerLinks,
         membership::{Membership, StoredMembership},
     };
@@ -114,5 +114,5 @@ fn peers_without_links(count: u64) -> mainstay_peer::peers::Peers {
         ..LocalIdentity::stranger("n")
     };
     let links = Arc::new(PeerLinks::new(Arc::new(mainstay_world::RealNet), Arc::new(own)));
-    mainstay_peer::peers::Peers { node_id: 1, links, membership }
+    mainstay_peer::link::peers::Peers { node_id: 1, links, membership }
 }

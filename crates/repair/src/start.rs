@@ -27,7 +27,7 @@ mod torn_tail;
 use std::sync::Arc;
 
 use mainstay_consensus::{Options, StartError};
-use mainstay_peer::handshake::LocalIdentity;
+use mainstay_peer::connection::handshake::LocalIdentity;
 use mainstay_replica::versions::ActiveFormatVersion;
 use mainstay_storage::{AddressChange, NodeRecord};
 use mainstay_world::{SharedListener, World, with_causes};

@@ -9,20 +9,17 @@ use mainstay_world::{self as world, Instant};
 use tracing::info;
 
 use crate::{
-    leader::KnownLeader,
-    leadership::{
-        election_history::ElectionHistory, election_timing::CampaignPhaseTimes,
-        failure_detection::PeerMonitor,
-    },
-    node_handle::NodeHandle,
-    status::Role,
+    health::failure_detection::PeerMonitor,
+    leadership::election_timing::CampaignPhaseTimes,
+    status::{Role, election_history::ElectionHistory, known_leader::KnownLeader},
+    task_context::NodeContext,
 };
 
 /// After this time an election is written to the history, even if some facts are missing.
 const SETTLED_AFTER: Duration = Duration::from_secs(3);
 
 pub(crate) struct ElectionRecorder {
-    node: NodeHandle,
+    node: NodeContext,
     detector: PeerMonitor,
     elections: ElectionHistory,
     seen: KnownLeader,
@@ -45,7 +42,11 @@ struct Campaign {
 impl ElectionRecorder {
     /// A recorder that starts from the node's current view of leadership, with no campaign under
     /// way.
-    pub(crate) fn new(node: NodeHandle, detector: PeerMonitor, elections: ElectionHistory) -> Self {
+    pub(crate) fn new(
+        node: NodeContext,
+        detector: PeerMonitor,
+        elections: ElectionHistory,
+    ) -> Self {
         let seen = *node.leadership.borrow();
         Self {
             node,

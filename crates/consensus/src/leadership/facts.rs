@@ -11,16 +11,15 @@ use mainstay_world::{Instant, planted};
 use tokio::sync::watch;
 
 use crate::{
-    leader::KnownLeader,
-    leadership::{
+    health::{
         failure_detection::{PeerHealth, PeerMonitor},
         local_health::LocalHealth,
         log_health::LogHealth,
-        option_exchange::KnownOptions,
     },
-    log::disk_space::DiskSpace,
-    node_handle::NodeHandle,
-    status,
+    option_exchange::KnownOptions,
+    retention::disk_space::DiskSpace,
+    status::{self, known_leader::KnownLeader},
+    task_context::NodeContext,
 };
 
 /// A node whose timers are delayed by more than this has the defect [`Defect::Lag`].
@@ -29,7 +28,7 @@ const LAG_MAX: Duration = Duration::from_millis(100);
 /// The parts of a node that know the facts; cheap to clone.
 #[derive(Clone)]
 pub(crate) struct FactSource {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) detector: PeerMonitor,
     pub(crate) disk_space: DiskSpace,
     pub(crate) local_health: LocalHealth,

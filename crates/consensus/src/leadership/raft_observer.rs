@@ -9,10 +9,9 @@ use tracing::{error, info};
 
 use crate::{
     apply::RaftHandle,
-    leader::KnownLeader,
-    leadership::failure_detection::{LeaderClaim, PeerMonitor},
+    health::failure_detection::{LeaderClaim, PeerMonitor},
     raft::{messages::Convert, type_config},
-    status::Role,
+    status::{Role, known_leader::KnownLeader},
 };
 
 /// What leadership and membership follow from. The metrics also change with each append that a

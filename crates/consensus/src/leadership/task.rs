@@ -18,19 +18,19 @@ use tokio::sync::oneshot;
 
 use crate::{
     apply::RaftHandle,
-    leader::KnownLeader,
     leadership::{
         election_recorder::ElectionRecorder, facts::FactSource, transfer::LeaderTransfer,
     },
-    node_handle::NodeHandle,
     raft::type_config::Vote,
+    status::known_leader::KnownLeader,
+    task_context::NodeContext,
 };
 
 /// The longest time between two decisions, unless the node is at rest.
 const TICK: Duration = Duration::from_millis(25);
 
 pub(crate) struct LeadershipTask {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) source: FactSource,
     pub(crate) recorder: ElectionRecorder,
     pub(crate) transfer: Arc<LeaderTransfer>,

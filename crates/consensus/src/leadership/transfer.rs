@@ -29,16 +29,16 @@ use tokio::sync::Mutex as AsyncMutex;
 use tracing::{info, warn};
 
 use crate::{
-    leader::KnownLeader,
     leadership::facts::FactSource,
     network::{SharedTransferNotice, TransferNotice},
-    node_handle::NodeHandle,
     propose::batcher::ProposalQueue,
+    status::known_leader::KnownLeader,
+    task_context::NodeContext,
 };
 
 /// Transfers leadership; shared by all tasks that may need to.
 pub(crate) struct LeaderTransfer {
-    node: NodeHandle,
+    node: NodeContext,
     source: FactSource,
     proposals: ProposalQueue,
     notice: SharedTransferNotice,

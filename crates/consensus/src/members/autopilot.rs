@@ -16,22 +16,22 @@ use std::{
 
 use mainstay_failure_detector::Level;
 use mainstay_peer::{
+    membership::quorum::has_quorum,
     message::{
         AutopilotAction, DowntimeReport, MemberOperation, MemberRequest, PeerRequest,
         Recommendation,
     },
-    quorum::has_quorum,
 };
 use mainstay_world::{self as world, Instant, planted};
 
 use crate::{
-    leader::KnownLeader,
-    leadership::failure_detection::{PeerHealth, PeerMonitor},
+    health::failure_detection::{PeerHealth, PeerMonitor},
     members::{
         autopilot_history::AutopilotHistory, changes::MembershipChanger,
         learner_readiness::LearnerSample, recommendations::advise,
     },
-    node_handle::NodeHandle,
+    status::known_leader::KnownLeader,
+    task_context::NodeContext,
 };
 
 /// How often learners are checked.
@@ -47,7 +47,7 @@ const CHANGE_DEADLINE: Duration = Duration::from_secs(10);
 const REMINDERS_MAX: u32 = 5;
 
 pub(crate) struct Autopilot {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) detector: PeerMonitor,
     pub(crate) changes: MembershipChanger,
     pub(crate) history: AutopilotHistory,

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::{
-    leader::KnownLeader, leadership::failure_detection::PeerMonitor,
-    members::downtime::MemberDowntimes,
+    health::failure_detection::PeerMonitor, members::downtime::MemberDowntimes,
+    status::known_leader::KnownLeader,
 };
 
 /// The stored decisions.

@@ -16,8 +16,8 @@ use std::{
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    channel::{RpcChannel, RpcFailure},
-    handshake::LocalIdentity,
+    connection::handshake::LocalIdentity,
+    link::channel::{RpcChannel, RpcFailure},
     member_record::{MemberRecord, Reservation},
     membership::StoredMembership,
     message::{
@@ -45,12 +45,12 @@ use crate::{
             reservations::{claimable, reserved},
         },
     },
-    node_handle::NodeHandle,
     planted_bugs,
     raft::{
         messages::Convert,
         type_config::{EntryPayload, Membership, TypeConfig},
     },
+    task_context::NodeContext,
 };
 
 /// How long to wait for the outcome of a proposed change.
@@ -66,7 +66,7 @@ pub(crate) struct MembershipChanger(Arc<MembershipChangerState>);
 
 /// The dependencies of a membership change.
 pub(crate) struct MembershipChangeContext {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) transfer: Arc<LeaderTransfer>,
     pub(crate) local_identity: Arc<LocalIdentity>,
 }
@@ -99,7 +99,7 @@ impl MembershipChanger {
         }))
     }
 
-    fn node(&self) -> &NodeHandle {
+    fn node(&self) -> &NodeContext {
         &self.0.context.node
     }
 

@@ -8,12 +8,9 @@ use std::{io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    channel::RpcChannel,
-    dialer::Dialer,
-    handshake::LocalIdentity,
+    connection::{dialer::Dialer, handshake::LocalIdentity, moved_members::MovedMembers},
+    link::{channel::RpcChannel, peers::Peers},
     message::{PeerRequest, PeerResponse},
-    moved_members::MovedMembers,
-    peers::Peers,
 };
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::{AddressChange, Identity};

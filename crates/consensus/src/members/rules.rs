@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mainstay_peer::{
     member_record::MemberRecord,
+    membership::quorum::{failures_tolerated, quorum, signed},
     message::MembershipError,
-    quorum::{failures_tolerated, quorum, signed},
 };
 
 /// The maximum number of members, voters and learners.

@@ -17,7 +17,7 @@ use mainstay_peer::{
 use mainstay_world as world;
 use tracing::{info, warn};
 
-use crate::node_handle::{ClusterChanges, NodeHandle};
+use crate::task_context::{ClusterChanges, NodeContext};
 
 /// How often a node checks.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -27,7 +27,7 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
 pub(crate) struct SecretDistributor {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) secret: ClusterSecret,
 }
 

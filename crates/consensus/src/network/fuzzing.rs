@@ -4,8 +4,10 @@
 
 use bytes::Bytes;
 use mainstay_peer::{
-    frame::{self, FRAME_BYTES_MAX, Frame},
-    handshake::{Hello, HelloResponse},
+    connection::{
+        frame::{self, FRAME_BYTES_MAX, Frame},
+        handshake::{Hello, HelloResponse},
+    },
     message::{
         APPEND, APPEND_RESPONSE, COMMIT_NOTICE, PeerRequest, PeerResponse, REQUEST, RESPONSE,
         SNAPSHOT_BEGIN, SNAPSHOT_RESPONSE,

@@ -6,11 +6,11 @@
 
 use std::{future::Future, pin::pin, time::Duration};
 
-use mainstay_peer::{channel::RpcFailure, message::PeerResponse};
+use mainstay_peer::{link::channel::RpcFailure, message::PeerResponse};
 use mainstay_world as world;
 use tokio::sync::watch;
 
-use crate::leader::{KnownLeader, deposed};
+use crate::status::known_leader::{KnownLeader, deposed};
 
 /// A leader that was called.
 pub(crate) struct CalledLeader {

@@ -25,7 +25,7 @@ use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream};
 use mainstay_peer::{
-    frame::{FrameReader, FrameWriter},
+    connection::frame::{FrameReader, FrameWriter},
     link::{PeerLink, PeerLinks},
     message::{APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, PROGRESS},
 };
@@ -354,7 +354,7 @@ impl<T> Drop for AbortOnDrop<T> {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_peer::frame::split;
+    use mainstay_peer::connection::frame::split;
     use mainstay_storage::LogPosition;
 
     use super::*;

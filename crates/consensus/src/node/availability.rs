@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use crate::{
-    leader::KnownLeader,
-    log::disk_space::LowDiskWritePolicy,
     node::{raft_node::RaftNode, state::NodeState},
-    status::{LogFault, ReadOnlyReason},
+    retention::disk_space::LowDiskWritePolicy,
+    status::{LogFault, ReadOnlyReason, known_leader::KnownLeader},
 };
 
 impl NodeState {

@@ -15,8 +15,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    channel::RpcChannel,
-    dialer::Dialer,
+    connection::dialer::Dialer,
+    link::channel::RpcChannel,
     message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerRequest, PeerResponse},
 };
 use mainstay_world::{self as world, planted};

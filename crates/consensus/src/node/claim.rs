@@ -8,8 +8,8 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mainstay_peer::{
-    channel::{RpcChannel, RpcFailure},
-    dialer::Dialer,
+    connection::dialer::Dialer,
+    link::channel::{RpcChannel, RpcFailure},
     message::{
         ClusterAssignment, MemberChange, MemberOperation, MemberRequest, MembershipError,
         PeerRequest, PeerResponse,

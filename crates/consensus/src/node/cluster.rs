@@ -13,9 +13,9 @@ use mainstay_replica::{proposed_options::VoterOptions, versions::Versions};
 use tokio::sync::watch;
 
 use crate::{
-    leader::KnownLeader,
     node::state::NodeState,
     propose::format_upgrade::{BlockedFormatUpgrade, OtherSiteFormat, format_of_members},
+    status::known_leader::KnownLeader,
 };
 
 /// The members and the leader as this node sees them, and the requests that change them; cheap to

@@ -17,8 +17,8 @@ use mainstay_world::{self as world, Instant};
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
-    apply_lag::ApplyLag,
     error::{ReadIndexError, RequestRejection},
+    health::apply_lag::ApplyLag,
     node::{replica::Replica, state::NodeState},
     raft::type_config::LogId,
     status::{LogFault, RaftPosition, ReadOnlyReason},

@@ -2,17 +2,17 @@
 
 use std::{io, sync::Arc};
 
-use mainstay_peer::{handshake::LocalIdentity, peers::Peers};
+use mainstay_peer::{connection::handshake::LocalIdentity, link::peers::Peers};
 use mainstay_replica::{damage::Damage, shared_store::SharedStore};
 use mainstay_storage::Storage;
 use mainstay_world::{self as world, BoxFuture};
 use tokio::sync::watch;
 
 use crate::{
-    append_guard::AppendGuard,
     error::ReadIndexError,
-    log::archive_floor::ArchiveFloor,
     node::{LocalNode, raft_node::RaftNode},
+    raft::append_guard::AppendGuard,
+    retention::archive_floor::ArchiveFloor,
 };
 
 /// The parts of a node on which Raft runs; cheap to clone.

@@ -13,13 +13,13 @@ use tokio::sync::mpsc;
 use crate::{
     error::StartError,
     members::relocation,
+    network::repair_queue::{RepairInput, RepairQueue},
     node::{
         LocalNode, bootstrap, member_record,
         options::Options,
         other_clusters, peer_server,
         state::{NodeState, OpenedStorage},
     },
-    repair_queue::{RepairInput, RepairQueue},
 };
 
 /// The time limit for closing a storage on which Raft could not start.

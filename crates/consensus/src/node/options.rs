@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mainstay_kv::Settings;
 use mainstay_peer::{
-    handshake::LocalIdentity,
+    connection::handshake::LocalIdentity,
     member_record::MemberRecord,
     message::{BootstrapPeer, BootstrapState},
     secret::ClusterSecret,
@@ -17,7 +17,7 @@ use mainstay_replica::{
 use mainstay_storage::{NodeRecord, StorageOptions};
 use parking_lot::Mutex;
 
-use crate::log::archive_floor::ArchiveFloor;
+use crate::retention::archive_floor::ArchiveFloor;
 
 /// The options with which a node is started.
 #[derive(Debug, Clone)]

@@ -4,9 +4,11 @@ use std::{collections::VecDeque, sync::Arc};
 
 use futures_util::{StreamExt, stream};
 use mainstay_peer::{
-    dialer::Connection,
-    frame::{Arrival, FrameError, FrameReader, FrameWriter},
-    handshake::{ConnectionKind, HandshakeRefusal, Hello, LocalIdentity},
+    connection::{
+        dialer::Connection,
+        frame::{Arrival, FrameError, FrameReader, FrameWriter},
+        handshake::{ConnectionKind, HandshakeRefusal, Hello, LocalIdentity},
+    },
     link::PeerLinks,
     message::{
         APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, MemberOperation, PROGRESS, PeerRequest,
@@ -21,16 +23,16 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use crate::{
-    append_guard::LOG_IS_FORKED,
     apply::{SnapshotData, snapshot_meta},
+    network::repair_queue::RepairInput,
     node::{claim, other_clusters, state::NodeState},
     raft::{
         append_encoding::{put_append_outcome, take_append},
+        append_guard::LOG_IS_FORKED,
         log_store::REPLICATION_BYTES_MAX,
         messages::Convert,
         type_config::TypeConfig,
     },
-    repair_queue::RepairInput,
 };
 
 /// Accepts peers until the future is dropped; their connections outlast it.

@@ -1,6 +1,6 @@
 //! Starts openraft and all tasks of a node that is in a cluster.
 //!
-//! Each task gets the [`NodeHandle`], and the few parts that are its own. All are critical: a
+//! Each task gets the [`NodeContext`], and the few parts that are its own. All are critical: a
 //! failure ends the node. Those that return when the storage has failed are jobs.
 
 mod peer_requests;
@@ -12,7 +12,9 @@ use std::{
 
 use mainstay_kv::Settings;
 use mainstay_peer::{
-    handshake::LocalIdentity, link::PeerLinks, message::ElectionCause, peers::Peers,
+    connection::handshake::LocalIdentity,
+    link::{PeerLinks, peers::Peers},
+    message::ElectionCause,
     secret::ClusterSecret,
 };
 use mainstay_replica::shared_store::SharedStore;
@@ -23,20 +25,15 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
-    append_guard::AppendGuard,
     apply::{RaftHandle, StateMachine},
-    apply_lag::ApplyLag,
     error::StartError,
-    leader::KnownLeader,
-    leadership::{
-        election_history::ElectionHistory, election_recorder::ElectionRecorder, facts::FactSource,
-        failure_detection::PeerMonitor, heartbeats::HeartbeatTask, local_health::LocalHealth,
-        log_health::LogHealth, option_exchange::KnownOptions, placement_exchange, raft_observer,
-        task::LeadershipTask, transfer::LeaderTransfer,
+    health::{
+        apply_lag::ApplyLag, failure_detection::PeerMonitor, heartbeats::HeartbeatTask,
+        local_health::LocalHealth, log_health::LogHealth, placement_exchange,
     },
-    log::{
-        disk_space::DiskSpace,
-        retention::{LogRetention, RetentionTask},
+    leadership::{
+        election_recorder::ElectionRecorder, facts::FactSource, raft_observer,
+        task::LeadershipTask, transfer::LeaderTransfer,
     },
     members::{
         autopilot::Autopilot,
@@ -46,19 +43,21 @@ use crate::{
     },
     network::{
         PeerNetworkFactory, SharedTransferNotice, TransferNotice, acknowledged::Acknowledged,
-        snapshot_slot::SnapshotSlot,
+        repair_queue::RepairQueue, snapshot_slot::SnapshotSlot,
     },
     node::{options::Options, signals::NodeWatchSenders},
-    node_handle::{ClusterChanges, NodeHandle},
+    option_exchange::KnownOptions,
     propose::{
         auto_compaction::AutoCompaction,
         batcher::{BatchCounters, BatchingTask, ProposalQueue},
         format_upgrade::{FormatUpgradeStatus, FormatUpgradeTask},
         forwarding::ProposalForwarder,
     },
-    raft::{log_store::LogStore, runtime::with_timeouts},
+    raft::{append_guard::AppendGuard, log_store::LogStore, runtime::with_timeouts},
     read::ReadQueue,
-    repair_queue::RepairQueue,
+    retention::{LogRetention, RetentionTask, disk_space::DiskSpace},
+    status::{election_history::ElectionHistory, known_leader::KnownLeader},
+    task_context::{ClusterChanges, NodeContext},
     write_trace::WriteRecorder,
 };
 
@@ -100,7 +99,7 @@ struct TaskSpawner<'a> {
     signals: &'a NodeWatchSenders,
     local_identity: Arc<LocalIdentity>,
     transfer_notice: SharedTransferNotice,
-    node: NodeHandle,
+    node: NodeContext,
     detector: PeerMonitor,
     elections: ElectionHistory,
     disk_space: DiskSpace,
@@ -138,7 +137,7 @@ impl RaftNode {
         let forwarding = ProposalForwarder::start(spawner.node.clone());
         let secret = spawner.start_secret_distribution();
         let TaskSpawner { node, detector, elections, disk_space, known_options, .. } = spawner;
-        let NodeHandle { peers, raft, storage, store, leadership, buggify } = node;
+        let NodeContext { peers, raft, storage, store, leadership, buggify } = node;
         let append_guard = Arc::new(AppendGuard::new(storage.clone(), store.clone()));
         Ok(Arc::new(Self {
             peers,
@@ -259,7 +258,7 @@ impl<'a> TaskSpawner<'a> {
             local_identity,
             transfer_notice,
             disk_space: DiskSpace::new(storage.clone()),
-            node: NodeHandle {
+            node: NodeContext {
                 raft,
                 storage,
                 store,

@@ -15,8 +15,8 @@ use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
 use crate::{
-    leader::KnownLeader,
     node::{raft_node::RaftNode, state::NodeState},
+    status::known_leader::KnownLeader,
 };
 
 /// How long a leader looks for a successor while other voters are alive but cannot take over yet.

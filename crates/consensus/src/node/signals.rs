@@ -9,7 +9,10 @@ use mainstay_peer::{membership::StoredMembership, message::BootstrapPeer};
 use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 
-use crate::{leader::KnownLeader, repair_queue::RepairQueue, write_trace::WriteRecorder};
+use crate::{
+    network::repair_queue::RepairQueue, status::known_leader::KnownLeader,
+    write_trace::WriteRecorder,
+};
 
 /// The pause before a request without a leader is tried again, unless the leader changes sooner.
 pub(super) const PAUSE: Duration = Duration::from_millis(25);

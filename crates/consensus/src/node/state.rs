@@ -10,11 +10,10 @@ use std::{
 };
 
 use mainstay_peer::{
-    handshake::LocalIdentity,
-    in_flight::InFlightRequests,
-    log_throttle::LogThrottle,
+    connection::handshake::LocalIdentity,
     member_record::MemberRecord,
     message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerResponse},
+    server::{in_flight::InFlightRequests, log_throttle::LogThrottle},
 };
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::{NodeRecord, Storage, Vote};
@@ -25,13 +24,13 @@ use tracing::{error, info, warn};
 use crate::{
     error::{EnterError, StartError},
     members::relocation,
+    network::repair_queue::RepairQueue,
     node::{
         options::{BootstrapMode, Options},
         raft_node::RaftNode,
         signals::{NodeWatchSenders, Trouble},
     },
     planted_bugs,
-    repair_queue::RepairQueue,
 };
 
 /// The pause between two attempts of a new member to create its files.

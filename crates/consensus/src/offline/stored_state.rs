@@ -18,7 +18,9 @@ use std::{
 
 use mainstay_kv::{Envelope, EnvelopeError, MissingValues, Store, StoredValue, ValueBatch};
 use mainstay_peer::{
-    entry::Payload, member_record::MemberRecord, membership::Membership, quorum::has_quorum,
+    entry::Payload,
+    member_record::MemberRecord,
+    membership::{Membership, quorum::has_quorum},
     snapshot_header::SnapshotHeader,
 };
 use mainstay_replica::{

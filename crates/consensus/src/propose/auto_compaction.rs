@@ -16,7 +16,7 @@ use mainstay_kv::{Proposal, Settings, command::Command};
 use mainstay_world::{self as world, Instant};
 use tracing::{debug, info};
 
-use crate::{node_handle::NodeHandle, propose::batcher::ProposalQueue};
+use crate::{propose::batcher::ProposalQueue, task_context::NodeContext};
 
 /// How often the task checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ const NOTES_MAX: usize = 16;
 const DEADLINE: Duration = Duration::from_secs(10);
 
 pub(crate) struct AutoCompaction {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) proposals: ProposalQueue,
     /// The time between two compactions by the number of revisions.
     pub(crate) revision_interval: Duration,

@@ -37,8 +37,6 @@ use crate::{
     apply::RaftHandle,
     batch_linger::BatchLinger,
     batch_window::BatchWindow,
-    log::disk_space::{LowDiskWritePolicy, is_allowed_on_full_disk},
-    node_handle::NodeHandle,
     propose::{
         acknowledger::{OpenGate, OutcomeSender, PendingBatchAcks},
         cancellation::CancelToken,
@@ -46,6 +44,8 @@ use crate::{
         replicated_clock::ReplicatedClock,
     },
     raft::type_config::EncodedCommand,
+    retention::disk_space::{LowDiskWritePolicy, is_allowed_on_full_disk},
+    task_context::NodeContext,
     write_trace::WriteStage,
 };
 
@@ -198,7 +198,7 @@ impl BatchCounters {
 
 /// What the batching task is started with.
 pub(crate) struct BatchingTask {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) epoch: u64,
     pub(crate) gate: WriteGate,
     pub(crate) versions: Versions,
@@ -355,7 +355,7 @@ impl Batcher {
     /// The epoch of this site if it accepts writes. `None` if its write gate is closed, as on a
     /// standby site.
     fn epoch_if_writable(&self) -> Option<u64> {
-        let BatchingTask { gate, node: NodeHandle { store, buggify, .. }, .. } = &self.task;
+        let BatchingTask { gate, node: NodeContext { store, buggify, .. }, .. } = &self.task;
         let site = store.site();
         let mut is_open = gate.is_open(&site);
         planted!(buggify, ClosedSiteTicks, is_open |= site.is_primary() && site.changes > 0);
@@ -502,7 +502,7 @@ impl Batcher {
     /// Returns `false` if this node may not stamp entries: it does not lead, its store is damaged
     /// or disputed by other members, or it has not applied an entry of its term yet.
     fn try_advance_clock(&mut self) -> bool {
-        let NodeHandle { store, raft, peers, leadership, buggify, .. } = &self.task.node;
+        let NodeContext { store, raft, peers, leadership, buggify, .. } = &self.task.node;
         let leadership = *leadership.borrow();
         // Clients cannot renew their leases through this node now, so this time must not count.
         // The reading is dropped, and later restarts from the store's clock.

@@ -13,7 +13,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use mainstay_kv::{Command, Proposal};
-use mainstay_peer::peers::Peers;
+use mainstay_peer::link::peers::Peers;
 use mainstay_replica::{
     proposed_options::VoterOptions,
     versions::{PeerVersions, Versions},
@@ -23,8 +23,8 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::{
-    node_handle::{ClusterChanges, NodeHandle},
     propose::batcher::ProposalQueue,
+    task_context::{ClusterChanges, NodeContext},
 };
 
 /// How often the leader checks.
@@ -123,7 +123,7 @@ pub(crate) fn format_of_members(peers: &Peers, newest: u64, current: u64) -> Com
 }
 
 pub(crate) struct FormatUpgradeTask {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) own: Versions,
     pub(crate) voter_options: Box<dyn Fn() -> VoterOptions + Send + Sync>,
     pub(crate) proposals: ProposalQueue,

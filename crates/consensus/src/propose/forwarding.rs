@@ -14,7 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::join};
 use mainstay_peer::{
-    channel::RpcFailure,
+    link::channel::RpcFailure,
     message::{ForwardOptions, PeerRequest, PeerResponse, ProposalFailure},
 };
 use mainstay_world::{self as world, Instant, planted};
@@ -25,7 +25,6 @@ use crate::{
     batch_linger::BatchLinger,
     batch_window::BatchWindow,
     network::leader_call::CalledLeader,
-    node_handle::NodeHandle,
     planted_bugs,
     propose::{
         acknowledger::OutcomeSender,
@@ -33,6 +32,7 @@ use crate::{
         cancellation::CancelToken,
         priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
     },
+    task_context::NodeContext,
     write_trace::WriteStage,
 };
 
@@ -65,13 +65,13 @@ pub(crate) struct ProposalForwarder {
 }
 
 struct ForwardingTask {
-    node: NodeHandle,
+    node: NodeContext,
 }
 
 impl ProposalForwarder {
     /// Spawns the task that forwards the urgent and the ordinary lane, and returns its queue. The
     /// task ends when the last clone of the queue is dropped.
-    pub(crate) fn start(node: NodeHandle) -> Self {
+    pub(crate) fn start(node: NodeContext) -> Self {
         let task = Arc::new(ForwardingTask { node });
         let delay = QueueDelay::new();
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
@@ -161,7 +161,7 @@ impl ForwardingTask {
         forward_options: ForwardOptions,
         permit: OwnedSemaphorePermit,
     ) -> Result<PeerResponse, RpcFailure> {
-        let NodeHandle { peers, leadership, buggify, .. } = &self.node;
+        let NodeContext { peers, leadership, buggify, .. } = &self.node;
         let seen = *leadership.borrow();
         let Some(link) = seen.leader.and_then(|leader| peers.links.find(leader)) else {
             return Err(RpcFailure::NotSent("there is no leader".into()));

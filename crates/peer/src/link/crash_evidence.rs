@@ -11,7 +11,10 @@ use mainstay_world as world;
 use parking_lot::Mutex;
 use tracing::info;
 
-use crate::{channel::RpcFailure, link::PeerLinks, message::PeerRequest};
+use crate::{
+    link::{PeerLinks, channel::RpcFailure},
+    message::PeerRequest,
+};
 
 /// The pauses after pings that have shown nothing, in milliseconds. A dying process may close its
 /// port a moment after its connections.

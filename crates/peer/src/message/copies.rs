@@ -102,7 +102,7 @@ impl KnownMembers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{handshake::ConnectionKind, message::tests::assert_golden};
+    use crate::{connection::handshake::ConnectionKind, message::tests::assert_golden};
 
     #[test]
     fn the_calls_of_a_recovery_have_golden_bytes() {

@@ -7,7 +7,9 @@ use mainstay_replica::versions::{ActiveFormatVersion, Versions};
 use serde::de::DeserializeOwned;
 
 use super::*;
-use crate::{handshake::LocalIdentity, member_record::MemberRecord, secret::ClusterSecret};
+use crate::{
+    connection::handshake::LocalIdentity, member_record::MemberRecord, secret::ClusterSecret,
+};
 
 /// The bytes of [`record`]: name, id, peer address, and four empty fields.
 const RECORD: &[u8] = &[1, b'a', 7, 3, b'h', b':', b'1', 0, 0, 0, 0];

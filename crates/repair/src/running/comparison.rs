@@ -22,8 +22,8 @@ use std::{
 use futures_util::future::join_all;
 use mainstay_consensus::ReadOnlyReason;
 use mainstay_peer::{
+    link::peers::Peers,
     message::{HashRequest, HashResponse, PeerRequest, PeerResponse},
-    peers::Peers,
 };
 use mainstay_replica::{
     agreement::{Confirmation, MemberIntegrity},

@@ -1,7 +1,7 @@
 //! Lets a running node serve a peer whose log, snapshot or cold value is damaged.
 
 use mainstay_peer::{
-    frame::{FrameReader, FrameWriter},
+    connection::frame::{FrameReader, FrameWriter},
     message::{CopyRequest, CopyResponse, KnownMembers, NodePhase},
     snapshot_stream::{self, SnapshotSendError},
 };

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mainstay_peer::{
+    membership::quorum::has_quorum,
     message::{RepairGrantKind, VoterReport},
-    quorum::has_quorum,
 };
 
 /// Why there is no grant now.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mainstay_consensus::ClusterMember;
-use mainstay_peer::peers::Peers;
+use mainstay_peer::link::peers::Peers;
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::Storage;
 use mainstay_world::{Buggify, Disk};

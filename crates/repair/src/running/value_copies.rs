@@ -5,9 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mainstay_kv::{LoadedValues, MissingValues, StoredValue, ValueReference};
 use mainstay_peer::{
-    channel::RpcFailure,
+    link::{channel::RpcFailure, peers::Peers},
     message::{CopyRequest, CopyResponse, PeerRequest, PeerResponse},
-    peers::Peers,
 };
 use mainstay_replica::{shared_store::SharedStore, values::load::load_values};
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mainstay_peer::quorum::has_quorum;
+use mainstay_peer::membership::quorum::has_quorum;
 
 /// What the hashes at one checkpoint say about one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,9 +7,11 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_peer::{
-    channel::{RpcChannel, RpcFailure},
-    dialer::{Connector, Dialer},
-    handshake::{ConnectionKind, LocalIdentity},
+    connection::{
+        dialer::{Connector, Dialer},
+        handshake::{ConnectionKind, LocalIdentity},
+    },
+    link::channel::{RpcChannel, RpcFailure},
     message::{CopyRequest, CopyResponse, KnownMembers, LogOutline, PeerRequest, PeerResponse},
     snapshot_stream::{self, SnapshotReply},
     timeouts::RESPONSE_MAX,

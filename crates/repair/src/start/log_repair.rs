@@ -15,8 +15,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use mainstay_consensus::StartError;
 use mainstay_peer::{
+    connection::handshake::LocalIdentity,
     entry::is_membership,
-    handshake::LocalIdentity,
     log_id::log_order_key,
     message::{KnownMembers, LogOutline, NodePhase},
 };

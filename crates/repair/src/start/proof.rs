@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 
 use mainstay_peer::{
     log_id::log_order_key,
+    membership::quorum::quorum,
     message::{LogOutline, NodePhase},
-    quorum::quorum,
 };
 use mainstay_storage::KnownTerms;
 

@@ -8,9 +8,11 @@ use std::{io, sync::Arc, time::Duration};
 
 use mainstay_consensus::{LocalNode, StartError};
 use mainstay_peer::{
-    channel::{RpcChannel, RpcFailure},
-    dialer::Dialer,
-    handshake::{ConnectionKind, LocalIdentity},
+    connection::{
+        dialer::Dialer,
+        handshake::{ConnectionKind, LocalIdentity},
+    },
+    link::channel::{RpcChannel, RpcFailure},
     message::{
         MemberChange, MemberOperation, MemberRequest, MembershipError, PeerRequest, PeerResponse,
         RepairGrantKind, RepairRequest, RepairResponse,

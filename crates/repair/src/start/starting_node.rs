@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use mainstay_peer::{
-    handshake::LocalIdentity,
+    connection::handshake::LocalIdentity,
     message::{BootstrapState, CopyRequest, CopyResponse, NodePhase, PeerRequest, PeerResponse},
     server::{Caller, PeerHandler, PeerServer},
 };

@@ -4,8 +4,7 @@
 use std::time::Duration;
 
 use mainstay_peer::{
-    channel::RpcFailure,
-    link::PeerLink,
+    link::{PeerLink, channel::RpcFailure},
     message::{
         AutopilotState, CompletedLeaderTransfer, ElectionCause, HandOverError, MemberChange,
         MemberRequest, MembershipError, PeerRequest, PeerResponse,
@@ -14,9 +13,9 @@ use mainstay_peer::{
 use mainstay_world::{BoxFuture, Instant};
 
 use crate::{
-    leader::KnownLeader,
     network::leader_call::CalledLeader,
     node::{cluster::Cluster, raft_node::RaftNode, signals::pause_before_retry},
+    status::known_leader::KnownLeader,
 };
 
 impl Cluster {

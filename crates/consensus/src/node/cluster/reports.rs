@@ -14,7 +14,7 @@ use mainstay_replica::{
 };
 
 use crate::{
-    leadership::failure_detection::DetectorStatus,
+    health::failure_detection::DetectorStatus,
     node::cluster::Cluster,
     status::{Counters, ReplicationFailure},
 };

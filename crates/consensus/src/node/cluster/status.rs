@@ -6,12 +6,11 @@ use std::{
     time::Duration,
 };
 
-use mainstay_peer::quorum::failures_tolerated;
+use mainstay_peer::membership::quorum::failures_tolerated;
 use mainstay_world::Instant;
 use openraft::async_runtime::WatchReceiver as _;
 
 use crate::{
-    leader::KnownLeader,
     node::{
         availability::{has_quorum, responsive_leader},
         cluster::Cluster,
@@ -19,7 +18,7 @@ use crate::{
         signals::pause_before_retry,
     },
     raft::type_config::LogId,
-    status::{LogFault, MemberStatus, ReadOnlyReason, Status},
+    status::{LogFault, MemberStatus, ReadOnlyReason, Status, known_leader::KnownLeader},
 };
 
 /// After looking for a leader for this long, a node reports which voters it hears.

@@ -16,14 +16,14 @@ use openraft::{
 };
 
 use crate::{
-    append_guard::LOG_IS_FORKED,
-    leader::KnownLeader,
     node::{raft_node::RaftNode, signals::pause_before_retry},
     propose::priority_lanes::ProposeOptions,
     raft::{
+        append_guard::LOG_IS_FORKED,
         messages::{Convert, append_response, for_voter},
         type_config::{LogId, TypeConfig, Vote},
     },
+    status::known_leader::KnownLeader,
 };
 
 impl RaftNode {

@@ -7,8 +7,10 @@ use std::net::SocketAddr;
 use tracing::{debug, warn};
 
 use crate::{
-    handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity},
-    log_throttle::LogThrottle,
+    connection::handshake::{
+        ConnectionKind, HandshakeError, HandshakeRefusal, Hello, LocalIdentity,
+    },
+    server::log_throttle::LogThrottle,
 };
 
 /// Logs that a peer was refused.

@@ -4,8 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_leadership::LastEntry;
 use mainstay_peer::{
+    link::peers::Peers,
     membership::StoredMembership,
-    peers::Peers,
     timeouts::{STALL_BUDGET_MIN, Timeouts},
 };
 use mainstay_replica::shared_store::SharedStore;
@@ -14,11 +14,11 @@ use mainstay_world::Buggify;
 use openraft::async_runtime::WatchReceiver as _;
 use tokio::sync::watch;
 
-use crate::{apply::RaftHandle, leader::KnownLeader, raft::type_config::LogId};
+use crate::{apply::RaftHandle, raft::type_config::LogId, status::known_leader::KnownLeader};
 
 /// A node that is in a cluster; cheap to clone.
 #[derive(Clone)]
-pub(crate) struct NodeHandle {
+pub(crate) struct NodeContext {
     pub(crate) raft: RaftHandle,
     pub(crate) storage: Storage,
     pub(crate) store: SharedStore,
@@ -28,7 +28,7 @@ pub(crate) struct NodeHandle {
     pub(crate) buggify: Buggify,
 }
 
-impl NodeHandle {
+impl NodeContext {
     /// For how long a sync may stay unfinished before a disk with these `timeouts` counts as
     /// stalled. It grows with the recent sync times of this node.
     pub(crate) fn stall_budget(&self, timeouts: Timeouts) -> Duration {
@@ -106,7 +106,7 @@ pub(crate) struct ClusterChanges {
 }
 
 impl ClusterChanges {
-    pub(crate) fn of(node: &NodeHandle) -> Self {
+    pub(crate) fn of(node: &NodeContext) -> Self {
         Self {
             leadership: node.leadership.clone(),
             membership: node.peers.membership.clone(),

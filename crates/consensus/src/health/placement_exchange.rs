@@ -5,17 +5,17 @@ use mainstay_world as world;
 use tracing::{info, warn};
 
 use crate::{
-    leadership::{
+    health::{
         failure_detection::PeerMonitor,
         slowness::{INTERVAL, IntervalSamples, SlownessDetector},
     },
-    node_handle::NodeHandle,
+    task_context::NodeContext,
 };
 
 /// Sends all members a placement report in each interval, until the node stops. These reports help
 /// to choose a leader. They say whether this node is much slower than its peers, and whether it is
 /// damaged. They also carry `preferred_zone`: where this node wants the leader, or empty.
-pub(crate) async fn run(node: NodeHandle, detector: PeerMonitor, preferred_zone: String) {
+pub(crate) async fn run(node: NodeContext, detector: PeerMonitor, preferred_zone: String) {
     let links = &node.peers.links;
     let mut slowness = SlownessDetector::default();
     let mut slow_before = Vec::new();
@@ -39,7 +39,7 @@ pub(crate) async fn run(node: NodeHandle, detector: PeerMonitor, preferred_zone:
 /// Passes the sync times, round trips and timer delays of the past interval to `slowness`, with the
 /// other voters' reports to compare them to. Returns this node's own report.
 fn end_interval(
-    node: &NodeHandle,
+    node: &NodeContext,
     detector: &PeerMonitor,
     slowness: &mut SlownessDetector,
 ) -> PlacementReport {

@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::{
-    channel::{RpcChannel, RpcFailure},
-    dialer::Dialer,
+    connection::dialer::Dialer,
+    link::channel::{RpcChannel, RpcFailure},
     message::{PeerRequest, PeerResponse},
 };
 

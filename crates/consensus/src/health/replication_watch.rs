@@ -8,13 +8,13 @@ use mainstay_world::{Instant, planted};
 use tracing::{info, warn};
 
 use crate::{
-    leadership::{
+    health::{
         failure_detection::{PeerHealth, PeerMonitor},
         log_progress::{FollowerProgress, FollowerSample},
     },
-    node_handle::NodeHandle,
     planted_bugs,
     status::ReplicationFailure,
+    task_context::NodeContext,
 };
 
 /// What a leader has found in one term.
@@ -30,7 +30,7 @@ pub(crate) struct ReplicationWatch {
 impl ReplicationWatch {
     /// Samples this leader's replication to every member. Updates the list of replication failures,
     /// and the state of each link whose member responds to heartbeats.
-    pub(crate) fn observe(&mut self, node: &NodeHandle, detector: &PeerMonitor, now: Instant) {
+    pub(crate) fn observe(&mut self, node: &NodeContext, detector: &PeerMonitor, now: Instant) {
         let links = node.peers.links.all();
         self.followers.retain(|id, _progress| links.iter().any(|link| link.node_id == *id));
         let own_lossy_links = node.peers.links.losing_large_messages();
@@ -63,7 +63,7 @@ impl ReplicationWatch {
 /// What this leader knows now about the follower on `link`, whose newest heartbeat reported
 /// `health`.
 fn follower_sample(
-    node: &NodeHandle,
+    node: &NodeContext,
     link: &PeerLink,
     health: Option<PeerHealth>,
 ) -> FollowerSample {
@@ -130,7 +130,7 @@ fn failure(
 
 /// Whether the disk of the member on `link` is stalled. That is read from its response to this
 /// node's heartbeat, because its own heartbeats may not arrive.
-fn has_stalled_disk(node: &NodeHandle, link: &PeerLink) -> bool {
+fn has_stalled_disk(node: &NodeContext, link: &PeerLink) -> bool {
     let oldest_sync_ms = link.last_heartbeat().pong.and_then(|pong| pong.oldest_sync_ms);
     node.is_stalled(Duration::from_millis(oldest_sync_ms.unwrap_or(0)), || link.times().timeouts())
 }

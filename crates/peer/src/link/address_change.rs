@@ -8,7 +8,7 @@ use std::time::Duration;
 use mainstay_world::{self as world, Instant};
 use tracing::{info, warn};
 
-use crate::dialer::{Connector, Dialer};
+use crate::connection::dialer::{Connector, Dialer};
 
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(250);

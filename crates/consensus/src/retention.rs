@@ -18,6 +18,12 @@
 //! A snapshot of a corrupt store would survive a restart, and the purge after it would remove the
 //! entries from which a lagging voter could compute the right state. So a snapshot that can wait is
 //! postponed until another voter has confirmed the hash of its state.
+//!
+//! [`archive_floor`] says which entries the archive still needs. [`disk_space`] decides which
+//! proposals are accepted while disks are nearly full.
+
+pub(crate) mod archive_floor;
+pub(crate) mod disk_space;
 
 use std::{
     io,
@@ -37,8 +43,8 @@ use tracing::{debug, info, warn};
 
 use crate::{
     apply::PendingSnapshot,
-    log::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
-    node_handle::NodeHandle,
+    retention::{archive_floor::ArchiveFloor, disk_space::DiskSpace},
+    task_context::NodeContext,
 };
 
 /// How often the policy is checked.
@@ -71,7 +77,7 @@ const NOTICE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The policy's dependencies.
 pub(crate) struct RetentionTask {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) disk_space: DiskSpace,
     /// Whether the member with this id reports that its disk is nearly full.
     pub(crate) is_member_full: Box<dyn Fn(u64) -> bool + Send + Sync>,
@@ -119,7 +125,7 @@ impl LogRetention {
     /// A leader also forces a snapshot for a member that lags on a nearly full disk. Nothing is
     /// done while this node's log has forked, that is, has committed entries that a leader lacks.
     async fn run(self: Arc<Self>) {
-        let NodeHandle { store, storage, .. } = &self.task.node;
+        let NodeContext { store, storage, .. } = &self.task.node;
         // The largest size of the store since the disk of a member became nearly full.
         let mut peak_bytes = 0;
         let mut previous_log_end = 0;
@@ -180,7 +186,7 @@ impl LogRetention {
 
     /// Takes a snapshot if another voter confirms its state, and otherwise does nothing.
     async fn take_confirmed_snapshot(&self) -> io::Result<()> {
-        let NodeHandle { store, buggify, .. } = &self.task.node;
+        let NodeContext { store, buggify, .. } = &self.task.node;
         planted!(buggify, SnapshotFromDamagedLeader, return self.take_snapshot().await.map(drop));
         if store.agreement().awaits_confirmation() {
             return Ok(());
@@ -209,7 +215,7 @@ impl LogRetention {
     /// Writes the snapshot in place of the previous one, and waits until openraft reports it.
     /// Returns the last log index that it covers.
     async fn save_snapshot(&self, pending: PendingSnapshot) -> io::Result<u64> {
-        let NodeHandle { store, raft, .. } = &self.task.node;
+        let NodeContext { store, raft, .. } = &self.task.node;
         let state_bytes = store.read(own_snapshot_bytes);
         let compression_savings = store.saved_log_bytes();
         let index = pending.index();
@@ -245,7 +251,7 @@ impl LogRetention {
     ///   values, which are not kept in memory.
     /// - The disk is nearly full, and a snapshot would free enough space.
     fn snapshot_due(&self) -> Option<Urgency> {
-        let NodeHandle { store, storage, .. } = &self.task.node;
+        let NodeContext { store, storage, .. } = &self.task.node;
         // A standby that is still receiving its first copy of the data cannot take one.
         if store.read(|store| store.fill_progress().is_some()) {
             return None;
@@ -285,7 +291,7 @@ impl LogRetention {
     /// refers to them. So a new snapshot frees the value files that only the current one still
     /// needs. It may also be much smaller than the current one, if values have moved out since.
     fn reclaimable_file_bytes(&self, state_bytes: u64) -> u64 {
-        let NodeHandle { store, storage, .. } = &self.task.node;
+        let NodeContext { store, storage, .. } = &self.task.node;
         // A snapshot taken now would be older than the leader's, and could not replace it.
         if self.has_uninstalled_snapshot() {
             return 0;

@@ -10,7 +10,7 @@ use mainstay_peer::{
 use mainstay_world::{planted, whole_ms};
 use parking_lot::Mutex;
 
-use crate::{leadership::failure_detection::PeerMonitor, node_handle::NodeHandle};
+use crate::{health::failure_detection::PeerMonitor, task_context::NodeContext};
 
 /// A leader whose timers are delayed by more than this, on average over about a second, hands over.
 const LAG_MEAN_MAX: Duration = Duration::from_millis(150);
@@ -21,13 +21,13 @@ const LAG_AT_REST: Duration = Duration::from_millis(10);
 /// The facts about this node's own state; clones share them.
 #[derive(Clone)]
 pub(crate) struct LocalHealth {
-    node: NodeHandle,
+    node: NodeContext,
     detector: PeerMonitor,
     lag: Arc<Mutex<TimerLag>>,
 }
 
 impl LocalHealth {
-    pub(crate) fn new(node: NodeHandle, detector: PeerMonitor) -> Self {
+    pub(crate) fn new(node: NodeContext, detector: PeerMonitor) -> Self {
         Self { node, detector, lag: Arc::default() }
     }
 

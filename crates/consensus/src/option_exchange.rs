@@ -6,8 +6,8 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_peer::{
+    link::peers::Peers,
     message::{PeerRequest, PeerResponse},
-    peers::Peers,
 };
 use mainstay_replica::{
     proposed_options::{LeadObstacle, PeerOptions, ProposedOptions, VoterOptions},
@@ -17,7 +17,8 @@ use mainstay_world as world;
 use tokio::sync::watch;
 
 use crate::{
-    leader::KnownLeader, leadership::failure_detection::PeerMonitor, node_handle::ClusterChanges,
+    health::failure_detection::PeerMonitor, status::known_leader::KnownLeader,
+    task_context::ClusterChanges,
 };
 
 /// The pause between two attempts, unless the leader changes.

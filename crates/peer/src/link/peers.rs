@@ -6,8 +6,7 @@ use tokio::sync::watch;
 
 use crate::{
     link::{PeerLink, PeerLinks},
-    membership::StoredMembership,
-    quorum::has_quorum,
+    membership::{StoredMembership, quorum::has_quorum},
     timeouts::Timeouts,
 };
 

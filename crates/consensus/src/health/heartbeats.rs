@@ -15,33 +15,32 @@ use futures_util::FutureExt as _;
 use mainstay_failure_detector::Level;
 use mainstay_peer::{
     link::PeerLink,
+    membership::quorum::has_quorum,
     message::{
         DiskPressure, Election, FaultReport, HeartbeatRequest, LinkReport, PeerRequest,
         PeerResponse,
     },
-    quorum::has_quorum,
 };
 use mainstay_world::{self as world, Instant, whole_ms};
 use openraft::{ServerState, async_runtime::WatchReceiver as _};
 
 use crate::{
-    apply_lag::ApplyLag,
-    leader::KnownLeader,
-    leadership::{
-        election_history::ElectionHistory,
+    health::{
+        apply_lag::ApplyLag,
         failure_detection::{LeaderClaim, PeerMonitor},
         heartbeat_schedule::HeartbeatSchedule,
         log_health::LogHealth,
     },
-    log::disk_space::DiskSpace,
-    node_handle::NodeHandle,
+    retention::disk_space::DiskSpace,
+    status::{election_history::ElectionHistory, known_leader::KnownLeader},
+    task_context::NodeContext,
 };
 
 /// For how long after an election its winner reports the cause.
 const REPORT_FOR: Duration = Duration::from_secs(2);
 
 pub(crate) struct HeartbeatTask {
-    pub(crate) node: NodeHandle,
+    pub(crate) node: NodeContext,
     pub(crate) disk_space: DiskSpace,
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
@@ -61,7 +60,7 @@ impl HeartbeatTask {
     /// updates the timeouts and samples the progress of the log. On a leader it triggers Raft's own
     /// heartbeats, too.
     pub(crate) async fn run(self) {
-        let NodeHandle { raft, storage, peers, .. } = &self.node;
+        let NodeContext { raft, storage, peers, .. } = &self.node;
         let storage_failure = storage.failure();
         let server = raft.server_metrics();
         let mut leader_changes = self.node.leadership.clone();

@@ -10,7 +10,7 @@
 //! proof protects against everybody who can reach the port, but not against somebody who controls
 //! the network in between: only TLS does.
 
-use crate::{
+use crate::connection::{
     frame::{FrameReader, FrameWriter},
     handshake::{ConnectionKind, HandshakeError, Hello, LocalIdentity},
 };

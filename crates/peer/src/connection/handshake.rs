@@ -24,13 +24,15 @@ use mainstay_storage::Identity;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    frame::{FrameReader, FrameWriter},
-    moved_members::MovedMembers,
+    connection::{
+        frame::{FrameReader, FrameWriter},
+        moved_members::MovedMembers,
+    },
     secret::ClusterSecret,
     timeouts::Timeouts,
 };
 
-pub use self::error::{HandshakeError, HandshakeRefusal};
+pub use crate::connection::handshake::error::{HandshakeError, HandshakeRefusal};
 
 /// Frame kind of the caller's part.
 pub(crate) const HELLO: u8 = 1;

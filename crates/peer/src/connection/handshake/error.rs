@@ -3,7 +3,7 @@
 use mainstay_replica::versions::{VersionRange, protocol_advice};
 use serde::{Deserialize, Serialize};
 
-use crate::frame::FrameError;
+use crate::connection::frame::FrameError;
 
 /// Why a connection is refused. `ours` describes the responding node, `theirs` the caller; a format
 /// `_now` is the one that the store follows, 0 while it is empty.

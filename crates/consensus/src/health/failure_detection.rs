@@ -21,15 +21,15 @@ use mainstay_failure_detector::{
 };
 use mainstay_leadership::LastEntry;
 use mainstay_peer::{
+    link::sample_buffer::SampleBuffer,
     message::{FaultReport, HeartbeatRequest, LinkReport},
-    sample_buffer::SampleBuffer,
 };
 use mainstay_world::{self as world, Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::info;
 
-use crate::leadership::placement_reports::PlacementReports;
+use crate::health::placement_reports::PlacementReports;
 
 /// The maximum age of a heartbeat from which the state of its sender's disk and links is used.
 const HEALTH_AGE_MAX: Duration = Duration::from_secs(1);

@@ -8,7 +8,9 @@ use std::{sync::Arc, time::Duration};
 
 use mainstay_leadership::LinkState;
 use mainstay_peer::{
-    channel::RpcChannel, link::PeerLink, message::PeerRequest, quorum::has_quorum,
+    link::{PeerLink, channel::RpcChannel},
+    membership::quorum::has_quorum,
+    message::PeerRequest,
 };
 use mainstay_world::{Instant, planted};
 use openraft::async_runtime::WatchReceiver as _;
@@ -16,15 +18,14 @@ use parking_lot::Mutex;
 use tracing::{info, warn};
 
 use crate::{
-    leader::KnownLeader,
-    leadership::{
+    health::{
         failure_detection::PeerMonitor,
         log_progress::LogEnds,
         recovery::{Recovery, RecoverySample},
         replication_watch::ReplicationWatch,
     },
-    node_handle::NodeHandle,
-    status::{LogFault, ReplicationFailure},
+    status::{LogFault, ReplicationFailure, known_leader::KnownLeader},
+    task_context::NodeContext,
 };
 
 /// The least time between two samples.
@@ -35,7 +36,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_millis(190);
 pub(crate) struct LogHealth(Arc<Shared>);
 
 struct Shared {
-    node: NodeHandle,
+    node: NodeContext,
     detector: PeerMonitor,
     started_at: Instant,
     state: Mutex<State>,
@@ -55,7 +56,7 @@ struct State {
 }
 
 impl LogHealth {
-    pub(crate) fn new(node: NodeHandle, detector: PeerMonitor) -> Self {
+    pub(crate) fn new(node: NodeContext, detector: PeerMonitor) -> Self {
         let now = Instant::now();
         let state = Mutex::new(State {
             next_sample: now,

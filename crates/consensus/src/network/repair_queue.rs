@@ -1,7 +1,7 @@
 //! What peers bring that concerns repairs. This crate passes it on, and does not look into it.
 
 use mainstay_peer::{
-    dialer::Connection,
+    connection::dialer::Connection,
     message::{PeerRequest, PeerResponse},
 };
 use tokio::sync::{mpsc, oneshot};

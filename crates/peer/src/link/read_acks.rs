@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::sync::watch;
 
-use crate::quorum::has_quorum;
+use crate::membership::quorum::has_quorum;
 
 /// The confirmations of this leader in its present term.
 #[derive(Debug, Default)]

@@ -2,7 +2,7 @@
 
 use mainstay_world::Rng;
 
-use super::*;
+use crate::health::slowness::*;
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;

@@ -13,7 +13,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mainstay_world::{Instant, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 
-use crate::traffic::PeerTraffic;
+use crate::connection::traffic::PeerTraffic;
 
 /// The largest frame body in bytes; a larger length is garbage or an attack.
 pub const FRAME_BYTES_MAX: usize = 32 * 1024 * 1024;

@@ -24,10 +24,12 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::debug;
 
 use crate::{
-    dialer::{Connector, Dialer, Opened},
-    failure_record::FailureRecord,
-    frame::{Frame, FrameError, FrameReader, FrameWriter},
-    handshake::ConnectionKind,
+    connection::{
+        dialer::{Connector, Dialer, Opened},
+        frame::{Frame, FrameError, FrameReader, FrameWriter},
+        handshake::ConnectionKind,
+    },
+    link::failure_record::FailureRecord,
     message::{PROGRESS, PeerRequest, PeerResponse, REQUEST, RESPONSE},
     timeouts::{RESPONSE_MAX, ROUND_TRIP_MAX},
 };
@@ -398,9 +400,11 @@ mod tests {
 
     use super::*;
     use crate::{
-        authentication,
-        frame::split,
-        handshake::{self, HandshakeError},
+        connection::{
+            authentication,
+            frame::split,
+            handshake::{self, HandshakeError},
+        },
         message::tests::local_identity,
     };
 

@@ -23,12 +23,16 @@ use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
 use crate::{
-    authentication,
-    frame::{FrameError, FrameReader, FrameWriter, split},
-    handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
-    link_times::{LinkTimes, OwnTimes},
-    timeouts::RESPONSE_MAX,
-    traffic::PeerTrafficCounters,
+    connection::{
+        authentication,
+        frame::{FrameError, FrameReader, FrameWriter, split},
+        handshake::{ConnectionKind, HandshakeError, HandshakeRefusal, LocalIdentity, connect},
+        traffic::PeerTrafficCounters,
+    },
+    timeouts::{
+        RESPONSE_MAX,
+        link_times::{LinkTimes, OwnTimes},
+    },
 };
 
 /// Of the attempts that miss their deadline, one in this time goes on.
