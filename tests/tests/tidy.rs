@@ -7,7 +7,6 @@
 
 mod builds;
 mod documents;
-mod handles;
 mod imports;
 mod packages;
 mod typed_states;
