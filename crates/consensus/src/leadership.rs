@@ -7,7 +7,6 @@
 //! explanations.
 
 pub(crate) mod election_recorder;
-mod election_timing;
 pub(crate) mod facts;
 pub(crate) mod raft_observer;
 pub(crate) mod task;

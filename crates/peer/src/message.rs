@@ -8,46 +8,46 @@
 mod autopilot;
 mod bootstrap;
 mod copies;
-mod hashes;
 mod heartbeat;
 mod leader_change;
-mod leader_transfer;
 mod members;
 mod membership_error;
 mod placement;
 mod raft;
 mod repair;
 mod secret;
-mod trace;
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use mainstay_kv::{RecordedLoss, outcome::Applied};
 use mainstay_storage::Storage;
+use mainstay_world::random_u64;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
-    autopilot::DowntimeReport,
-    autopilot::{AutopilotAction, AutopilotDecision, AutopilotState, Recommendation},
-    bootstrap::BootstrapPeer,
-    bootstrap::{BootstrapState, ClusterActivity, ClusterAssignment, ClusterStanding, LoneCluster},
+    autopilot::{
+        AutopilotAction, AutopilotDecision, AutopilotState, DowntimeReport, Recommendation,
+    },
+    bootstrap::{
+        BootstrapPeer, BootstrapState, ClusterActivity, ClusterAssignment, ClusterStanding,
+        LoneCluster,
+    },
     copies::{CopyRequest, CopyResponse, KnownMembers, LogOutline, NodePhase},
-    hashes::{HashRequest, HashResponse},
     heartbeat::{DiskPressure, FaultReport, HeartbeatRequest, LinkReport},
-    leader_change::{Election, ElectionPhases},
-    leader_transfer::{CompletedLeaderTransfer, HandOverError},
+    leader_change::{CompletedLeaderTransfer, Election, ElectionPhases, HandOverError},
     members::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest},
     membership_error::MembershipError,
-    placement::PlacementReport,
-    placement::{SlowPart, Slowness},
+    placement::{PlacementReport, SlowPart, Slowness},
     raft::{
         AppendRequest, AppendResponse, TransferError, TransferRequest, Vote, VoteRequest,
         VoteResponse,
     },
-    repair::{Application, RepairGrantKind, RepairRequest, RepairResponse, VoterReport},
+    repair::{
+        Application, HashRequest, HashResponse, RepairGrantKind, RepairRequest, RepairResponse,
+        VoterReport,
+    },
     secret::{ClusterSecretRequest, ClusterSecretResponse, SecretBytes},
-    trace::SpanContext,
 };
 pub use mainstay_leadership::ElectionCause;
 use mainstay_replica::proposed_options::ProposedOptions;
@@ -273,6 +273,23 @@ impl FollowedLeader {
     /// Whether the leader and `follower` form a quorum.
     pub fn is_quorum_with(self, follower: u64, voters: &[BTreeSet<u64>]) -> bool {
         has_quorum(voters, |member| member == self.leader || member == follower)
+    }
+}
+
+/// Names the span of a forwarded write in its trace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpanContext {
+    /// The trace.
+    pub trace_id: [u8; 16],
+    /// The span; zero for the parent of a span that has none.
+    pub span_id: [u8; 8],
+}
+
+impl SpanContext {
+    /// A new span in the same trace.
+    #[must_use]
+    pub fn child(self) -> Self {
+        Self { span_id: random_u64().max(1).to_be_bytes(), ..self }
     }
 }
 

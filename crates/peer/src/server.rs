@@ -5,17 +5,24 @@
 //! processed concurrently in its task, up to a limit, and the responses that are ready together leave
 //! in one write. What follows from a call is left to a [`PeerHandler`].
 
-pub mod in_flight;
 pub mod log_throttle;
 mod rejections;
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::SocketAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Buf;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use mainstay_tls::certified_client;
 use mainstay_world::{self as world, BoxFuture, Listener, Stream, with_causes};
-use tokio::sync::Semaphore;
+use tokio::sync::{Notify, Semaphore};
 use tracing::{debug, warn};
 
 use crate::{
@@ -27,11 +34,7 @@ use crate::{
     },
     link::PeerLinks,
     message::{PROGRESS, PeerRequest, PeerResponse, REQUEST, RESPONSE},
-    server::{
-        in_flight::{InFlightGuard, InFlightRequests},
-        log_throttle::LogThrottle,
-        rejections,
-    },
+    server::log_throttle::LogThrottle,
     timeouts::RESPONSE_MAX,
 };
 
@@ -315,5 +318,66 @@ fn push_response(
             writer.push_numbered(RESPONSE, number, &body)
         }
         other => other,
+    }
+}
+
+/// Calls of peers in progress, until their responses are written. A stopping node waits for them.
+#[derive(Debug, Default)]
+pub struct InFlightRequests {
+    running: AtomicUsize,
+    none: Notify,
+}
+
+/// A call in progress, until this is dropped.
+#[derive(Debug)]
+pub struct InFlightGuard(Arc<InFlightRequests>);
+
+impl InFlightRequests {
+    /// Counts a call.
+    pub fn enter(self: &Arc<Self>) -> InFlightGuard {
+        self.running.fetch_add(1, Ordering::AcqRel);
+        InFlightGuard(Arc::clone(self))
+    }
+
+    /// Returns when no call is in progress.
+    pub async fn idle(&self) {
+        loop {
+            let none = self.none.notified();
+            if self.running.load(Ordering::Acquire) == 0 {
+                return;
+            }
+            none.await;
+        }
+    }
+}
+
+impl Drop for InFlightGuard {
+    fn drop(&mut self) {
+        if self.0.running.fetch_sub(1, Ordering::AcqRel) == 1 {
+            self.0.none.notify_waiters();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mainstay_world as world;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_node_waits_for_the_last_response_to_a_peer() {
+        let calls = Arc::new(InFlightRequests::default());
+        calls.idle().await;
+        let (first, second) = (calls.enter(), calls.enter());
+        let waiter = {
+            let calls = Arc::clone(&calls);
+            world::spawn(async move { calls.idle().await })
+        };
+        drop(first);
+        tokio::task::yield_now().await;
+        assert!(!waiter.is_finished());
+        drop(second);
+        waiter.await.expect("returns");
     }
 }

@@ -15,7 +15,6 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
-mod archived_log;
 mod copies;
 mod events;
 mod known_peers;
@@ -29,7 +28,6 @@ mod scrub_state;
 mod start;
 mod state;
 
-pub use archived_log::{ArchivedEntries, ArchivedLog};
 pub use events::RepairEvent;
 pub use mode::RepairMode;
 pub use record::recorded_loss;
@@ -37,6 +35,7 @@ pub use repairs::Repairs;
 pub use running::only_copy::ONLY_COPY;
 pub use salvage::{Salvage, SalvageError};
 pub use scrub_state::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass, ScrubResults};
+pub use start::{ArchivedEntries, ArchivedLog};
 pub use start::{
     StartRepair, StartRepairOptions,
     remedy::{Outcome, Remedy, StartDamage, StartFacts, Tried, remedy},

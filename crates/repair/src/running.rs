@@ -13,7 +13,6 @@ mod files;
 mod grant;
 mod grant_rules;
 mod lost_writes;
-mod member_calls;
 pub(crate) mod node;
 pub(crate) mod only_copy;
 mod policy;

@@ -13,7 +13,6 @@
 //! ```
 
 mod contacts;
-mod gap;
 mod log_repair;
 mod node_record;
 mod proof;
@@ -24,13 +23,13 @@ pub(crate) mod remedy;
 mod starting_node;
 mod torn_tail;
 
-use std::sync::Arc;
+use std::{fmt, sync::Arc};
 
 use mainstay_consensus::{Options, StartError};
 use mainstay_peer::connection::handshake::LocalIdentity;
 use mainstay_replica::versions::ActiveFormatVersion;
-use mainstay_storage::{AddressChange, NodeRecord};
-use mainstay_world::{SharedListener, World, with_causes};
+use mainstay_storage::{AddressChange, LogEntry, LogPosition, NodeRecord};
+use mainstay_world::{BoxFuture, SharedListener, World, with_causes};
 use tokio::sync::watch;
 
 use self::{
@@ -38,7 +37,6 @@ use self::{
     remedy::{Remedy, StartFacts},
 };
 use crate::{
-    archived_log::ArchivedLog,
     events::{RepairStep, record_repair_event},
     mode::RepairMode,
     record::RepairRecord,
@@ -126,4 +124,27 @@ fn summary(error: &StartError) -> String {
     let text =
         std::error::Error::source(error).map_or_else(|| error.to_string(), ToString::to_string);
     text.split(';').next().unwrap_or_default().to_owned()
+}
+
+/// The committed entries in an archive.
+pub trait ArchivedLog: fmt::Debug + Send + Sync {
+    /// Entries from the log of this cluster that include the one at `index`; `None` if the archive
+    /// has no sound copy of it.
+    ///
+    /// # Errors
+    /// Why the archive cannot be asked now.
+    fn entries_around(
+        &self,
+        cluster_id: u64,
+        index: u64,
+    ) -> BoxFuture<'_, std::io::Result<Option<ArchivedEntries>>>;
+}
+
+/// Consecutive committed entries.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ArchivedEntries {
+    /// The position before the first.
+    pub before: LogPosition,
+    /// The entries. Memberships have an empty payload, like the blank entry that begins a term.
+    pub entries: Vec<LogEntry>,
 }

@@ -7,7 +7,7 @@
 //! | [`feed`] | tells subscribers what each applied batch did |
 //! | [`values`], [`value_cache`] | cold values: loading them, moving them out, portable snapshots |
 //! | [`pinned_history`], [`revision_authors`] | readers of the past |
-//! | [`damage`], [`agreement`], [`copy_mark`], [`hash_history`], [`memory_scrub`] | what is known of its soundness |
+//! | [`damage`], [`agreement`], [`hash_history`], [`memory_scrub`] | what is known of its soundness |
 //! | [`write_gate`], [`proposed_options`] | whether its site may write, by the stored rules |
 //! | [`versions`] | the formats and protocols of this program, and the format in force |
 //!
@@ -17,7 +17,6 @@
 pub mod agreement;
 pub mod applier;
 pub mod auth_revision;
-pub mod copy_mark;
 pub mod damage;
 pub mod feed;
 pub mod hash_history;

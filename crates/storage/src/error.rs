@@ -1,8 +1,6 @@
 //! The errors of storage: at start (`open`), while it runs (`failure`), and the kinds of
 //! `corruption` that both report.
 
-pub(crate) mod action;
 pub(crate) mod corruption;
-pub(crate) mod damaged_range;
 pub(crate) mod failure;
 pub(crate) mod open;

@@ -56,17 +56,17 @@ pub use data_dir::repair_record::{
     REPAIR_RECORD_BYTES_MAX, load_repair_record, save_repair_record,
 };
 pub use entry::{LogEntry, LogPosition};
-pub use error::action::FileAction;
 pub use error::corruption::Corruption;
-pub use error::damaged_range::DamagedRange;
+pub use error::corruption::DamagedRange;
 pub use error::failure::{FreeSpaceState, StorageFailure};
+pub use error::open::FileAction;
 pub use error::open::OpenError;
 pub use identity::{ForeignFileError, Identity};
 pub use options::{StorageOptions, ValueOptions};
 pub use snapshot::SnapshotInfo;
 pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX, SnapshotFormat};
 pub use snapshot::reader::{SnapshotReadError, SnapshotReader};
-pub use snapshot::target::SnapshotTarget;
+pub use snapshot::writer::SnapshotTarget;
 pub use snapshot::writer::SnapshotWriter;
 pub use storage::missing_files::MissingFile;
 pub use storage::open::RecoveredState;

@@ -8,8 +8,6 @@
 
 pub(crate) mod format;
 pub(crate) mod reader;
-pub(crate) mod store;
-pub(crate) mod target;
 pub(crate) mod writer;
 
 use std::sync::{
@@ -19,7 +17,9 @@ use std::sync::{
 
 use bytes::Bytes;
 use mainstay_codec::{FILE_HEADER_LEN, FileKind, checksum};
-use mainstay_world::Disk;
+use mainstay_world::{Buggify, Disk};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
 
 use self::format::{
     RecordHeader, SNAPSHOT_END_LEN, SNAPSHOT_FORMAT, SNAPSHOT_RECORD_LEN, SnapshotHead,
@@ -27,10 +27,9 @@ use self::format::{
 };
 use crate::{
     entry::LogPosition,
-    error::action::FileAction,
     error::{
         corruption::{CorruptionKind, SnapshotFormatError},
-        open::OpenError,
+        open::{FileAction, OpenError},
     },
     identity::Identity,
     values::{ValueFile, ValueFiles},
@@ -196,6 +195,34 @@ fn read_head(
     }
     record.check(seed, body)?;
     mainstay_codec::decode(body, body.len()).map_err(|_malformed| SnapshotFormatError::Head)
+}
+
+/// What the writers of snapshots share with the rest of storage.
+pub(crate) struct SnapshotStore {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) identity: Identity,
+    pub(crate) buggify: Buggify,
+    /// A snapshot is synced whenever this many more bytes were written.
+    pub(crate) sync_bytes: u64,
+    /// Notified when a snapshot is finished, since segments may be removable then.
+    pub(crate) on_finished: Arc<Notify>,
+    pub(crate) state: Mutex<SnapshotState>,
+}
+
+/// The mutable part of a [`SnapshotStore`].
+pub(crate) struct SnapshotState {
+    /// The newest durable snapshot; only one that covers at least as much replaces it.
+    pub(crate) current: Option<Arc<SnapshotFile>>,
+    /// Above the numbers of all snapshots in the data directory.
+    pub(crate) next_number: u64,
+    /// The bytes of unfinished snapshots.
+    pub(crate) unfinished_bytes: u64,
+}
+
+impl SnapshotStore {
+    pub(crate) fn state(&self) -> MutexGuard<'_, SnapshotState> {
+        self.state.lock()
+    }
 }
 
 #[cfg(test)]

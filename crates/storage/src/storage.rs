@@ -16,7 +16,7 @@ use crate::{
     snapshot::{
         SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
-        target::SnapshotTarget,
+        writer::SnapshotTarget,
     },
     values::ValueFiles,
     vote::Vote,

@@ -34,8 +34,10 @@ use tokio::sync::Semaphore;
 
 use crate::{
     disk::OpenFile,
-    error::action::FileAction,
-    error::{corruption::CorruptionKind, open::OpenError},
+    error::{
+        corruption::CorruptionKind,
+        open::{FileAction, OpenError},
+    },
     identity::Identity,
 };
 

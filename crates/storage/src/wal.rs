@@ -44,7 +44,7 @@ use crate::{
     error::failure::{FreeSpaceState, StorageFailure},
     identity::Identity,
     options::StorageOptions,
-    snapshot::store::SnapshotStore,
+    snapshot::SnapshotStore,
     values::ValueFiles,
     vote::Vote,
 };

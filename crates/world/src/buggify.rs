@@ -32,14 +32,12 @@ macro_rules! named {
 
 mod bug;
 mod event;
-mod point;
 
 use std::{sync::Arc, time::Duration};
 
 pub use self::{
     bug::Bug,
     event::{Attachment, EntryMark, MemberSets, NodeEvent},
-    point::CrashPoint,
 };
 
 /// A fault that makes the store of one node wrong.
@@ -132,6 +130,31 @@ impl Buggify {
 impl std::fmt::Debug for Buggify {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter.write_str(if self.0.is_some() { "Buggify(on)" } else { "Buggify(none)" })
+    }
+}
+
+named! {
+    /// A place at which the order of tasks or of writes matters. The name begins with its crate.
+    CrashPoint {
+        BeforeApply "consensus.before-apply",
+        BeforeBatch "consensus.before-batch",
+        BeforeTakeover "consensus.before-takeover",
+        SnapshotChunkEncoded "consensus.snapshot-chunk",
+        BeforeWitnessRead "disaster-recovery.before-witness-read",
+        BeforeSetAside "repair.before-set-aside",
+        AfterRepairRename "storage.after-repair-rename",
+        AfterSealRename "storage.after-seal-rename",
+        AfterSegmentRename "storage.after-segment-rename",
+        AfterSnapshotRename "storage.after-snapshot-rename",
+        AfterSync "storage.after-sync",
+        AfterVoteSync "storage.after-vote-sync",
+        BeforeRepairSync "storage.before-repair-sync",
+        BeforeSealSync "storage.before-seal-sync",
+        BeforeSnapshotRename "storage.before-snapshot-rename",
+        BeforeSync "storage.before-sync",
+        BeforeVoteSync "storage.before-vote-sync",
+        BeforeWrite "storage.before-write",
+        SnapshotChunkWritten "storage.snapshot-chunk",
     }
 }
 

@@ -42,7 +42,7 @@ use crate::{
         secret_distribution::SecretDistributor,
     },
     network::{
-        PeerNetworkFactory, SharedTransferNotice, TransferNotice, acknowledged::Acknowledged,
+        Acknowledged, PeerNetworkFactory, SharedTransferNotice, TransferNotice,
         repair_queue::RepairQueue, snapshot_slot::SnapshotSlot,
     },
     node::{options::Options, signals::NodeWatchSenders},

@@ -13,7 +13,7 @@ use mainstay_peer::{
     connection::handshake::LocalIdentity,
     member_record::MemberRecord,
     message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerResponse},
-    server::{in_flight::InFlightRequests, log_throttle::LogThrottle},
+    server::{InFlightRequests, log_throttle::LogThrottle},
 };
 use mainstay_replica::shared_store::SharedStore;
 use mainstay_storage::{NodeRecord, Storage, Vote};

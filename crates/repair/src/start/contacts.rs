@@ -16,7 +16,7 @@ use mainstay_peer::{
     snapshot_stream::{self, SnapshotReply},
     timeouts::RESPONSE_MAX,
 };
-use mainstay_replica::copy_mark::CopyMark;
+use mainstay_replica::agreement::CopyMark;
 use mainstay_storage::{DamagedDirectory, LogEntry, TermSpan};
 use mainstay_world::{self as world, Instant, Net, World};
 use tokio::sync::watch;

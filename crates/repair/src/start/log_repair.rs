@@ -34,7 +34,7 @@ use crate::{
     start::{
         StartRepair, StartRepairOptions,
         contacts::{Contacts, Reply},
-        gap::Gap,
+        log_repair::sources::Gap,
         proof::{LogOrder, least_end},
         remedy::Outcome,
         starting_node::StartingLog,

@@ -15,7 +15,7 @@ use crate::{
         scan::{DiskIoQueues, ScannedFiles, read_files},
     },
     entry::{LogEntry, LogPosition},
-    error::{action::FileAction, open::OpenError},
+    error::open::{FileAction, OpenError},
     snapshot::{
         SnapshotFile, SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},

@@ -9,8 +9,7 @@ use mainstay_world::Disk;
 use crate::{
     data_dir::inventory::FileInventory,
     entry::LogPosition,
-    error::action::FileAction,
-    error::open::OpenError,
+    error::open::{FileAction, OpenError},
     identity::Identity,
     snapshot::{SnapshotFile, read_snapshot},
     vote::{VoteRecord, read_vote_file, vote_name},

@@ -1,6 +1,8 @@
-//! The kinds of damage to data that was written and synced.
+//! The kinds of damage to data that was written and synced, and its place in a data directory.
 
-use crate::identity::ForeignFileError;
+use std::{fmt, ops::Range};
+
+use crate::{entry::LogPosition, identity::ForeignFileError};
 
 /// Why a file counts as damaged, and not as torn by a power loss.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -121,4 +123,27 @@ pub(crate) enum SnapshotFormatError {
     Count,
     #[error("the list of value files is missing or damaged")]
     ValueFileList,
+}
+
+/// Bytes of a file that cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DamagedRange {
+    /// The file's name.
+    pub file: String,
+    /// The bytes; `None` if the file is missing.
+    pub bytes: Option<Range<u64>>,
+    /// In the log: its end according to the sound frames before.
+    pub after: Option<LogPosition>,
+}
+
+impl fmt::Display for DamagedRange {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.bytes {
+            Some(Range { start, end }) => {
+                write!(formatter, "{} is damaged from byte {start} to {end}", self.file)?;
+            }
+            None => write!(formatter, "{} is missing", self.file)?,
+        }
+        self.after.map_or(Ok(()), |after| write!(formatter, ", after {after}"))
+    }
 }

@@ -8,7 +8,6 @@ use mainstay_world::ErrorClass;
 
 use crate::{
     entry::LogPosition,
-    error::action::FileAction,
     error::{
         corruption::{Corruption, CorruptionKind, RecordError, VoteFileError},
         failure::is_full,
@@ -132,4 +131,27 @@ impl OpenError {
     pub(crate) fn damaged(file: &str, offset: u64, damage: CorruptionKind) -> Self {
         Self::Damaged { file: file.to_owned(), offset, source: Corruption(damage) }
     }
+}
+
+/// A call to the disk; it is displayed as a verb.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
+#[expect(missing_docs, reason = "each is the call of its name")]
+pub enum FileAction {
+    Read,
+    Open,
+    List,
+    #[display("look for")]
+    LookFor,
+    Measure,
+    Create,
+    Fill,
+    Write,
+    Copy,
+    Sync,
+    Rename,
+    #[display("enter in its directory")]
+    Enter,
+    Remove,
+    Close,
 }

@@ -6,7 +6,7 @@
 //! directory; only then does the snapshot exist. If a writer is dropped earlier, its temporary file
 //! is removed.
 
-use std::{collections::BTreeMap, io, sync::Arc};
+use std::{collections::BTreeMap, fmt, io, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_codec::FileKind;
@@ -15,16 +15,16 @@ use mainstay_world::{CrashPoint, FileId};
 use crate::{
     disk::record_file::TEMPORARY,
     entry::LogPosition,
+    options::ValueOptions,
     snapshot::{
-        SnapshotFile, SnapshotInfo, chain_seed,
+        SnapshotFile, SnapshotInfo, SnapshotStore, chain_seed,
         format::{
             SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX, SnapshotFormat, SnapshotHead,
             SnapshotRecordKind, SnapshotTrailer, end_record, record_header, value_list,
         },
         snapshot_name,
-        store::SnapshotStore,
     },
-    values::ValueFile,
+    values::{ValueFile, ValueFiles},
 };
 
 /// The bytes that are collected for one write.
@@ -258,5 +258,42 @@ impl Drop for TemporaryFile {
         if !self.is_renamed {
             drop(self.store.disk.remove(&self.name));
         }
+    }
+}
+
+/// The directory that a snapshot is written to.
+pub struct SnapshotTarget {
+    pub(crate) snapshots: Arc<SnapshotStore>,
+    /// A frame of the log that is known to be synced.
+    pub(crate) synced_frame: u64,
+    /// The value files that the snapshot may refer to.
+    pub value_files: ValueFiles,
+    /// The options for values.
+    pub value_options: ValueOptions,
+}
+
+impl SnapshotTarget {
+    /// Begins a snapshot of the state after `last`, in `format`. `meta` is returned in
+    /// [`SnapshotInfo`](crate::SnapshotInfo).
+    ///
+    /// # Errors
+    /// The error of the disk; the previous snapshot stays current.
+    ///
+    /// # Panics
+    /// If `meta` is larger than [`crate::SNAPSHOT_META_BYTES_MAX`].
+    pub async fn begin(
+        &self,
+        last: Option<LogPosition>,
+        meta: Bytes,
+        format: SnapshotFormat,
+    ) -> io::Result<SnapshotWriter> {
+        let snapshots = Arc::clone(&self.snapshots);
+        SnapshotWriter::begin(snapshots, last, meta, self.synced_frame, format).await
+    }
+}
+
+impl fmt::Debug for SnapshotTarget {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("SnapshotTarget").finish_non_exhaustive()
     }
 }

@@ -32,10 +32,9 @@ use self::{
 };
 use crate::{
     entry::LogPosition,
-    error::action::FileAction,
     error::{
         corruption::{CorruptionKind, FrameError},
-        open::OpenError,
+        open::{FileAction, OpenError},
     },
     identity::Identity,
     wal::{

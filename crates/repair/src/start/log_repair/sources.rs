@@ -1,17 +1,16 @@
 //! Fetches entries from peers and the archive, and snapshots from peers.
 
-use std::time::Duration;
+use std::{fmt, time::Duration};
 
 use mainstay_storage::{LogEntry, TermSpan};
 use mainstay_world::{self as world, Instant, with_causes};
 use tracing::warn;
 
 use crate::{
-    archived_log::ArchivedEntries,
     events::RepairStep,
     start::{
+        ArchivedEntries,
         contacts::Reply,
-        gap::Gap,
         log_repair::{ArchiveCall, LogRepair},
     },
 };
@@ -214,5 +213,24 @@ impl LogRepair<'_> {
         }
         sources.sort_by(|one, other| other.cmp(one));
         sources
+    }
+}
+
+/// The first entries of a log of which no copy was found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Gap {
+    pub(super) first: u64,
+    /// `None` if it is not known where the log ended.
+    pub(super) last: Option<u64>,
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let first = self.first;
+        match self.last {
+            Some(last) if last == first => write!(formatter, "the log entry {first}"),
+            Some(last) => write!(formatter, "the log entries {first} to {last}"),
+            None => write!(formatter, "the end of the log, from index {first} on"),
+        }
     }
 }

@@ -15,7 +15,7 @@ use crate::{
         offline_reader::{EntrySource, OfflineReadError, OfflineReader},
     },
     entry::{LogEntry, LogPosition},
-    error::{action::FileAction, open::OpenError},
+    error::open::{FileAction, OpenError},
     identity::Identity,
     options::StorageOptions,
     snapshot::snapshot_number,

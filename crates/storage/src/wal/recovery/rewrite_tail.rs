@@ -15,8 +15,10 @@ use mainstay_world::{Buggify, CrashPoint, Disk, random_u64};
 use crate::{
     disk::{SECTOR_LEN, record_file::TEMPORARY},
     entry::LogPosition,
-    error::action::FileAction,
-    error::{corruption::CorruptionKind, open::OpenError},
+    error::{
+        corruption::CorruptionKind,
+        open::{FileAction, OpenError},
+    },
     identity::Identity,
     options::StorageOptions,
     wal::{

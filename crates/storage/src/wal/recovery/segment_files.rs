@@ -7,10 +7,9 @@ use mainstay_world::Disk;
 
 use crate::{
     disk::{OpenFile, SECTOR_LEN},
-    error::action::FileAction,
     error::{
         corruption::{CorruptionKind, FrameError, SegmentHeaderError},
-        open::OpenError,
+        open::{FileAction, OpenError},
     },
     identity::Identity,
     wal::{

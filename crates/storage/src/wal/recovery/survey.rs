@@ -18,8 +18,10 @@ use mainstay_world::{Disk, FileId};
 use crate::{
     disk::lenient_read::read_leniently,
     entry::{LogEntry, LogPosition},
-    error::action::FileAction,
-    error::{corruption::SegmentHeaderError, damaged_range::DamagedRange, open::OpenError},
+    error::{
+        corruption::{DamagedRange, SegmentHeaderError},
+        open::{FileAction, OpenError},
+    },
     identity::Identity,
     wal::{
         frame::{FrameHeader, FramePosition},
