@@ -24,7 +24,6 @@ pub struct FairQueue<T> {
     used: u64,
     waiting: usize,
     tickets: u64,
-    demand: u64,
     clients: BTreeMap<u64, ClientQueue<T>>,
     /// The clients that wait and were below their share when they were added.
     round_robin: VecDeque<u64>,
@@ -36,8 +35,6 @@ struct ClientQueue<T> {
     /// Cost and waker by ticket, which is the order of arrival.
     waiting: BTreeMap<u64, (u32, T)>,
     is_scheduled: bool,
-    /// Whether it has had several requests at a time since it was last idle.
-    has_overlapped: bool,
 }
 
 /// The claim of one request, whether it runs or waits. It goes back to [`FairQueue::leave`].
@@ -54,7 +51,7 @@ impl<T> FairQueue<T> {
     #[must_use]
     pub fn new(places: u32, share: u32) -> Self {
         let (clients, round_robin) = (BTreeMap::new(), VecDeque::new());
-        Self { places, share, used: 0, waiting: 0, tickets: 0, demand: 0, clients, round_robin }
+        Self { places, share, used: 0, waiting: 0, tickets: 0, clients, round_robin }
     }
 
     /// Starts a request if it need not wait.
@@ -64,13 +61,11 @@ impl<T> FairQueue<T> {
             return None;
         }
         let own = self.clients.entry(client).or_insert_with(ClientQueue::new);
-        own.has_overlapped |= own.used > 0;
         if !own.is_below(self.share) || !own.waiting.is_empty() {
             return None;
         }
         own.used += u64::from(cost);
         self.used += u64::from(cost);
-        self.demand = self.demand.max(own.used);
         Some(self.ticket(client, cost))
     }
 
@@ -78,10 +73,8 @@ impl<T> FairQueue<T> {
     pub fn wait(&mut self, client: u64, cost: u32, waker: T) -> Ticket {
         let ticket = self.ticket(client, cost);
         let own = self.clients.entry(client).or_insert_with(ClientQueue::new);
-        own.has_overlapped |= own.used > 0 || !own.waiting.is_empty();
         own.waiting.insert(ticket.number, (cost, waker));
         self.waiting += 1;
-        self.demand = self.demand.max(own.demand());
         self.round_robin.extend(own.schedule(self.share).then_some(client));
         ticket
     }
@@ -146,20 +139,6 @@ impl<T> FairQueue<T> {
         self.clients.get(&client).is_some_and(|own| !own.waiting.is_empty())
     }
 
-    /// The most permits that one client has wanted at a time since the last call. A waiting request
-    /// counts as one.
-    pub fn take_demand(&mut self) -> u64 {
-        let present = self.clients.values().map(ClientQueue::demand).max();
-        std::mem::replace(&mut self.demand, present.unwrap_or(0))
-    }
-
-    /// Whether `client` has a single request, and has had no concurrent ones since it was last
-    /// idle.
-    #[must_use]
-    pub fn is_light(&self, client: u64) -> bool {
-        self.clients.get(&client).is_some_and(|own| !own.has_overlapped)
-    }
-
     /// The number of permits.
     #[must_use]
     pub const fn places(&self) -> u32 {
@@ -202,11 +181,7 @@ impl<T> FairQueue<T> {
 
 impl<T> ClientQueue<T> {
     const fn new() -> Self {
-        Self { used: 0, waiting: BTreeMap::new(), is_scheduled: false, has_overlapped: false }
-    }
-
-    fn demand(&self) -> u64 {
-        self.used + self.waiting.len() as u64
+        Self { used: 0, waiting: BTreeMap::new(), is_scheduled: false }
     }
 
     fn is_below(&self, share: u32) -> bool {

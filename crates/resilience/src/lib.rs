@@ -5,7 +5,7 @@
 //! | Is the dependency worth a call at all? | [`Breaker`] |
 //! | Does the caller ask too often? | [`TokenBucket`] |
 //! | Do too many calls run at once? | [`Bulkhead`], whose size an [`AdaptiveLimit`] can find |
-//! | Whose turn is it? | [`FairQueue`], whose shares [`adaptive_share`] can find |
+//! | Whose turn is it? | [`FairQueue`] |
 //! | Who is refused first? | [`Priority`] |
 //! | How long to wait for a response? | [`LatencyEstimate`] |
 //! | When, and whether, to try again? | [`Backoff`], [`RetryBudget`] |
@@ -49,7 +49,6 @@
 //! [`breaker`]; `examples/protected_call.rs` protects a call with several patterns.
 
 pub mod adaptive_limit;
-pub mod adaptive_share;
 pub mod backoff;
 pub mod breaker;
 pub mod bulkhead;
