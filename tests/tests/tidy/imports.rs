@@ -152,7 +152,9 @@ fn home(
             _ if declared.contains_key(&child) => module = child,
             _ if position == 0 => return None,
             _ => {
-                let export = declared.get(&module)?.iter().find(|(name, _path)| name == segment);
+                // `super` may be written in an inline module, and then leads back to this one.
+                let mut exports = declared.get(&module)?.iter();
+                let export = exports.find(|(name, path)| name == segment && path[0] != "super");
                 let Some((_name, exported)) = export else { break };
                 return home(declared, module, &[exported, &path[position + 1..]].concat());
             }
