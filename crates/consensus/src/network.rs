@@ -414,8 +414,8 @@ fn unreachable_peer(error: impl ToString) -> Unreachable<TypeConfig> {
 
 /// The acknowledgements of all followers; clones share them.
 ///
-/// openraft then sends the entries again; this serves to tell the operator, once. It also shows which
-/// followers this leader still has to probe.
+/// They show when a follower's log has gone back. openraft then sends the entries again, and the
+/// operator is told once. They also show which followers this leader still has to probe.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Acknowledged(Arc<Mutex<BTreeMap<u64, FollowerLog>>>);
 

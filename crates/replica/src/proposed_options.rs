@@ -2,7 +2,7 @@
 //!
 //! No node's options decide alone, since any node may lead. Each node knows those of all voters, so
 //! that a rule changes only when they agree, and so that leadership avoids a node that cannot follow
-//! the rules. `leadership::option_exchange` fetches them.
+//! the rules. `consensus::option_exchange` fetches them.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -211,7 +211,7 @@ impl Campaign {
 ///
 /// The times explain an election afterwards. No decision depends on them.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct CampaignPhaseTimes {
+struct CampaignPhaseTimes {
     /// For how long the leader had been silent; unknown if openraft began the campaign by itself.
     silence: Option<Duration>,
     began: Instant,
@@ -224,31 +224,31 @@ pub(crate) struct CampaignPhaseTimes {
 }
 
 impl CampaignPhaseTimes {
-    pub(crate) const fn new(silence: Option<Duration>, now: Instant) -> Self {
+    const fn new(silence: Option<Duration>, now: Instant) -> Self {
         Self { silence, began: now, requested: None, candidate: None, elected: None }
     }
 
     /// Records that this node has requested a pre-vote at `now`.
-    pub(crate) const fn requested(&mut self, now: Instant) {
+    const fn requested(&mut self, now: Instant) {
         self.requested = Some(now);
     }
 
     /// Whether a pre-vote has been requested, and the latest request came before `time`. `false` if
     /// `time` is `None`.
-    pub(crate) fn was_requested_before(&self, time: Option<Instant>) -> bool {
+    fn was_requested_before(&self, time: Option<Instant>) -> bool {
         self.requested.is_some() && self.requested < time
     }
 
     /// Records that this node is a candidate in `term`. The first time in each term is kept; after
     /// a split vote, that of the next term replaces it.
-    pub(crate) fn candidate(&mut self, term: u64, now: Instant) {
+    fn candidate(&mut self, term: u64, now: Instant) {
         if self.candidate.is_none_or(|(known, _since)| known != term) {
             self.candidate = Some((term, now));
         }
     }
 
     /// Records that a quorum has voted for this node in `term`.
-    pub(crate) fn elected(&mut self, term: u64, now: Instant) {
+    fn elected(&mut self, term: u64, now: Instant) {
         // The node's role is only sampled, so the start of its candidacy in `term` may have been
         // missed. The last pre-vote request, if there was one, then counts as the start.
         let was_seen_as_candidate = self.candidate.is_some_and(|(known, _since)| known == term);
@@ -259,13 +259,13 @@ impl CampaignPhaseTimes {
     }
 
     /// The term that this node has won.
-    pub(crate) fn won_term(&self) -> Option<u64> {
+    fn won_term(&self) -> Option<u64> {
         self.elected.map(|(term, _at)| term)
     }
 
     /// How long each phase of the campaign took; `None` for one whose start or end was not
     /// observed. `ready` is when the first entry of the term was applied.
-    pub(crate) fn phases(&self, ready: Option<Instant>) -> ElectionPhases {
+    fn phases(&self, ready: Option<Instant>) -> ElectionPhases {
         let candidate = self.candidate.map(|(_term, since)| since);
         let elected = self.elected.map(|(_term, at)| at);
         let between = |from: Option<Instant>, to: Option<Instant>| Some(whole_ms(to?.since(from?)));

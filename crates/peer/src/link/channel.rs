@@ -26,7 +26,7 @@ use tracing::debug;
 use crate::{
     connection::{
         dialer::{Connector, Dialer, Opened},
-        frame::{Frame, FrameError, FrameReader, FrameWriter},
+        frame::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter},
         handshake::ConnectionKind,
     },
     link::failure_record::FailureRecord,
@@ -44,7 +44,7 @@ const WRITE_BYTES_MAX: usize = 1024 * 1024;
 const FIRST_CONTACT_MAX: Duration = Duration::from_secs(5);
 
 /// The largest response in bytes.
-const RESPONSE_BYTES_MAX: usize = super::frame::FRAME_BYTES_MAX;
+const RESPONSE_BYTES_MAX: usize = FRAME_BYTES_MAX;
 
 /// Why a call has no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
