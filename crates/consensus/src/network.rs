@@ -379,11 +379,10 @@ fn current_link(links: &PeerLinks, first: &PeerLink) -> PeerLink {
 /// Converts a failed call to openraft's error: `Unreachable` if the member did not take the
 /// request, and `Network` if it may have.
 fn rpc_error(error: RpcFailure) -> RpcError {
-    match error {
-        RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed => {
-            RPCError::Unreachable(unreachable_peer(&error))
-        }
-        RpcFailure::Lost | RpcFailure::Timeout => RPCError::Network(network_error(&error)),
+    if error.is_outcome_unknown() {
+        RPCError::Network(network_error(&error))
+    } else {
+        RPCError::Unreachable(unreachable_peer(&error))
     }
 }
 

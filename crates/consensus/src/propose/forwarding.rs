@@ -212,11 +212,10 @@ fn respond_all(batch: Vec<PendingForward>, response: Result<PeerResponse, RpcFai
         Ok(_other) => vec![Err(ProposalFailure::Unknown); batch.len()],
         Err(error) => {
             debug!(%error, proposals = batch.len(), "proposals were not passed on");
-            let failure = match error {
-                RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed => {
-                    ProposalFailure::NotLeader
-                }
-                RpcFailure::Lost | RpcFailure::Timeout => ProposalFailure::Unknown,
+            let failure = if error.is_outcome_unknown() {
+                ProposalFailure::Unknown
+            } else {
+                ProposalFailure::NotLeader
             };
             vec![Err(failure); batch.len()]
         }

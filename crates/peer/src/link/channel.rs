@@ -66,6 +66,17 @@ pub enum RpcFailure {
     Removed,
 }
 
+impl RpcFailure {
+    /// Whether the peer may have acted on the call, so that its outcome is unknown.
+    #[must_use]
+    pub const fn is_outcome_unknown(&self) -> bool {
+        match self {
+            Self::Lost | Self::Timeout => true,
+            Self::NotSent(_) | Self::Refused(_) | Self::Removed => false,
+        }
+    }
+}
+
 /// A handle to the task that owns the connection.
 #[derive(Clone)]
 pub struct RpcChannel {

@@ -45,11 +45,8 @@ impl Cluster {
             let link = running.peers.links.find(leader).ok_or(HandOverError::NoLeader)?;
             match self.call_leader(&link, leadership, PeerRequest::HandOver(to), deadline).await {
                 Ok(PeerResponse::HandedOver(outcome)) => outcome,
-                Ok(_)
-                | Err(RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed) => {
-                    Err(HandOverError::NoLeader)
-                }
-                Err(RpcFailure::Lost | RpcFailure::Timeout) => Err(HandOverError::OutcomeUnknown),
+                Err(error) if error.is_outcome_unknown() => Err(HandOverError::OutcomeUnknown),
+                Ok(_) | Err(_) => Err(HandOverError::NoLeader),
             }
         })
     }
@@ -113,10 +110,8 @@ impl Cluster {
         let call = PeerRequest::ChangeMembers(request.clone());
         match self.call_leader(&link, leadership, call, deadline).await {
             Ok(PeerResponse::MembersChanged(outcome)) => *outcome,
-            Ok(_) | Err(RpcFailure::NotSent(_) | RpcFailure::Refused(_) | RpcFailure::Removed) => {
-                Err(MembershipError::NoLeader)
-            }
-            Err(RpcFailure::Lost | RpcFailure::Timeout) => Err(MembershipError::OutcomeUnknown),
+            Err(error) if error.is_outcome_unknown() => Err(MembershipError::OutcomeUnknown),
+            Ok(_) | Err(_) => Err(MembershipError::NoLeader),
         }
     }
 
