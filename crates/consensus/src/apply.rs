@@ -40,7 +40,9 @@ use crate::raft::{
     },
 };
 
-pub(crate) use self::snapshot::{PendingSnapshot, SnapshotBuilder, SnapshotData, snapshot_meta};
+pub(crate) use self::snapshot::{
+    PendingSnapshot, RaftSnapshot, SnapshotBuilder, SnapshotData, snapshot_meta,
+};
 
 /// The handle through which openraft responds to the proposer once an entry is applied.
 type Responder = ApplyResponder<TypeConfig>;
@@ -409,9 +411,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(
-        &mut self,
-    ) -> Result<Option<openraft::alias::SmSnapshotOf<TypeConfig, Self>>, io::Error> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
         snapshot::newest_snapshot(&self.storage).await
     }
 }

@@ -36,7 +36,7 @@ use openraft::{
 use parking_lot::Mutex;
 
 use crate::{
-    apply::SnapshotData,
+    apply::{RaftSnapshot, SnapshotData},
     network::{
         log_stream::{IdleReplicationConnection, LogStreamError},
         repair_queue::{RepairInput, RepairQueue},
@@ -304,7 +304,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: openraft::alias::SnapshotOf<TypeConfig, SnapshotData>,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {

@@ -32,6 +32,9 @@ use crate::raft::{
     type_config::{SnapshotMeta, TypeConfig},
 };
 
+/// A snapshot with its metadata, as openraft takes it.
+pub(crate) type RaftSnapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
+
 /// The content of a snapshot.
 pub(crate) enum SnapshotData {
     /// A file of this node.
@@ -164,9 +167,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
     /// Describes the file without writing one: log retention has written it before it triggers this
     /// call. openraft uses only the description.
-    async fn build_snapshot(
-        &mut self,
-    ) -> Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>, io::Error> {
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let info = self.0.as_ref().ok_or_else(|| io::Error::other("there is no snapshot yet"))?;
         unopened_snapshot(info)
     }
@@ -174,9 +175,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
 
 /// The newest snapshot of `storage` in openraft's form. A file that cannot be opened is returned as
 /// [`SnapshotData::Unopened`], because an error would stop openraft for good.
-pub(super) async fn newest_snapshot(
-    storage: &Storage,
-) -> io::Result<Option<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>>> {
+pub(super) async fn newest_snapshot(storage: &Storage) -> io::Result<Option<RaftSnapshot>> {
     let Some(info) = storage.snapshot() else { return Ok(None) };
     match storage.snapshot_reader().await {
         Ok(reader) => reader.map(stored_snapshot).transpose(),
@@ -185,17 +184,13 @@ pub(super) async fn newest_snapshot(
 }
 
 /// The description of a snapshot file in openraft's form.
-fn unopened_snapshot(
-    info: &SnapshotInfo,
-) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>> {
+fn unopened_snapshot(info: &SnapshotInfo) -> io::Result<RaftSnapshot> {
     let meta = snapshot_meta(SnapshotHeader::from_bytes(&info.meta)?);
     Ok(openraft::Snapshot { meta, snapshot: SnapshotData::Unopened })
 }
 
 /// A snapshot file in openraft's form.
-pub(super) fn stored_snapshot(
-    reader: SnapshotReader,
-) -> io::Result<openraft::alias::SnapshotOf<TypeConfig, SnapshotData>> {
+pub(super) fn stored_snapshot(reader: SnapshotReader) -> io::Result<RaftSnapshot> {
     let header = SnapshotHeader::from_bytes(&reader.info().meta)?;
     Ok(openraft::Snapshot { meta: snapshot_meta(header), snapshot: SnapshotData::Stored(reader) })
 }

@@ -29,9 +29,7 @@ pub(crate) fn put_append(
     request: AppendEntriesRequest<TypeConfig>,
     buffer: &mut Vec<u8>,
 ) -> io::Result<()> {
-    buffer.put_u64_le(request.vote.leader_id.term);
-    buffer.put_u64_le(request.vote.leader_id.voted_for);
-    buffer.put_u8(u8::from(request.vote.committed));
+    put_vote(&request.vote, buffer);
     put_log_id(request.prev_log_id.as_ref(), buffer);
     put_log_id(request.leader_commit.as_ref(), buffer);
     let count = u32::try_from(request.entries.len()).map_err(io::Error::other)?;
@@ -90,9 +88,7 @@ pub(crate) fn put_append_outcome(outcome: &AppendOutcome, buffer: &mut Vec<u8>) 
         }
         Err(AppendError::HigherVote(vote)) => {
             buffer.put_u8(2);
-            buffer.put_u64_le(vote.leader_id.term);
-            buffer.put_u64_le(vote.leader_id.voted_for);
-            buffer.put_u8(u8::from(vote.committed));
+            put_vote(vote, buffer);
         }
     }
 }
@@ -141,6 +137,13 @@ fn take_log_id(body: &mut Bytes) -> io::Result<Option<LogId>> {
         1 => Ok(Some(log_id(LogPosition { index, term }))),
         _ => Err(malformed()),
     }
+}
+
+/// Encodes a vote as [`take_vote`] reads it.
+fn put_vote(vote: &Vote, buffer: &mut Vec<u8>) {
+    buffer.put_u64_le(vote.leader_id.term);
+    buffer.put_u64_le(vote.leader_id.voted_for);
+    buffer.put_u8(u8::from(vote.committed));
 }
 
 /// Decodes a vote from the next 17 bytes: its term, its node, and whether it is committed.
