@@ -43,7 +43,7 @@ use mainstay_kv::{
 use mainstay_node::Config;
 use mainstay_peer::message::Election;
 use mainstay_replica::versions::Versions;
-use mainstay_scenario::LinkEnd;
+use mainstay_tools::scenario::LinkEnd;
 use mainstay_world::{CrashPoint, Rng};
 use turmoil::Sim;
 

@@ -2,9 +2,6 @@
 //!
 //! Exit codes: 0 no violation, 1 a violation, 2 an invalid request.
 
-// Links the allocator of the simulated program.
-use mainstay_process as _;
-
 fn main() -> std::process::ExitCode {
     mainstay_chaos::main()
 }

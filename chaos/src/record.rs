@@ -11,7 +11,7 @@ use std::{
 };
 
 use mainstay_client::Credentials;
-use mainstay_scenario::Injection;
+use mainstay_tools::scenario::Injection;
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::{

@@ -11,11 +11,10 @@ use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use mainstay_kv::Store;
 use mainstay_node::Profile;
-use mainstay_scenario::{Measure, Measurements};
+use mainstay_tools::scenario::{Measure, Measurements};
 use mainstay_world::Rng;
 use parking_lot::Mutex;
 
-pub use self::choices::{Choices, Strike};
 use crate::{
     checkers::{
         self, CheckerTolerances, Coverage, FinalState, Rule, Violation, durability::WriteLoss,
@@ -32,6 +31,8 @@ use crate::{
     watchdog,
     workload::{self, ClientControl, Workload},
 };
+
+pub use self::choices::{Choices, Strike};
 
 /// In every scenario, the seeds that are multiples of this run with cold values.
 const COLD_SEEDS: u64 = 4;

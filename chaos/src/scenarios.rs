@@ -43,7 +43,7 @@ mod warnings;
 
 use std::sync::Arc;
 
-use mainstay_scenario::Measurements;
+use mainstay_tools::scenario::Measurements;
 use mainstay_world::Rng;
 
 use crate::{

@@ -6,7 +6,7 @@
 
 mod recording;
 
-use mainstay_scenario::{ScenarioFile, Simulation, Topology};
+use mainstay_tools::scenario::{ScenarioFile, Simulation, Topology};
 
 pub(crate) use self::recording::Candidate;
 
@@ -149,7 +149,7 @@ impl<T: Trial> Search<T> {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_scenario::{Fault, Target};
+    use mainstay_tools::scenario::{Fault, Target};
 
     use super::{recording::RecordedFault, *};
 

@@ -13,7 +13,7 @@ use std::{
     sync::Arc,
 };
 
-use mainstay_process::{Signal, send_signal};
+use mainstay_tools::process::{Signal, send_signal};
 use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 

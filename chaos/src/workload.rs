@@ -40,7 +40,7 @@ use crate::{
     simulated::{addresses::EPOCH_MS, network::SimulatedNet, trace::Trace},
 };
 
-pub use mainstay_scenario::{Api, Workload};
+pub use mainstay_tools::scenario::{Api, Workload};
 
 pub use self::{
     admin_client::{AdminOp, AdminOpId, AdminOutcome},

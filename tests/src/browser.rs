@@ -3,7 +3,7 @@
 use std::{os::unix::fs::MetadataExt as _, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use mainstay_test_support::temporary_directory;
+use mainstay_world::test_support::temporary_directory;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use mainstay_test_support::temporary_directory;
+use mainstay_world::test_support::temporary_directory;
 use serde_json::Value;
 use tempfile::TempDir;
 

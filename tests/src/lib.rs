@@ -38,7 +38,7 @@ pub use faults::small_disk::SmallDisk;
 pub use free_ports::{free_port, free_port_range, probe_port};
 pub use load::write_history::{Write, WriteHistory, assert_holds};
 pub use load::writer::BackgroundWriter;
-pub use mainstay_test_support::temporary_directory;
+pub use mainstay_world::test_support::temporary_directory;
 pub use node::{Node, NodePlan};
 pub use process::{Process, Signal, send};
 pub use runbook::page::{CommandBlock, RunbookPage, pages};

@@ -4,7 +4,7 @@
 
 use std::time::{Duration, Instant};
 
-pub use mainstay_test_support::WAIT_TIMEOUT;
+pub use mainstay_world::test_support::WAIT_TIMEOUT;
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(10);

@@ -4,7 +4,7 @@
 //! error of the failure detector, in every scenario. Jitter justifies no election, and a slow disk
 //! only if it is the leader's and lasts.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{Rule, Violation};
 use crate::timeline::{EventKind, FaultKind, FaultWindow, Role, Timeline};

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use crate::{
     checkers::{Rule, Violation},

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{CheckerTolerances, Rule, Violation};
 use crate::{

@@ -7,9 +7,8 @@
 
 use std::{collections::BTreeMap, fmt};
 
+use mainstay_tools::scenario::Fault;
 use serde::{Deserialize, Serialize};
-
-use mainstay_scenario::Fault;
 
 use crate::{
     checkers::{CheckerTolerances, Rule, Violation},
@@ -143,7 +142,7 @@ impl RecoveryTimeDistribution {
     /// times.
     #[must_use]
     pub fn percentile_us(&self, percent: usize) -> Option<u64> {
-        mainstay_scenario::percentile(self.0.clone(), percent)
+        mainstay_tools::scenario::percentile(self.0.clone(), percent)
     }
 
     /// The maximum; `None` without any times.

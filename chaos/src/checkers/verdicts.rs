@@ -9,7 +9,7 @@ mod tests;
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
 use mainstay_client::ErrorCode;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{CheckerTolerances, Rule, Violation, fault_tolerance::tolerated};
 use crate::{

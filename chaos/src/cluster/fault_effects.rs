@@ -6,7 +6,7 @@
 
 use std::{ops::RangeInclusive, time::Duration};
 
-use mainstay_scenario::{Fault, LinkEnd, SUPPORTED_MS_MAX};
+use mainstay_tools::scenario::{Fault, LinkEnd, SUPPORTED_MS_MAX};
 
 use crate::{
     cluster::{CLIENTS, Cluster, at},

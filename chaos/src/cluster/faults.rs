@@ -8,7 +8,7 @@ use std::{
     ops::{Range, RangeInclusive},
 };
 
-use mainstay_scenario::{Fault, LinkEnd};
+use mainstay_tools::scenario::{Fault, LinkEnd};
 use mainstay_world::CrashPoint;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Starts and ends the process of a simulated node: kills, power loss, lost disks.
 
-use mainstay_scenario::LinkEnd;
+use mainstay_tools::scenario::LinkEnd;
 
 use super::{CLIENTS, Cluster, at};
 use crate::{checkers::RaftNodeEvent, simulated::addresses::host_name, timeline::EventKind};

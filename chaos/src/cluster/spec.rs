@@ -16,7 +16,7 @@ use mainstay_node::{
 use mainstay_peer::message::BootstrapPeer;
 use mainstay_repair::ScrubOptions;
 use mainstay_replica::versions::Versions;
-use mainstay_scenario::Place;
+use mainstay_tools::scenario::Place;
 use mainstay_world::whole_ms;
 
 use crate::{
@@ -222,7 +222,7 @@ pub(super) fn config(spec: &ClusterSpec, node: u32) -> Config {
         config.zone.clone_from(&place.zone);
     }
     let is_witness = spec.topology().cluster_of(node) >= WITNESS;
-    // These are the options that `mainstay_scenario` lets through.
+    // These are the options that `mainstay_tools::scenario` lets through.
     let Some(given) = spec.options.as_deref().filter(|_given| !is_witness) else { return config };
     if let Some((archive, given)) = config.archive.as_mut().zip(given.archive.as_ref()) {
         (archive.interval, archive.log_bytes) = (given.interval, given.log_bytes);

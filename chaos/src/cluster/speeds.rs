@@ -3,7 +3,7 @@
 
 use std::ops::RangeInclusive;
 
-use mainstay_scenario::LinkEnd;
+use mainstay_tools::scenario::LinkEnd;
 
 use crate::{
     cluster::{Cluster, at},

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_scenario::{ClientMix, Place, SYSTEMATIC_SEEDS, ScenarioFile, Target};
+use mainstay_tools::scenario::{ClientMix, Place, SYSTEMATIC_SEEDS, ScenarioFile, Target};
 
 use crate::{
     report::counted,

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use anyhow::Context;
-use mainstay_scenario::comparison;
+use mainstay_tools::scenario::comparison;
 
 use crate::{
     arguments::ReplayArguments,

@@ -44,7 +44,7 @@ pub(crate) fn run(arguments: &RunArguments) -> anyhow::Result<ExitCode> {
         let (seconds, first) = (duration.as_secs(), list.first_seed());
         output::print_line(format_args!("runs begin for {seconds} s, with seeds from {first} on"));
     }
-    let program = mainstay_process::program_path().context("find this program")?;
+    let program = mainstay_tools::process::program_path().context("find this program")?;
     let runner = Runner {
         arguments,
         progress: Progress::start(list.len()).context("show the progress")?,
@@ -79,7 +79,7 @@ impl Runner<'_> {
             };
             let threads: Vec<_> =
                 vec![running; self.arguments.jobs.into()].into_iter().map(spawn).collect();
-            let signal_code = mainstay_process::on_one_thread(wait_for_signal(all_ended));
+            let signal_code = mainstay_tools::process::on_one_thread(wait_for_signal(all_ended));
             let signal_code = signal_code.flatten().context("listen for signals");
             // A signal from the terminal may have reached a worker first.
             let was_stopped = self.processes.stop();

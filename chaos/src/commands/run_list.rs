@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use mainstay_scenario::SEED_CYCLE;
+use mainstay_tools::scenario::SEED_CYCLE;
 use mainstay_world::Rng;
 
 use crate::{

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail, ensure};
-use mainstay_scenario::{Measure, ScenarioFile};
+use mainstay_tools::scenario::{Measure, ScenarioFile};
 
 use super::{progress::Progress, summary};
 use crate::{
@@ -68,8 +68,10 @@ pub(crate) fn shrink(arguments: &ShrinkArguments) -> anyhow::Result<ExitCode> {
 
     let cores = thread::available_parallelism().map_or(1, usize::from);
     let jobs = arguments.jobs.map_or(cores.min(JOBS_MAX), usize::from);
-    let processes =
-        WorkerPool::new(mainstay_process::program_path().context("find this program")?, jobs);
+    let processes = WorkerPool::new(
+        mainstay_tools::process::program_path().context("find this program")?,
+        jobs,
+    );
     let (is_time_up, mut error) = (|| started.elapsed() >= arguments.duration, None);
     let trial = |file: &ScenarioFile, seeds: &[u64]| {
         // As it will be read back.

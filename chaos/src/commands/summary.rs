@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use mainstay_scenario::{Measure, comparison};
+use mainstay_tools::scenario::{Measure, comparison};
 
 use super::covered;
 use crate::{

@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use mainstay_kv::{ArchiveAck, PairRules};
 use mainstay_node::Profile;
-use mainstay_scenario::{Measure, ScenarioFile, unmet_bounds};
+use mainstay_tools::scenario::{Measure, ScenarioFile, unmet_bounds};
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 

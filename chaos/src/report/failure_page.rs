@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mainstay_scenario::comparison;
+use mainstay_tools::scenario::comparison;
 use maud::{Html, html};
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use mainstay_scenario::Measurements;
+use mainstay_tools::scenario::Measurements;
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, answer::answers, failure_page, timeline_picture::TimelinePicture};

@@ -1,6 +1,6 @@
 //! Tests for the content of the report page.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{timeline_picture::TimelinePicture, *};
 use crate::{

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_scenario::Place;
+use mainstay_tools::scenario::Place;
 use maud::{Html, html};
 
 use super::html::{grid_line, px};

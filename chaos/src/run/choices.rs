@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_scenario::{ClientMix, Variation};
+use mainstay_tools::scenario::{ClientMix, Variation};
 use serde::{Deserialize, Serialize};
 
 use crate::{record::PlayedStep, timeline::NodeNames};

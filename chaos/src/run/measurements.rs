@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use mainstay_scenario::{
+use mainstay_tools::scenario::{
     CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, longest_pause_us, measure,
     unmet_bounds,
 };

@@ -3,7 +3,7 @@
 //! Faults of the object store must not affect clients, and in the end the archive must have every
 //! acknowledged write.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload};

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use mainstay_scenario::ScenarioFile;
+use mainstay_tools::scenario::ScenarioFile;
 
 use super::FileScenario;
 

@@ -1,7 +1,7 @@
 //! Nearly every read is of a cold value, while files are rewritten, nodes restart and join, and a
 //! disk fails. The checkers of the clients' history find any wrong value.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, membership::wait_for_vote};

@@ -2,7 +2,7 @@
 //! a rename and the sync of the directory, and during a snapshot. At last the leader is killed
 //! between the replication of writes and their acknowledgement.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 
 use super::{Scenario, default_workload};

@@ -4,7 +4,7 @@
 //! A log's last second is recorded nowhere else, so a stopped node's log is damaged only once it is
 //! older than that (`docs/guides/integrity.md` has the limits).
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use mainstay_disaster_recovery::ArchivedLogCopy;
 use mainstay_repair::ArchivedLog as _;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 
 use self::frames::{Frame, frames};

@@ -1,7 +1,7 @@
 //! Slow links and slow disks without another fault, with default options and clients that rest.
 
 use mainstay_client::Client;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};

@@ -3,7 +3,7 @@
 
 use mainstay_peer::message::ElectionCause;
 use mainstay_repair::RepairMode;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{Scenario, busy, default_workload, frequent_snapshots, three_nodes};
 use crate::{

@@ -1,7 +1,7 @@
 //! Changes of the leader while all clients use the etcd API. The other scenarios with that API are
 //! files.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, three_nodes};

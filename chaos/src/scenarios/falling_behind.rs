@@ -2,7 +2,7 @@
 //! without limit, and the purges must not delay a follower whose entries are still there. A restart
 //! must not drop the log that is kept for followers.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, busy, default_workload};

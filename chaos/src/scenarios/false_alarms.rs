@@ -2,7 +2,7 @@
 //! as a majority reaches it.
 
 use mainstay_client::ElectionCause;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{Scenario, default_workload};
 use crate::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
-use mainstay_scenario::{Fault, ScenarioError, ScenarioFile, Topology, Variation, Workload};
+use mainstay_tools::scenario::{Fault, ScenarioError, ScenarioFile, Topology, Variation, Workload};
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 

@@ -2,7 +2,7 @@
 //! stalls.
 
 use mainstay_client::{Client, DeleteRequest};
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{Scenario, default_workload, three_nodes};
 use crate::{

@@ -5,7 +5,7 @@
 //! and all tasks of the node are paused for as long as the store works without yielding. How long
 //! other writes wait depends on real processors and is not checked.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, busy};

@@ -2,7 +2,7 @@
 //! the cause, and the old leader must return as a follower.
 
 use mainstay_peer::message::ElectionCause;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{
     Scenario, busy, default_workload, frequent_snapshots, membership::wait_for_vote, three_nodes,

@@ -2,7 +2,7 @@
 //! started ends with some leader.
 
 use mainstay_client::{ElectionCause, ErrorCode};
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::CrashPoint;
 
 use super::{Scenario, busy, three_nodes};

@@ -1,6 +1,6 @@
 //! A lease keeps its time through an election and an outage, although all clocks are wrong.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload};

@@ -1,6 +1,6 @@
 //! Waiters whose calls end late, early or never, and are repeated at other nodes.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{Scenario, maintenance};
 use crate::{

@@ -5,7 +5,7 @@
 //! vote.
 
 use mainstay_client::ElectionCause;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, membership};

@@ -16,7 +16,7 @@ use mainstay_client::PutRequest;
 use mainstay_consensus::BootstrapMode;
 use mainstay_disaster_recovery::{Archive, ArchiveContents, RestoreTarget, TimeLines};
 use mainstay_kv::{Command, Envelope};
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::timeout;
 
 use super::Scenario;

@@ -3,7 +3,7 @@
 //! The usual clients run beside the open-loop clients, so all rules for them hold under these
 //! conditions, too.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, five_nodes, three_nodes};

@@ -4,7 +4,7 @@
 
 use mainstay_client::RepairStep;
 use mainstay_repair::{RepairMode, RepairPhase};
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::{CrashPoint, Rng};
 
 use super::{

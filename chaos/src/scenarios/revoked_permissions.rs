@@ -1,6 +1,6 @@
 //! A permission is granted and revoked again and again, while leaders change and nodes fall behind.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{Scenario, three_nodes};
 use crate::{

@@ -3,7 +3,7 @@
 //! A standby reads the witness at regular intervals. It is slowest if one read comes just before the
 //! permit expires, so the simulation moves the last read before the expiry to that moment.
 
-use mainstay_scenario::ScenarioFile;
+use mainstay_tools::scenario::ScenarioFile;
 use mainstay_world::CrashPoint;
 
 use crate::{cluster::WITNESS, driver::ScenarioDriver};

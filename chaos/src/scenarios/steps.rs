@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_scenario::{
+use mainstay_tools::scenario::{
     Action, Case, ClusterView, Fault, Injection, MissedStep, Player, ScenarioFile, Variation,
     WorstMoment,
 };

@@ -10,7 +10,7 @@
 use std::path::Path;
 
 use mainstay_node::Profile;
-use mainstay_scenario::{Fault, RandomFaults, ScenarioFile};
+use mainstay_tools::scenario::{Fault, RandomFaults, ScenarioFile};
 use mainstay_world::Rng;
 
 use super::{

@@ -3,7 +3,7 @@
 
 use mainstay_client::Resource;
 use mainstay_peer::message::{ElectionCause, SlowPart};
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{Scenario, default_workload, three_nodes};

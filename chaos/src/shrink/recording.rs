@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use mainstay_node::Profile;
-use mainstay_scenario::{
+use mainstay_tools::scenario::{
     ClientMix, Fault, Place, ScenarioFile, Simulation, Start, Step, Target, Topology,
 };
 

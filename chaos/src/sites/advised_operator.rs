@@ -6,7 +6,7 @@
 use mainstay_client::{
     Client, PauseRequest, RulesRequest, SiteCommand, SiteRequest, doctor::examine,
 };
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use crate::{
     checkers::Rule,

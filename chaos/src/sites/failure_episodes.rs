@@ -2,7 +2,7 @@
 
 use mainstay_client::{Client, SiteCommand, SiteRequest};
 use mainstay_kv::ArchiveAck;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use crate::{
     checkers::Rule, cluster::WITNESS, driver::WaitTimeout, simulated::bucket::BucketFaults,

@@ -3,7 +3,7 @@
 
 use mainstay_client::{Client, PauseRequest, SiteRequest, WitnessRequest};
 use mainstay_kv::{ArchiveAck, SiteRole};
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use crate::{
     checkers::Rule,

@@ -3,7 +3,7 @@
 
 use mainstay_consensus::LocalNode;
 use mainstay_kv::ArchiveAck;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use crate::{
     checkers::Rule,

@@ -8,12 +8,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use mainstay_canary::calls;
 use mainstay_client::{CallError, Client, SiteCommand, SiteRequest, SiteStatus, TookEffect};
 use mainstay_consensus::LocalNode;
 use mainstay_disaster_recovery::{Archive, EncryptedStore};
 use mainstay_kv::{ArchiveAck, Chain, Site, SiteEventKind, Store};
 use mainstay_node::Config;
+use mainstay_tools::canary::calls;
 
 use crate::{
     checkers::{

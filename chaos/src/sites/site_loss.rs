@@ -2,7 +2,7 @@
 //! to the pair. They set no time limit for the failover, so any call to the store or the witness may
 //! fail.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use crate::{checkers::Rule, simulated::disk::DiskDamage, sites::pair_driver::TwoSiteDriver};
 

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use serde::{Deserialize, Serialize};
 
 use super::{Event, EventKind};

@@ -4,7 +4,7 @@
 //! order of their own. Every text is translated exactly once before a person sees it, so that a node has
 //! one name: the one that it has in scenario files and in `mainstay dev`.
 
-use mainstay_scenario::Place;
+use mainstay_tools::scenario::Place;
 use serde::{Deserialize, Serialize};
 
 use crate::simulated::addresses::{host_name, node_named};

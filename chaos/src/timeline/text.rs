@@ -228,7 +228,7 @@ fn wrap(text: &str, room: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use mainstay_scenario::Fault;
+    use mainstay_tools::scenario::Fault;
 
     use super::*;
     use crate::timeline::{FaultKind, FaultStart};

@@ -3,8 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_canary::calls;
 use mainstay_client::{Client, ClientOptions};
+use mainstay_tools::canary::calls;
 use mainstay_world::{Net, Rng, sleep};
 
 use crate::{

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use mainstay_canary::calls::watch_message;
 use mainstay_client::WatchRequest;
+use mainstay_tools::canary::calls::watch_message;
 use mainstay_world as world;
 
 use super::ClientControl;

@@ -6,7 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use mainstay_process::{Signal, send_signal};
+use mainstay_tools::process::{Signal, send_signal};
 
 use crate::{CHAOS, UNOPTIMISED, chaos_in};
 

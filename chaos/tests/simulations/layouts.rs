@@ -8,7 +8,7 @@ use mainstay_chaos::{
     run::RunPlan,
     scenarios::{AnyScenario, FileScenario},
 };
-use mainstay_scenario::ScenarioFile;
+use mainstay_tools::scenario::ScenarioFile;
 use mainstay_world::Rng;
 
 use crate::{execute, on_all_cores};

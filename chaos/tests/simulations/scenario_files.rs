@@ -2,7 +2,7 @@
 
 use std::{fs, process::Command};
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use tempfile::TempDir;
 
 use crate::{CHAOS, chaos_in, clean_run};

@@ -96,11 +96,11 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
 fn on_all_cores<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let runtime =
         Builder::new_multi_thread().enable_all().build().context("start the event loop")?;
-    mainstay_process::block_on(&runtime, future)
+    mainstay_tools::process::block_on(&runtime, future)
 }
 
 /// Client commands mostly wait for the network, so one thread is enough.
 fn on_one_thread<T>(future: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     // Boxed, so that the event loop is compiled once for all commands.
-    mainstay_process::on_one_thread(future.boxed_local()).context("start the event loop")?
+    mainstay_tools::process::on_one_thread(future.boxed_local()).context("start the event loop")?
 }

@@ -10,19 +10,19 @@ use std::{fs, path::Path};
 
 use anyhow::{Context, bail};
 use mainstay_node::{AUDIT_TARGET, AuditDetail, AuditLog, Config, LogFormat};
-use mainstay_process::{BackgroundWriter, Log, ReportDropped, RotatedFile};
+use mainstay_tools::process::{BackgroundWriter, Log, ReportDropped, RotatedFile};
 use tracing_subscriber::EnvFilter;
 
 use crate::{
     exit::UsageError,
-    output::{stdio, stdio::StdStream},
+    output::stdio::{self, StdStream},
 };
 
 /// The default levels for libraries, which the option `log` can override: at the level `warn`,
 /// openraft logs every heartbeat to a node that is down, twenty times a second, and sled repeats
 /// each error that the history reports. Panics and the warning about lost log lines are always enabled.
 const DEFAULTS: &str =
-    "openraft=error,hyper=warn,sled=off,mainstay_cli::log=warn,mainstay_process=error";
+    "openraft=error,hyper=warn,sled=off,mainstay_cli::log=warn,mainstay_tools::process=error";
 
 /// Starts the log with the options of `config`.
 pub(crate) fn start(config: &Config) -> anyhow::Result<()> {

@@ -25,7 +25,7 @@ use std::{
 };
 
 use clap::ValueEnum as _;
-use mainstay_process::{
+use mainstay_tools::process::{
     ReapResult, Signal, adopt_orphans, descendants, die_with_parent, leave_session, on_one_thread,
     program_path, reap, send_signal, signal_at_parent_death,
 };

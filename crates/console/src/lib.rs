@@ -35,7 +35,6 @@ use axum::{
 use http::Uri;
 use mainstay_admin::{Node, Problem};
 use mainstay_consensus::{Cluster, Log};
-use mainstay_fault_injection::FaultInjector;
 use mainstay_http::{
     BoxedHandler, ErrorResponse, Pages, Path, SharedState, allowing, unknown_route,
 };
@@ -67,8 +66,8 @@ pub struct Console {
     administers: bool,
     /// What the pages call the cluster; empty for its id.
     cluster_name: String,
-    /// Only in a development cluster.
-    faults: Option<FaultInjector>,
+    /// Describes the faults that are injected; only a development cluster has any.
+    faults: Box<dyn Fn() -> Vec<String> + Send + Sync>,
 }
 
 impl Console {
@@ -77,7 +76,7 @@ impl Console {
         node: Arc<Node>,
         administers: bool,
         cluster_name: String,
-        faults: Option<FaultInjector>,
+        faults: impl Fn() -> Vec<String> + Send + Sync + 'static,
     ) -> Arc<Self> {
         let history = &node.reliability.history;
         Arc::new(Self {
@@ -86,7 +85,7 @@ impl Console {
             node,
             administers,
             cluster_name,
-            faults,
+            faults: Box::new(faults),
         })
     }
 

@@ -16,6 +16,7 @@
 //!
 //! ```text
 //! directory_sync  makes the creation of a file durable
+//! store_url       opens an object store by its URL
 //! encryption      encrypts objects and saved snapshots; key files
 //! archive         the objects of a chain: formats, names, listing, inventory, retention
 //! restore         the state at any point of an archive's time line, or of a saved file
@@ -37,6 +38,7 @@ mod jobs;
 mod offline;
 mod restore;
 mod sites;
+pub mod store_url;
 
 pub(crate) use archive::survey::ArchiveSurvey;
 pub use archive::{
@@ -73,7 +75,7 @@ pub use jobs::{
 pub use mainstay_consensus::NewCluster;
 pub use mainstay_kv::FailoverMode;
 pub use mainstay_peer::member_record::MemberRecord;
-pub use mainstay_roles::{Order as RoleChange, PERMIT_TTL_DEFAULT, Phase};
+pub use mainstay_site_roles::{Order as RoleChange, PERMIT_TTL_DEFAULT, Phase};
 pub use offline::{
     check::OfflineCheck,
     force_new_cluster,

@@ -1,7 +1,7 @@
 //! A primary and a standby site: following, failover, switchover and failback.
 //!
 //! Each site is an ordinary cluster. They never talk to each other, only to the archive and the
-//! witness. [`mainstay_roles`] decides every step from the replicated [`Site`] and from facts; this
+//! witness. [`mainstay_site_roles`] decides every step from the replicated [`Site`] and from facts; this
 //! module gathers the facts and performs the step. So any step can be interrupted, and is resumed by
 //! the next leader.
 //!
@@ -58,7 +58,7 @@ use mainstay_kv::{
     SiteEvent, SiteEventKind, Store,
 };
 use mainstay_replica::{versions::UnsupportedFormat, write_gate::RulesInForce};
-use mainstay_roles::{Obstacle, Phase, SiteReport, WitnessState};
+use mainstay_site_roles::{Obstacle, Phase, SiteReport, WitnessState};
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Buggify, Instant, Net};
 use parking_lot::Mutex;

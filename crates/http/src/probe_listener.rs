@@ -191,7 +191,7 @@ mod tests {
         // A paused clock does not advance while a blocking task runs, so no connection expires.
         let (_running, ended) = std::sync::mpsc::channel::<()>();
         tokio::task::spawn_blocking(move || {
-            ended.recv_timeout(mainstay_test_support::WAIT_TIMEOUT)
+            ended.recv_timeout(mainstay_world::test_support::WAIT_TIMEOUT)
         });
         let test = async {
             let listener = RealNet.bind("127.0.0.1:0").await.expect("binds");

@@ -6,10 +6,9 @@
 use std::{error::Error, io, path::Path, sync::Arc};
 
 use mainstay_consensus::{BootstrapMode, StartError};
-use mainstay_disaster_recovery::{Archive, EncryptedStore, TimeLines};
+use mainstay_disaster_recovery::{Archive, EncryptedStore, TimeLines, store_url::Location};
 use mainstay_etcd_migration::data_dir::{ConversionError, DataDirKind, inspect, layout::Layout};
 use mainstay_monitoring::Reliability;
-use mainstay_object_store::Location;
 use mainstay_storage::NodeRecord;
 use mainstay_tls::{Certificates, TlsError, is_trusted_as_client};
 use mainstay_world::{

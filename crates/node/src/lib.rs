@@ -34,6 +34,7 @@ mod join;
 mod lifecycle;
 mod listeners;
 
+pub mod fault_injection;
 mod removed_node;
 mod run_error;
 mod sole_member;

@@ -46,7 +46,7 @@ pub enum RunError {
     },
     /// The object store of the archive cannot be opened.
     #[error("the archive cannot be used")]
-    Archive(#[from] mainstay_object_store::OpenError),
+    Archive(#[from] mainstay_disaster_recovery::store_url::OpenError),
     /// The archive failed a check. A node would start, and could not archive.
     #[error("the archive at {location} cannot be used: {why}")]
     ArchiveCheck {

@@ -4,14 +4,16 @@
 
 use std::{fs, io, sync::Arc, time::Duration};
 
-use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_tls::{
     Acceptor, AllowedNames, Certificates, Dialling, Files, Mode, PeerNet, Protocol, ServerOptions,
     TlsNet, TlsPolicy,
     authority::{Authority, IssuedCertificate, ValidityDays},
     certified_client, reload_now,
 };
-use mainstay_world::{Listener, Net, NetFuture, RealNet, Scope, Stream, spawn};
+use mainstay_world::{
+    Listener, Net, NetFuture, RealNet, Scope, Stream, spawn,
+    test_support::{WAIT_TIMEOUT, temporary_directory},
+};
 use rustls::pki_types::{CertificateRevocationListDer, pem::PemObject as _};
 use tempfile::TempDir;
 use tokio::{

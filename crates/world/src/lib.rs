@@ -35,6 +35,7 @@ mod scope;
 mod secret_bytes;
 mod task;
 mod task_supervisor;
+pub mod test_support;
 mod text_encoding;
 mod url_secrets;
 

@@ -12,7 +12,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use mainstay_test_support::temporary_directory;
+use mainstay_world::test_support::temporary_directory;
 use tempfile::TempDir;
 
 use crate::{

@@ -11,7 +11,7 @@ use crate::tidy::{manifests, read, relative, root, walk};
 /// Cargo compiles a package again for other features, and with it all that depends on it.
 #[test]
 fn the_tests_reuse_the_libraries_that_cargo_run_has_built() {
-    // proptest and criterion add features to these. Only `process`, `bench` and `cli` are affected.
+    // proptest and criterion add features to these. Only `tools` and the two programs are affected.
     const BUILT_TWICE: [&str; 3] = ["regex-automata v", "regex-syntax v", "zerocopy v"];
     let of_tests = features("--edges normal,build,dev --workspace");
     let packages = features("--edges normal,build");

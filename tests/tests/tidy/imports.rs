@@ -22,11 +22,8 @@ const FOLDERS_WITH_CIRCLES: &[&str] = &[
     "chaos/src/workload",
     "crates/cli/src/commands",
     "crates/cli/src/commands/recovery",
-    "crates/disaster-recovery/src/restore",
-    "crates/etcd-migration/src/import",
     "crates/http/src/server",
     "crates/http/src/server/authority",
-    "crates/kv/src/command",
     "crates/node/src/config",
 ];
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 use super::{come_and_go::require_stays_removed, send_and_check, voters};
 use crate::{

@@ -1,7 +1,7 @@
 //! Adds, removes and replaces random nodes while one of them has a fault.
 
 use mainstay_client::MemberChangeKind;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{has_vote, other_running_node, restart_ended_nodes, send_and_check, settle, voters};

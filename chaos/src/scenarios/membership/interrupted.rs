@@ -1,7 +1,7 @@
 //! The leader is lost during a joint configuration. The next leader completes the change, or it
 //! never took effect.
 
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;
 
 use super::{

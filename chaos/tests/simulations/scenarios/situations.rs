@@ -15,7 +15,7 @@ use mainstay_chaos::{
 };
 use mainstay_peer::message::ElectionCause;
 use mainstay_repair::RepairMode;
-use mainstay_scenario::Fault;
+use mainstay_tools::scenario::Fault;
 
 /// Three nodes and a spare host with the usual clients.
 const PLAIN: Scenario = Scenario {

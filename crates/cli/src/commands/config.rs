@@ -12,13 +12,14 @@ use clap::{Args, Subcommand};
 use mainstay_node::{Config, Options};
 
 use self::init::InitArguments;
-pub(crate) use self::init::refresh_deployment_of;
 use crate::{
     commands::serve::configuration,
     exit::{Exit, UsageError},
     log::check_audit_log,
     output::stdio,
 };
+
+pub(crate) use self::init::refresh_deployment_of;
 
 #[derive(Debug, Args)]
 pub(crate) struct ConfigArguments {
@@ -76,7 +77,7 @@ fn check(file: &Path, options_only: bool) -> anyhow::Result<Config> {
     let config = configuration(Options::default(), Some(file), std::env::vars_os())?;
     if !options_only {
         check_audit_log(&config)?;
-        let checked = mainstay_process::on_one_thread(mainstay_node::check(&config));
+        let checked = mainstay_tools::process::on_one_thread(mainstay_node::check(&config));
         checked.context("start the event loop")??;
     }
     Ok(config)

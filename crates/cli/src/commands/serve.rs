@@ -13,7 +13,7 @@ use std::{
 use anyhow::{Context, bail};
 use clap::Args;
 use mainstay_node::{AUDIT_TARGET, Config, ConfigError, ExitReason, OptionFlags, Options};
-use mainstay_process::{survive_file_size_limits, use_small_pages};
+use mainstay_tools::process::{survive_file_size_limits, use_small_pages};
 use mainstay_world::{raise_open_files_limit, spawn};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -21,7 +21,7 @@ use crate::{
     etcd_flags,
     exit::{Exit, UsageError},
     log, node_variables,
-    output::{stdio, stdio::note},
+    output::stdio::{self, note},
     process_tree::own_program,
     stop_signals::StopSignals,
 };
@@ -64,7 +64,7 @@ pub(crate) fn run_node(config: Config) -> anyhow::Result<Exit> {
     survive_file_size_limits();
     allow_open_files();
     let runtime = mainstay_node::runtime(config.runtime).context("start the event loop")?;
-    let reason = mainstay_process::block_on(&runtime, async {
+    let reason = mainstay_tools::process::block_on(&runtime, async {
         let shutdown = shutdown()?;
         reload_at_hangup()?;
         anyhow::Ok(mainstay_node::run(config, shutdown).await?)

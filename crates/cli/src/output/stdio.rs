@@ -17,7 +17,7 @@ use std::{
     sync::OnceLock,
 };
 
-use mainstay_process::{BackgroundWriter, ReportDropped};
+use mainstay_tools::process::{BackgroundWriter, ReportDropped};
 use serde::Serialize;
 
 use crate::{

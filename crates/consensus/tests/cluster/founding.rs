@@ -29,7 +29,7 @@ fn a_wiped_node_reports_its_empty_directory_and_changes_nothing() {
     cluster.put(leader, "k", "before").expect("is written");
     let wiped = cluster.follower();
     cluster.kill(wiped);
-    cluster.directories[wiped] = mainstay_test_support::temporary_directory();
+    cluster.directories[wiped] = mainstay_world::test_support::temporary_directory();
     cluster.start(wiped);
     wait_for("the wiped node to say that its directory is new", || {
         let trouble = cluster.node(wiped).cluster.status().unavailable_reason?;

@@ -24,9 +24,10 @@ use mainstay_kv::{
 use mainstay_peer::message::BootstrapPeer;
 use mainstay_replica::{memory_limit::MemoryLimit, versions::Versions, write_gate::WriteGate};
 use mainstay_storage::StorageOptions;
-use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_world::{
-    Buggify, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World, timeout,
+    Buggify, Instant, MemoryHistory, Net, RealDisk, RealNet, Scope, World,
+    test_support::{WAIT_TIMEOUT, temporary_directory},
+    timeout,
 };
 use tokio::runtime::{Builder, Runtime};
 

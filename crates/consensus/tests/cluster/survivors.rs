@@ -9,8 +9,10 @@ use mainstay_kv::{EPOCH_JUMP, HighWaterMarks};
 use mainstay_peer::probe::{PeerProbe, probe_peer};
 use mainstay_replica::{memory_limit::MemoryLimit, versions::Versions, write_gate::WriteGate};
 use mainstay_storage::{OfflineReader, StorageOptions};
-use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
-use mainstay_world::{Buggify, Disk, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
+use mainstay_world::{
+    Buggify, Disk, MemoryHistory, Net, RealDisk, RealNet, Scope, World,
+    test_support::{WAIT_TIMEOUT, temporary_directory},
+};
 
 use crate::node::{Cluster, block_on, deadline, put, stale, wait_for, wan_settings};
 

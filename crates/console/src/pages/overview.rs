@@ -9,7 +9,6 @@ use axum::{Extension, response::Response};
 use mainstay_admin::{Examined, Problem};
 use mainstay_client::diagnosis::{Advice, Condition, Severity, Site};
 use mainstay_consensus::Status;
-use mainstay_fault_injection::FaultInjector;
 use mainstay_http::{Context, ErrorResponse};
 use maud::{Html, html};
 
@@ -56,7 +55,7 @@ async fn content(console: &Console, base: &Base, context: Context) -> Result<Htm
         (&examined.examination.diagnosis, &examined.examination.deployment);
     let events = events::of_cluster(console, &examined, EVENTS);
     let all_events = html! { a href=(base.to("events")) { "All events" } };
-    let injected = console.faults.as_ref().map(FaultInjector::descriptions).unwrap_or_default();
+    let injected = (console.faults)();
     Ok(html! {
         (verdict(&diagnosis.main, base))
         @if !injected.is_empty() { div id="injected" { (injected_faults(&injected)) } }

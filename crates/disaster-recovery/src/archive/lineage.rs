@@ -1,8 +1,8 @@
 //! Follows a chain to its end, and from there to the chain that continues it.
 
 use mainstay_kv::{Chain, HighWaterMarks, SeenChain, Site};
-pub(crate) use mainstay_roles::chain_after;
-use mainstay_roles::{REPLACEMENT_EPOCHS, chain_id};
+pub(crate) use mainstay_site_roles::chain_after;
+use mainstay_site_roles::{REPLACEMENT_EPOCHS, chain_id};
 use mainstay_storage::Identity;
 use mainstay_world::{BoxFuture, wall_clock_ms};
 

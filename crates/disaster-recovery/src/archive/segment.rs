@@ -10,7 +10,7 @@
 
 use bytes::Bytes;
 use mainstay_codec::FileKind;
-pub use mainstay_roles::{ChainEnd, ChainEndKind};
+pub use mainstay_site_roles::{ChainEnd, ChainEndKind};
 use mainstay_storage::{Identity, LogEntry, LogPosition};
 use serde::{Deserialize, Serialize};
 

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use mainstay_roles::chain_id;
+use mainstay_site_roles::chain_id;
 use mainstay_world::BoxFuture;
 
 use crate::{

@@ -10,7 +10,7 @@ use std::ops::Range;
 
 use futures_util::future::{try_join_all, try_join3};
 use mainstay_kv::HighWaterMarks;
-use mainstay_roles::chain_id;
+use mainstay_site_roles::chain_id;
 use tokio::sync::OnceCell;
 
 use crate::{

@@ -2,12 +2,12 @@
 
 use std::{fmt, fs, io, path::PathBuf, str::FromStr, sync::Arc, time::Duration};
 
-use mainstay_object_store::{Environment, Location, OpenError, open};
 use mainstay_world::{ObjectStore, Scope};
 
 use crate::{
     Archive, ArchiveError, ArchiveSurvey, EncryptedStore, EncryptionKeys, TimeLines,
     restore::{target::time_text, time_line::TimeLine},
+    store_url::{Environment, Location, OpenError, open},
 };
 
 /// How long a call is retried to an archive that is only compared with.

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, future::try_join, stream};
 use mainstay_kv::{EPOCH_JUMP, HighWaterMarks, SeenChain, StoreRestorer};
-use mainstay_roles::chain_id;
+use mainstay_site_roles::chain_id;
 use mainstay_world::BoxFuture;
 
 use crate::{

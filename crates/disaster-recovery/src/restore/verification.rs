@@ -8,7 +8,7 @@
 //! refuses, or a missing key, does, because it says nothing about the objects.
 
 use mainstay_api::BackupVerification;
-use mainstay_roles::chain_id;
+use mainstay_site_roles::chain_id;
 use mainstay_world::{BoxFuture, with_causes};
 
 use crate::{

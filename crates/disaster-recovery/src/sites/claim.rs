@@ -6,7 +6,7 @@
 //! stops the old cluster, should it return.
 
 use mainstay_kv::{ClusterOrigin, SeenChain};
-use mainstay_roles::Obstacle;
+use mainstay_site_roles::Obstacle;
 use mainstay_world::planted;
 use tracing::info;
 

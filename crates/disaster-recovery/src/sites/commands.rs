@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_consensus::ProposeError;
 use mainstay_kv::{EPOCH_JUMP, Refusal, SiteEventKind, Store};
-use mainstay_roles::{
+use mainstay_site_roles::{
     Change, Obstacle, Order, Outcome, Phase, Step, WitnessState, check_order, outcome,
 };
 use mainstay_world::{self as world, BoxFuture, Instant};

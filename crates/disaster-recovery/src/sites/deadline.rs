@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use mainstay_kv::{SiteEventKind, Takeover, WALL_SKEW_MS_MAX};
-use mainstay_roles::Phase;
+use mainstay_site_roles::Phase;
 use mainstay_world::{self as world, Instant};
 
 use crate::sites::{SiteView, Sites};

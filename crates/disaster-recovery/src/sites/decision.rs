@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mainstay_kv::{Chain, Store};
 use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
-use mainstay_roles::{
+use mainstay_site_roles::{
     EndPut, Fact, Phase, Read, Readings, Rules, SharedBucketProof, SiteFacts, Step, SuccessorChain,
     Tail, WitnessState,
 };

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mainstay_kv::{
     Chain, HighWaterMarks, PAIR_FORMAT, SiteChange, SiteEvent, SiteEventKind, Store, Takeover,
 };
-use mainstay_roles::{
+use mainstay_site_roles::{
     ChainEnd, ChainEndKind, Change, Claim, EndPut, Event, Fact, Obstacle, Phase,
     PrimaryLeaseChange, REPLACEMENT_EPOCHS, SiteReport,
 };

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::select_ok;
 use mainstay_kv::{Chain, Store};
-use mainstay_roles::{Phase, SiteFacts, WitnessState, chain_after};
+use mainstay_site_roles::{Phase, SiteFacts, WitnessState, chain_after};
 use mainstay_world::{self as world, BoxFuture, Instant, planted};
 
 use crate::{
@@ -314,7 +314,7 @@ fn may_hold_name(home: u64, state: &WitnessState, name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mainstay_roles::{PrimaryLease, SiteReport};
+    use mainstay_site_roles::{PrimaryLease, SiteReport};
 
     #[test]
     fn an_empty_cluster_takes_only_a_place_that_is_vacant_beside_a_working_primary() {

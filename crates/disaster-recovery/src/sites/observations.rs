@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use mainstay_kv::PairWitness;
-use mainstay_roles::{Obstacle, Phase, SiteReport, WitnessState};
+use mainstay_site_roles::{Obstacle, Phase, SiteReport, WitnessState};
 use mainstay_world::Instant;
 
 use crate::{

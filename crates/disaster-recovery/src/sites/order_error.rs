@@ -1,6 +1,6 @@
 //! How an operator's order can fail.
 
-use mainstay_roles::Obstacle;
+use mainstay_site_roles::Obstacle;
 
 /// An order that has not led to the state that it asked for.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mainstay_roles::{Obstacle, WitnessState};
+use mainstay_site_roles::{Obstacle, WitnessState};
 use mainstay_world::{BoxFuture, wall_clock_ms, with_causes};
 use tracing::info;
 

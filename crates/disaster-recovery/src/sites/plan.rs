@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mainstay_kv::{Chain, Store, Successor, Takeover};
-use mainstay_roles::{
+use mainstay_site_roles::{
     Change, Obstacle, Order, Phase, REPLACEMENT_EPOCHS, Read, SiteFacts, Step, checked_loss_ms,
 };
 use mainstay_world as world;

@@ -11,7 +11,7 @@ mod report;
 use std::time::Duration;
 
 use mainstay_kv::{SiteRole, Store};
-use mainstay_roles::{
+use mainstay_site_roles::{
     LeaseStep, PERMIT_TTL_DEFAULT, Phase, PrimaryLeaseChange, SharedBucketProof, SiteReport,
     WitnessState, lease_step,
 };

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use mainstay_kv::{Refusal, SiteEvent, SiteEventKind};
-use mainstay_roles::{ChainEndKind, Change, EndPutMemory, Event, Obstacle, Phase, Step, next_step};
+use mainstay_site_roles::{
+    ChainEndKind, Change, EndPutMemory, Event, Obstacle, Phase, Step, next_step,
+};
 use mainstay_world::{self as world, Instant, with_causes};
 use tracing::warn;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::{TryFutureExt, join_all, try_join_all};
 use mainstay_kv::{Command, Refusal, SiteCommand, SiteEventKind, SiteRole, Store};
-use mainstay_roles::{ChainEndKind, Phase, SegmentAtWitness, Segments, WitnessState};
+use mainstay_site_roles::{ChainEndKind, Phase, SegmentAtWitness, Segments, WitnessState};
 use mainstay_world::{self as world, Instant, planted};
 use tracing::error;
 

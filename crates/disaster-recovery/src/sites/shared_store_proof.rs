@@ -8,7 +8,7 @@ use std::{collections::VecDeque, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::Store;
-use mainstay_roles::{Phase, ReportedSegment, SegmentAtWitness};
+use mainstay_site_roles::{Phase, ReportedSegment, SegmentAtWitness};
 use mainstay_world::{self as world, Instant};
 
 use crate::{

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use mainstay_kv::Store;
-use mainstay_roles::{Change, Obstacle, Phase};
+use mainstay_site_roles::{Change, Obstacle, Phase};
 use mainstay_world::{self as world, BoxFuture, with_causes};
 
 use crate::{

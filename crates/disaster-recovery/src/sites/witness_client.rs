@@ -16,7 +16,7 @@ use mainstay_consensus::{Cluster, Replica};
 use mainstay_kv::{
     Compare, Delete, KeyRange, KeyValue, Operand, Operation, PairSite, Put, Relation, Txn,
 };
-use mainstay_roles::{PrimaryLease, PrimaryLeaseChange, SiteReport, WitnessState};
+use mainstay_site_roles::{PrimaryLease, PrimaryLeaseChange, SiteReport, WitnessState};
 use mainstay_world::{Net, wall_clock_ms, whole_ms, with_causes};
 use serde::{Serialize, de::DeserializeOwned};
 

@@ -8,8 +8,7 @@ use mainstay_disaster_recovery::{
     restore_within,
 };
 use mainstay_kv::{Command, KeyRange, Put, RangeQuery};
-use mainstay_test_support::temporary_directory;
-use mainstay_world::Scope;
+use mainstay_world::{Scope, test_support::temporary_directory};
 
 use crate::{Recorded, pairs, plan, silent};
 

@@ -21,8 +21,7 @@ use mainstay_kv::{
     Proposal, Put, RangeQuery, Store,
 };
 use mainstay_storage::{Identity, LogEntry, LogPosition};
-use mainstay_test_support::WAIT_TIMEOUT;
-use mainstay_world::{MemoryObjectStore, ObjectStore};
+use mainstay_world::{MemoryObjectStore, ObjectStore, test_support::WAIT_TIMEOUT};
 use proptest::prelude::*;
 
 const CLUSTER: u64 = 7;

@@ -4,7 +4,7 @@ use mainstay_disaster_recovery::{
     ChainEnd, ChainEndKind, Digest, RestoreTarget, SegmentContent, restore, verify,
 };
 use mainstay_kv::{Command, HighWaterMarks, SiteChange, SiteCommand, SiteRole};
-use mainstay_roles::chain_id;
+use mainstay_site_roles::chain_id;
 use mainstay_storage::{Identity, LogPosition};
 
 use crate::{CLUSTER, Recorded, TERM, pairs, point, put, segment_name};

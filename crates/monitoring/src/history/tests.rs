@@ -63,7 +63,7 @@ impl ExclusiveDirectory {
 fn temporary() -> ExclusiveDirectory {
     static ONLY_ONE: Mutex<()> = Mutex::new(());
     ExclusiveDirectory {
-        directory: mainstay_test_support::temporary_directory(),
+        directory: mainstay_world::test_support::temporary_directory(),
         _only_one: ONLY_ONE.lock(),
     }
 }

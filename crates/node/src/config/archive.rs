@@ -11,9 +11,9 @@ use croner::Cron;
 use mainstay_admin::ArchiveAccess;
 use mainstay_disaster_recovery::{
     ARCHIVE_INTERVAL_DEFAULT, ArchiveReaderOptions, EncryptionKeys, KeyFile, RetentionRule,
+    store_url::Location,
 };
 use mainstay_kv::PairRules;
-use mainstay_object_store::Location;
 
 use super::{ConfigError, Options, validation::within};
 

@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-use mainstay_disaster_recovery::KeyFileError;
-use mainstay_object_store::LocationError;
+use mainstay_disaster_recovery::{KeyFileError, store_url::LocationError};
 use mainstay_service::ProtectionError;
 
 /// An invalid configuration. The node has not changed anything yet.

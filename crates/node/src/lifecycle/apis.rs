@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     config::{Config, EtcdData, MetricsAccess},
+    fault_injection::FaultInjector,
     run_error::RunError,
     wiring::{archive, drills, sites},
 };
@@ -48,11 +49,12 @@ pub(super) fn start_apis(
         .map(|archiver| sites::start(config, &opened.world, archiver, opened.witness_user.clone()));
     let connections = Arc::new(Connections::new(opened.world.net.connections_max()));
     let state = start_service(&opened, sites, Arc::clone(&connections), setup)?;
+    let faults = setup.faults.clone();
     let console = Console::new(
         Arc::clone(&state),
         config.security.console_administers,
         config.cluster_name.clone(),
-        setup.faults.clone(),
+        move || faults.iter().flat_map(FaultInjector::descriptions).collect(),
     );
     let port = AppState::new(
         Arc::clone(&state),

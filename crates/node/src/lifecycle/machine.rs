@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use mainstay_etcd_migration::data_dir::{DataDirKind, layout::data_dir_of};
-use mainstay_fault_injection::FaultInjector;
 use mainstay_monitoring::{SledHistory, record_last_run};
 use mainstay_storage::{StorageOptions, entry_names::HISTORY_DIR};
 use mainstay_world::{Buggify, Net, RealNet, World};
@@ -19,6 +18,7 @@ use super::{
 use crate::{
     config::Config,
     default_quota::default_quota_bytes,
+    fault_injection::FaultInjector,
     listeners::Listeners,
     removed_node::{rejoins_if_removed, reset_if_removed},
     run_error::RunError,

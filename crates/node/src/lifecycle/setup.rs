@@ -2,13 +2,12 @@
 
 use std::{future::Future, pin::Pin};
 
-use mainstay_fault_injection::FaultInjector;
 use mainstay_storage::StorageOptions;
 use mainstay_world::SharedListener;
 use parking_lot::Mutex;
 
 use super::start::StartedNode;
-use crate::{config::Config, tls::NodeTls};
+use crate::{config::Config, fault_injection::FaultInjector, tls::NodeTls};
 
 /// The node stops when this future completes.
 pub(super) type ShutdownSignal<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;

@@ -4,16 +4,17 @@ use std::{path::Path, sync::Arc};
 
 use mainstay_admin::ArchiveAccess;
 use mainstay_consensus::{ArchiveFloor, LocalNode};
-use mainstay_disaster_recovery::{ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore};
+use mainstay_disaster_recovery::{
+    ArchivedLogCopy, Archiver, ArchiverOptions, EncryptedStore,
+    store_url::{Environment, OpenError, open_with_mount_record},
+};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
-use mainstay_fault_injection::FaultInjector;
-use mainstay_object_store::{Environment, OpenError, open_with_mount_record};
 use mainstay_repair::ArchivedLog;
 use mainstay_storage::entry_names::ARCHIVE_DEVICE_FILE;
 use mainstay_world::{ObjectStore, World};
 use tracing::info;
 
-use crate::config::Config;
+use crate::{config::Config, fault_injection::FaultInjector};
 
 /// Opens the object store that `config` names, with the credentials that this process has. Makes no
 /// call, so an unreachable store does not prevent the node from starting.

@@ -8,8 +8,10 @@ use http_body_util::{BodyExt, Full};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use mainstay_node::{Config, ExitReason, Listeners, Options, Profile, RunError};
-use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
-use mainstay_world::{Buggify, Disk, MemoryHistory, Net, RealDisk, RealNet, Scope, World};
+use mainstay_world::{
+    Buggify, Disk, MemoryHistory, Net, RealDisk, RealNet, Scope, World,
+    test_support::{WAIT_TIMEOUT, temporary_directory},
+};
 use serde_json::Value;
 use tokio::{sync::oneshot, task::JoinHandle};
 

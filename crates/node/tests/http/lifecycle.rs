@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use mainstay_node::{Config, ExitReason, Listeners, Options, RunError};
-use mainstay_test_support::temporary_directory;
-use mainstay_world::{Net, RealNet};
+use mainstay_world::{Net, RealNet, test_support::temporary_directory};
 
 use crate::harness::{Node, Spawn, with_node};
 

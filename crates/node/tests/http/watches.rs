@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use mainstay_test_support::WAIT_TIMEOUT;
+use mainstay_world::test_support::WAIT_TIMEOUT;
 use serde_json::{Value, json};
 
 use crate::harness::{Node, with_node};

@@ -533,7 +533,7 @@ mod tests {
 
     #[tokio::test]
     async fn another_hash_counts_until_a_majority_agrees_or_its_voter_is_damaged_or_removed() {
-        let directory = mainstay_test_support::temporary_directory();
+        let directory = mainstay_world::test_support::temporary_directory();
         let disk: Arc<dyn Disk> =
             Arc::new(RealDisk::start(directory.path(), "log").expect("a thread"));
         let identity = Identity { cluster_id: 7, node_id: 1, epoch: 1 };

@@ -1,4 +1,4 @@
-//! `mainstay canary`: checks a live cluster in rounds, with `mainstay_canary`.
+//! `mainstay canary`: checks a live cluster in rounds, with `mainstay_tools::canary`.
 
 use std::{
     path::{Path, PathBuf},
@@ -8,11 +8,13 @@ use std::{
 
 use anyhow::Context as _;
 use clap::Args;
-use mainstay_canary::{
-    Canary, Metrics, Prefix, RoundReport, RoundResult, Summary, save_history, serve_metrics,
-};
 use mainstay_client::Client;
-use mainstay_process::Signal;
+use mainstay_tools::{
+    canary::{
+        Canary, Metrics, Prefix, RoundReport, RoundResult, Summary, save_history, serve_metrics,
+    },
+    process::Signal,
+};
 use mainstay_world::{Instant, Net as _, RealNet, sleep_until, spawn};
 use serde_json::{Value, json};
 

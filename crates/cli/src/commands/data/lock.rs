@@ -20,7 +20,7 @@ use clap::Args;
 use mainstay_client::{
     CallError, CampaignRequest, Client, Leadership, Lock, LockRequest, QueueError,
 };
-use mainstay_process::Signal;
+use mainstay_tools::process::Signal;
 use mainstay_world::{BoxFuture, sleep};
 
 use crate::{

@@ -1,4 +1,4 @@
-//! `mainstay bench`: measures a cluster under load, with `mainstay_bench`.
+//! `mainstay bench`: measures a cluster under load, with `mainstay_tools::bench`.
 
 mod kubernetes;
 
@@ -6,14 +6,14 @@ use std::{num::NonZero, thread, time::Duration};
 
 use anyhow::{Context, bail};
 use clap::Args;
-use mainstay_bench::{
+use mainstay_client::Client;
+use mainstay_node::parse_size;
+use mainstay_tls::Protocol;
+use mainstay_tools::bench::{
     KubernetesOptions, LoadMode, LoadPlan, Network, POD_BYTES_MEAN, PREFIX, TargetApi,
     WatchLoadOptions, failover, interruption, measure, measure_fan_out, measure_kubernetes,
     preload, reach_etcd,
 };
-use mainstay_client::Client;
-use mainstay_node::parse_size;
-use mainstay_tls::Protocol;
 
 use self::kubernetes::KubernetesArguments;
 use crate::{

@@ -24,9 +24,8 @@ use std::{
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use mainstay_client::Credentials;
-use mainstay_process::Signal;
-use mainstay_scenario::Fault;
 use mainstay_tls::authority::Authority;
+use mainstay_tools::{process::Signal, scenario::Fault};
 use mainstay_world::{DataDirLock, Instant, sleep, timeout, whole_ms};
 use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 

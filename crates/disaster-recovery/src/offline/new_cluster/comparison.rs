@@ -2,7 +2,7 @@
 //! lacks.
 
 use mainstay_kv::{SiteRole, Store};
-use mainstay_roles::chain_id;
+use mainstay_site_roles::chain_id;
 use mainstay_storage::LogEntry;
 
 use crate::{

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mainstay_consensus::Role;
 use mainstay_kv::{Pair, PairRules, PairSite, PairWitness};
-use mainstay_roles::SiteReport;
+use mainstay_site_roles::SiteReport;
 use mainstay_world::{self as world, Instant};
 use tracing::{debug, info};
 

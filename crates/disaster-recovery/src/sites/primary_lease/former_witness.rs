@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_kv::Chain;
-use mainstay_roles::{PrimaryLeaseChange, SiteReport};
+use mainstay_site_roles::{PrimaryLeaseChange, SiteReport};
 use mainstay_world as world;
 use tracing::warn;
 

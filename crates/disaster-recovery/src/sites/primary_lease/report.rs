@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mainstay_kv::{ArchiveAck, Store};
 use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
-use mainstay_roles::{
+use mainstay_site_roles::{
     PrimaryLease, PrimaryLeaseChange, SegmentAtWitness, SharedBucketProof, SiteReport, WitnessState,
 };
 use mainstay_world::{self as world, Instant, JoinHandle, planted, whole_ms};

@@ -6,10 +6,10 @@ use futures_util::future::join_all;
 use mainstay_consensus::{BootstrapMode, LocalNode, Options};
 use mainstay_kv::{RangeQuery, command::KeyRange};
 use mainstay_replica::{memory_limit::MemoryLimit, values::load::load_values};
-use mainstay_test_support::{WAIT_TIMEOUT, temporary_directory};
 use mainstay_world::{
     Buggify, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk, MemoryHistory, RealDisk,
     RealNet, Scope, World,
+    test_support::{WAIT_TIMEOUT, temporary_directory},
 };
 use tempfile::TempDir;
 

@@ -1,7 +1,7 @@
 //! The JSON gateway, as the callers that rely on it see it.
 
 use http_body_util::BodyExt as _;
-use mainstay_test_support::WAIT_TIMEOUT;
+use mainstay_world::test_support::WAIT_TIMEOUT;
 use serde_json::{Value, json};
 
 use crate::harness::{Node, with_node};

@@ -10,8 +10,7 @@ use mainstay_etcd_protocol::{
     },
     v3lockpb::LockRequest,
 };
-use mainstay_test_support::WAIT_TIMEOUT;
-use mainstay_world::{Net as _, RealNet, timeout};
+use mainstay_world::{Net as _, RealNet, test_support::WAIT_TIMEOUT, timeout};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tonic::{Code, Request, Response, codec::CompressionEncoding, metadata::MetadataValue};
 

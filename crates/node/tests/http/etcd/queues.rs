@@ -6,8 +6,7 @@ use mainstay_etcd_protocol::{
     etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest},
     v3lockpb::{LockRequest, UnlockRequest},
 };
-use mainstay_test_support::WAIT_TIMEOUT;
-use mainstay_world::Instant;
+use mainstay_world::{Instant, test_support::WAIT_TIMEOUT};
 use tonic::Code;
 
 use super::{Api, bytes, from, refused};

@@ -9,7 +9,7 @@ use mainstay_etcd_protocol::{
     },
     mvccpb::event::EventType,
 };
-use mainstay_test_support::WAIT_TIMEOUT;
+use mainstay_world::test_support::WAIT_TIMEOUT;
 use tokio::sync::mpsc;
 use tonic::{Code, Streaming};
 

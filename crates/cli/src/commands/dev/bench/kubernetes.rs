@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use mainstay_bench::{KubernetesOptions, LoadMode, LoadPlan, Objects};
+use mainstay_tools::bench::{KubernetesOptions, LoadMode, LoadPlan, Objects};
 
 use crate::{exit::UsageError, output::format::parse_duration};
 

@@ -8,10 +8,10 @@ use std::{
 };
 
 use anyhow::Context as _;
-use mainstay_fault_injection::{
+use mainstay_node::fault_injection::{
     InjectedFault, InjectedFaults, LinkEffect, LinkFault, Party, READ_INTERVAL,
 };
-use mainstay_scenario::{Fault, LinkEnd};
+use mainstay_tools::scenario::{Fault, LinkEnd};
 
 use super::layout::{DevClusterLayout, write_whole};
 use crate::output::format::show_ms;

@@ -15,8 +15,8 @@ use std::{
 
 use anyhow::{Context, bail};
 use mainstay_client::diagnosis::text::count;
-use mainstay_scenario::NodeOptions;
 use mainstay_tls::authority::IssuedCertificate;
+use mainstay_tools::scenario::NodeOptions;
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpSocket;
 
@@ -450,7 +450,7 @@ pub(super) fn write_whole(file: &Path, content: &impl Serialize) -> anyhow::Resu
 /// How to call this program in a shell: by its name if `PATH` contains its directory, otherwise by
 /// its path.
 pub(super) fn program() -> String {
-    let Ok(program) = mainstay_process::program_path() else { return "mainstay".to_owned() };
+    let Ok(program) = mainstay_tools::process::program_path() else { return "mainstay".to_owned() };
     let name = program.file_name().unwrap_or_default().to_owned();
     let path = std::env::var_os("PATH").unwrap_or_default();
     if std::env::split_paths(&path).any(|directory| directory.join(&name) == program) {

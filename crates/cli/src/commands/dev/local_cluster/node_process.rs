@@ -13,8 +13,8 @@ use std::{
 
 use anyhow::Context;
 use mainstay_client::{CallError, Client, ClientOptions, Credentials, Endpoint};
-use mainstay_process::Signal;
 use mainstay_tls::Protocol;
+use mainstay_tools::process::Signal;
 use mainstay_world::{Listener, Net, NetFuture, Stream};
 use tokio::process::{Child, Command};
 
@@ -188,7 +188,7 @@ impl NodeProcess {
     pub(super) fn signal(&self, signal: Signal) {
         if let Some(pid) = self.child.id() {
             // If the process has ended in the meantime, there is nothing to signal.
-            let _ended = mainstay_process::send_signal(pid, signal);
+            let _ended = mainstay_tools::process::send_signal(pid, signal);
         }
     }
 
@@ -220,7 +220,7 @@ fn spawn(plan: &NodeConfig, layout: &DevClusterLayout) -> anyhow::Result<Child> 
     let log = layout.log(plan);
     let output = open_log(&log).with_context(|| format!("open {}", log.display()))?;
     let errors = output.try_clone().with_context(|| format!("open {}", log.display()))?;
-    let program = mainstay_process::program_path().context("find this program")?;
+    let program = mainstay_tools::process::program_path().context("find this program")?;
     let mut command = Command::new(program);
     command
         .args(arguments(plan, layout))
@@ -254,7 +254,7 @@ fn spawn(plan: &NodeConfig, layout: &DevClusterLayout) -> anyhow::Result<Child> 
             command.env_remove(name);
         }
     }
-    mainstay_process::die_with_parent(&mut command);
+    mainstay_tools::process::die_with_parent(&mut command);
     command.spawn().with_context(|| format!("start {}", plan.name))
 }
 

@@ -14,9 +14,11 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use mainstay_client::{CallError, Credentials};
-use mainstay_process::{Signal, send_signal};
-use mainstay_scenario::{Fault, STEP_WAIT_MS_MAX};
 use mainstay_tls::authority::Authority;
+use mainstay_tools::{
+    process::{Signal, send_signal},
+    scenario::{Fault, STEP_WAIT_MS_MAX},
+};
 use mainstay_world::{DataDirError, DataDirLock, Instant, sleep};
 use serde::Deserialize;
 

@@ -17,8 +17,8 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use mainstay_fault_injection::{LinkEffect, LinkFault, Party};
-use mainstay_scenario::{
+use mainstay_node::fault_injection::{LinkEffect, LinkFault, Party};
+use mainstay_tools::scenario::{
     Place, Player, ScenarioFile, Topology, Variation, comparison, unmet_bounds,
 };
 use mainstay_world::{Instant, random_u64, sleep, with_causes};

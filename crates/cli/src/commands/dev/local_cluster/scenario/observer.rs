@@ -8,13 +8,15 @@ use std::{cell::RefCell, collections::BTreeMap, time::Duration};
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use mainstay_bench::compare_with_store;
-use mainstay_canary::{Canary, Prefix, RoundReport, RoundResult};
 use mainstay_checkers::ledger::{WriteLedger, WriteOutcome};
 use mainstay_client::{Client, ClientOptions, GetRequest, PutRequest};
-use mainstay_scenario::{
-    CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, Place, ScenarioFile, WITNESS,
-    measure,
+use mainstay_tools::{
+    bench::compare_with_store,
+    canary::{Canary, Prefix, RoundReport, RoundResult},
+    scenario::{
+        CallOutcome, FaultPeriod, Measure, Measurements, ObservedCall, Place, ScenarioFile,
+        WITNESS, measure,
+    },
 };
 use mainstay_world::{Instant, sleep};
 

@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use mainstay_fault_injection::InjectedFault;
-use mainstay_process::Signal;
-use mainstay_scenario::{
-    Action, ClusterView, Fault, FaultPeriod, Injection, MissedStep, Player, ScenarioFile,
+use mainstay_node::fault_injection::InjectedFault;
+use mainstay_tools::{
+    process::Signal,
+    scenario::{
+        Action, ClusterView, Fault, FaultPeriod, Injection, MissedStep, Player, ScenarioFile,
+    },
 };
 use mainstay_world::{Instant, whole_ms};
 
