@@ -192,8 +192,8 @@ def facts() -> Iterator[str]:
 
 def undocumented_states() -> list[str]:
     """The advice for a state is composed at run time, so its row is written by hand."""
-    source = diagnosis_source("state.rs").partition("\nimpl State {")[2]
-    states = re.findall(r'Self::\w+ => "(\w+)"', source)
+    source = diagnosis_source("state.rs").partition("pub enum State {")[2]
+    states = re.findall(r'\w+ = "(\w+)",', source)
     if not states:
         sys.exit("crates/diagnosis/src/state.rs has no states that this script can read")
     page = (REFERENCE / "conditions.md").read_text(encoding="utf-8").partition(MARKER)[0]
