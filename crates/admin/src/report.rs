@@ -2,7 +2,7 @@
 //! says what follows from each fact.
 //!
 //! `mainstay_api` declares each field with its unit, column and metric, and one module here fills it in.
-//! [`parts`] serves the result to a caller.
+//! [`parts`] serves the result to a caller, and [`verdict`] what follows from the reports of all members.
 
 pub(crate) mod archive_status;
 mod autopilot;
@@ -13,6 +13,7 @@ pub(crate) mod integrity_status;
 pub(crate) mod measurements;
 pub mod parts;
 pub(crate) mod site_status;
+pub mod verdict;
 
 use mainstay_api::{AllSettings, Report};
 

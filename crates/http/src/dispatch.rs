@@ -3,6 +3,9 @@
 //! Calls of the etcd API and requests for single keys are nearly all of the traffic, so they bypass
 //! axum's routing, layers and allocations.
 
+pub(crate) mod origin_policy;
+pub(crate) mod port_policy;
+
 use std::{future::ready, net::SocketAddr, sync::Arc};
 
 use axum::{
@@ -24,18 +27,20 @@ use mainstay_monitoring::RouteCounts;
 use mainstay_world::{BoxFuture, Instant};
 use tower::ServiceExt as _;
 
+use self::{origin_policy::OriginPolicy, port_policy::PortPolicy};
 use crate::{
-    conditions::Honours,
-    dry_run,
-    extract::{RequestInfo, lock::is_for_one_lock, query},
     fast_path,
-    origin_policy::OriginPolicy,
-    port_policy::PortPolicy,
-    problem::{self, unknown_route},
-    recent_commands::RecentCommands,
+    request::{
+        RequestInfo, conditions::Honours, lock::is_for_one_lock, query,
+        recent_commands::RecentCommands,
+    },
     request_body::RequestBody,
-    response::{self, ResponseRevision},
-    response_body::Body,
+    response::{
+        self, ResponseRevision,
+        body::Body,
+        dry_run,
+        problem::{self, unknown_route},
+    },
     routes,
     state::{AppState, RunningRequestGuard},
 };

@@ -26,20 +26,16 @@ use serde::Deserialize;
 
 use self::conditional_requests::{IfNoneMatchRevisions, WritePrecondition};
 use crate::{
-    body_reader::SMALL_BODY_BYTES_MAX,
-    conditions::Honours,
-    dry_run,
-    extract::{
+    request::{
         RequestInfo,
+        conditions::Honours,
         lock::IfLock,
+        misplaced_input,
+        named_keys::NamedKeys,
         query::{self, Base64Bytes},
     },
-    misplaced_input,
-    named_keys::NamedKeys,
-    problem,
-    request_body::RequestBody,
-    response,
-    response_body::Body,
+    request_body::{RequestBody, reader::SMALL_BODY_BYTES_MAX},
+    response::{self, body::Body, dry_run, problem},
     route_table::{self, Route},
     state::AppState,
 };

@@ -5,6 +5,8 @@
 //! discarded, up to a limit. A client that sent `Expect: 100-continue` does not send the body then.
 //! HTTP/2 can cancel a single stream and needs none of this.
 
+pub(crate) mod reader;
+
 use std::{
     error::Error,
     pin::Pin,

@@ -1,4 +1,12 @@
-//! Successful responses; `problem` has the others.
+//! Writes responses. The successful ones are here, and `problem` has the others.
+
+pub(crate) mod body;
+pub(crate) mod dry_run;
+pub(crate) mod headers;
+pub(crate) mod heartbeat;
+pub(crate) mod json_writer;
+pub(crate) mod key_text;
+pub(crate) mod problem;
 
 use axum::response::{IntoResponse, IntoResponseParts, ResponseParts};
 use bytes::Bytes;
@@ -10,7 +18,7 @@ use http::{
 use mainstay_service::{Freshness, ReadResult, WriteResult};
 use serde::Serialize;
 
-use crate::{json_writer, response_body::Body};
+use self::body::Body;
 
 const REPEATED: HeaderName = HeaderName::from_static("mainstay-repeated");
 

@@ -17,9 +17,9 @@ use axum::{
 use mainstay_admin::Problem;
 
 use crate::{
-    api_router::{ApiRouter, get},
-    extract::RequestInfo,
-    problem::ErrorResponse,
+    request::RequestInfo,
+    response::problem::ErrorResponse,
+    router::{ApiRouter, get},
     site_drain::NoDrainMarker,
     state::SharedState,
 };

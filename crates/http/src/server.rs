@@ -10,6 +10,7 @@ mod http1;
 mod http2;
 pub(crate) mod listener_kind;
 mod metered_stream;
+pub(crate) mod probe_listener;
 mod reject;
 mod responder;
 pub(crate) mod starting;

@@ -12,7 +12,9 @@ use mainstay_monitoring::RequestCounters;
 use mainstay_service::Service;
 use tokio::sync::Notify;
 
-use crate::{body_reader::BodyReader, response_headers::ResponseHeaders, site_drain::SiteDrain};
+use crate::{
+    request_body::reader::BodyReader, response::headers::ResponseHeaders, site_drain::SiteDrain,
+};
 
 /// The state that all routes share.
 pub struct AppState {
@@ -71,7 +73,7 @@ impl AppState {
     /// # Errors
     /// It is too large, or does not arrive.
     pub async fn read_small_body(&self, body: axum::body::Body) -> Result<bytes::Bytes, Problem> {
-        self.port.bodies.read(body, crate::body_reader::SMALL_BODY_BYTES_MAX).await
+        self.port.bodies.read(body, crate::request_body::reader::SMALL_BODY_BYTES_MAX).await
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

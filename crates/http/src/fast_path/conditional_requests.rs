@@ -6,7 +6,7 @@ use http::{
 };
 use mainstay_admin::Problem;
 
-use crate::extract::context::only;
+use crate::request::context::only;
 
 /// The condition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,6 @@
 
 mod auth;
 mod cluster;
-mod doctor;
 pub(super) mod jobs;
 mod key_use;
 mod node;
@@ -15,17 +14,19 @@ use mainstay_admin::{
         sites::{self, RoleChange},
         store,
     },
-    report::parts,
+    report::{parts, verdict},
 };
 use mainstay_service::Priority;
 
 use self::{auth::resources, node::ProtectionBody, recovery::DrillsQuery};
 use super::handlers::{plain, with_body, with_query};
 use crate::{
-    api_router::{ApiHandler, ApiRouter, RouteOperation, delete, get, post, put},
-    conditions::Honours::{Repetition, RetryAtNode},
-    extract::query::NewestEntriesQuery as Newest,
-    key_text::OF_KEYS,
+    request::{
+        conditions::Honours::{Repetition, RetryAtNode},
+        query::NewestEntriesQuery as Newest,
+    },
+    response::key_text::OF_KEYS,
+    router::{ApiHandler, ApiRouter, RouteOperation, delete, get, post, put},
 };
 
 /// The routes that a stopping node still serves.
@@ -62,7 +63,8 @@ pub(super) fn routes() -> ApiRouter {
     );
     let warnings =
         get(plain(parts::warnings), "warnings", "Reports slow voters, and what runs out");
-    let doctor = get(doctor::get, "doctor", "Diagnoses the cluster, and recommends actions");
+    let doctor =
+        get(plain(verdict::doctor), "doctor", "Diagnoses the cluster, and recommends actions");
     let integrity =
         get(plain(parts::integrity), "integrity", "Reports what this node has verified");
     let scrub = post(plain(checks::scrub), "scrub", "Verifies the memory and files of this node");
@@ -74,7 +76,8 @@ pub(super) fn routes() -> ApiRouter {
             .honours(RetryAtNode),
     ];
     let reset = post(node::reset_breaker, "resetBreaker", "Closes a circuit breaker of this node");
-    let status = get(doctor::status, "status", "Gives the verdict on the cluster, with advice");
+    let status =
+        get(plain(verdict::status), "status", "Gives the verdict on the cluster, with advice");
     let list_jobs = get(jobs::list, "listJobs", "Lists the jobs of all members");
     let one_job = [
         get(jobs::get, "getJob", "Reports the progress or the result of a job").with_text(OF_KEYS),

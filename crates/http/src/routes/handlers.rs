@@ -3,7 +3,7 @@
 use futures_util::{FutureExt as _, future::BoxFuture};
 use mainstay_admin::{Call, Problem};
 
-use crate::extract::{Admin, Json, JsonResult, NoQuery, Query};
+use crate::request::{Admin, Json, JsonResult, NoQuery, Query};
 
 type Responding<T> = BoxFuture<'static, JsonResult<T>>;
 

@@ -21,10 +21,12 @@ use mainstay_monitoring::VERSION;
 use serde::Deserialize;
 
 use crate::{
-    api_router::{ApiRouter, get, probe},
-    extract::{Json, NoQuery, Path},
-    problem::{ErrorResponse, unknown_route},
-    response::TextResponse,
+    request::{Json, NoQuery, Path},
+    response::{
+        TextResponse,
+        problem::{ErrorResponse, unknown_route},
+    },
+    router::{ApiRouter, get, probe},
     state::SharedState,
 };
 

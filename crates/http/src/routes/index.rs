@@ -4,7 +4,7 @@ use axum::response::{IntoResponse, Response};
 use http::header::CONTENT_TYPE;
 use serde::Serialize;
 
-use crate::{extract::NoQuery, json_writer, route_table};
+use crate::{request::NoQuery, response::json_writer, route_table};
 
 /// All routes of the native API.
 #[derive(Serialize)]

@@ -11,19 +11,21 @@ use schemars::{
 use serde_json::{Map, Value, json};
 
 use crate::{
-    api_router::{
+    fast_path::{self, DeleteQuery, GetQuery, PutQuery},
+    request::{
+        Context, Json, Query,
+        conditions::Honours,
+        lock::{IfLock, LockPath},
+    },
+    response::ResponseRevision,
+    router::{
         RouteDeclaration,
         describe::{
             DescribeInOpenApi, DescribeResponseInOpenApi, OpenApiOperation, SchemaGenerators,
             WriteHeaders, binary, content,
         },
+        layer::{AllKeysQuery, HeartbeatQuery, RouteRules, TextQuery},
     },
-    conditions::Honours,
-    extract::lock::{IfLock, LockPath},
-    extract::{Context, Json, Query},
-    fast_path::{self, DeleteQuery, GetQuery, PutQuery},
-    response::ResponseRevision,
-    route_layer::{AllKeysQuery, HeartbeatQuery, RouteRules, TextQuery},
     routes::{
         admin::jobs::JobResponse,
         health::{OpenApiDocument, ProbeQuery, metrics_page::MetricsPage},

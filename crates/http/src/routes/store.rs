@@ -16,11 +16,15 @@ use mainstay_service::Priority::{Read, Scan, Write};
 
 use super::handlers::with_body;
 use crate::{
-    api_router::{ApiRouter, delete, get, post, put},
-    conditions::Honours::{Guard, Repetition},
-    extract::{Admin, Json, NoQuery, StoreResult},
-    key_text::{OF_KEYS, OF_LOCKS, OF_PAIRS},
-    response::ResponseRevision,
+    request::{
+        Admin, Json, NoQuery, StoreResult,
+        conditions::Honours::{Guard, Repetition},
+    },
+    response::{
+        ResponseRevision,
+        key_text::{OF_KEYS, OF_LOCKS, OF_PAIRS},
+    },
+    router::{ApiRouter, delete, get, post, put},
 };
 
 /// The routes below `/v1`.

@@ -24,11 +24,8 @@ use mainstay_world::Stream;
 use tokio::sync::{Semaphore, watch};
 
 use crate::{
-    problem,
     request_body::RequestBody,
-    response,
-    response_body::Body,
-    response_headers,
+    response::{self, body::Body, headers, problem},
     server::{
         ShutdownStage, connection::Connections, metered_stream::MeteredStream,
         responder::Responder, serve,
@@ -124,9 +121,7 @@ impl RejectedConnection {
         } else {
             problem::respond(self.problem.clone(), HeaderMap::new())
         };
-        response
-            .headers_mut()
-            .insert(DATE, response_headers::date(mainstay_world::wall_clock_ms()));
+        response.headers_mut().insert(DATE, headers::date(mainstay_world::wall_clock_ms()));
         // Makes clients with persistent connections reconnect; over HTTP/2, the shutdown does.
         if request.version() <= Version::HTTP_11 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

@@ -14,13 +14,14 @@ use tokio::sync::Notify;
 
 use super::{connection::OpenConnection, listener_kind::ListenerKind};
 use crate::{
-    dispatch::{Dispatcher, without_body},
-    event_source::{ask_to_reconnect, is_watch_of_event_source},
-    port_policy::{Admission, Arrival, allow_origin},
-    problem,
+    dispatch::{
+        Dispatcher,
+        port_policy::{Admission, Arrival, allow_origin},
+        without_body,
+    },
+    request::event_source::{ask_to_reconnect, is_watch_of_event_source},
     request_body::RequestBody,
-    response,
-    response_body::Body,
+    response::{self, body::Body, problem},
     server::reject::RejectedConnection,
     site_drain::DrainRule,
 };

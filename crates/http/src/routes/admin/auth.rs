@@ -21,7 +21,7 @@ use mainstay_service::{Access, Freshness, RequestContext, Service};
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoQuery, Path, StoreResult},
+    request::{Context, Json, JsonResult, NoQuery, Path, StoreResult},
     response::ResponseRevision,
     state::SharedState,
 };

@@ -5,7 +5,7 @@ use mainstay_api::{Member, MemberChange, NewMember};
 use serde::Deserialize;
 
 use crate::{
-    extract::{Admin, Json, JsonResult, NoQuery, Path, Query, StoreResult, query::ReadQuery},
+    request::{Admin, Json, JsonResult, NoQuery, Path, Query, StoreResult, query::ReadQuery},
     response::ResponseRevision,
 };
 

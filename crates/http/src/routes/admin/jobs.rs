@@ -12,8 +12,8 @@ use mainstay_api::{ErrorCode, Job, JobList, JobState, KeyRestoreRequest, TookEff
 use serde::Deserialize;
 
 use crate::{
-    extract::{Admin, Json, JsonResult, Path, Query, query::BoundedNumber},
-    problem::ErrorResponse,
+    request::{Admin, Json, JsonResult, Path, Query, query::BoundedNumber},
+    response::problem::ErrorResponse,
 };
 
 /// The longest wait of one request: an hour.

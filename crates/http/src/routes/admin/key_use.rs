@@ -11,7 +11,7 @@ use mainstay_service::{Access, Authorized, Consistency, ServiceError, Watcher};
 use serde::Deserialize;
 
 use crate::{
-    extract::{
+    request::{
         Context, Json, JsonResult, Query,
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },

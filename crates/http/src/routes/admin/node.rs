@@ -9,7 +9,7 @@ use mainstay_service::RefusalQuery;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::extract::{Admin, Json, JsonResult, Path, Query, query::BoundedNumber};
+use crate::request::{Admin, Json, JsonResult, Path, Query, query::BoundedNumber};
 
 /// A change of the limits of a node, which lasts until its restart.
 #[derive(Default, Deserialize)]

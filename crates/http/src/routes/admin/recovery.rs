@@ -15,12 +15,11 @@ use mainstay_api::{LostWritePage, PairPlan, SitePlan, SiteRequest};
 use serde::Deserialize;
 
 use crate::{
-    extract::{
+    request::{
         Admin, Json, JsonResult, Query,
         query::{BoundedNumber, ForceQuery, ReadQuery},
     },
-    problem::ErrorResponse,
-    response::{Repeated, ResponseRevision},
+    response::{Repeated, ResponseRevision, problem::ErrorResponse},
 };
 
 #[derive(Default, Deserialize)]

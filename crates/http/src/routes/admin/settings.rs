@@ -16,7 +16,7 @@ use serde::{
 use serde_json::Value;
 
 use crate::{
-    extract::{Admin, Context, Json, NoQuery, Query, StoreResult, query::ReadQuery},
+    request::{Admin, Context, Json, NoQuery, Query, StoreResult, query::ReadQuery},
     response::ResponseRevision,
     state::SharedState,
 };

@@ -13,7 +13,7 @@ use mainstay_admin::{MetricsFormat, Problem};
 use mainstay_api::ErrorCode;
 use mainstay_service::Access;
 
-use crate::{extract::Context, problem::ErrorResponse, state::SharedState};
+use crate::{request::Context, response::problem::ErrorResponse, state::SharedState};
 
 /// The content types of the two formats.
 const PROMETHEUS_TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";

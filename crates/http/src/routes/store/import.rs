@@ -14,8 +14,7 @@ use mainstay_service::{
 };
 
 use crate::{
-    extract::{Context, Json, NoQuery, StoreResult},
-    large_json::LargeJson,
+    request::{Context, Json, NoQuery, StoreResult, large_json::LargeJson},
     response::ResponseRevision,
     state::SharedState,
 };

@@ -10,9 +10,8 @@ use mainstay_kv::LeaseView;
 use serde::Deserialize;
 
 use crate::{
-    extract::{Context, Json, JsonResult, NoQuery, Path, Query, StoreResult, query::ReadQuery},
-    problem::ErrorResponse,
-    response::ResponseRevision,
+    request::{Context, Json, JsonResult, NoQuery, Path, Query, StoreResult, query::ReadQuery},
+    response::{ResponseRevision, problem::ErrorResponse},
     state::SharedState,
 };
 

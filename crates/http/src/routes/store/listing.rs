@@ -9,7 +9,7 @@ use mainstay_service::PageBounds;
 use serde::Deserialize;
 
 use crate::{
-    extract::{
+    request::{
         Context, Json, Query, StoreResult,
         query::{Base64Bytes, BoundedNumber, Consistency, RawBytes},
     },

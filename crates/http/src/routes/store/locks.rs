@@ -13,7 +13,7 @@ use mainstay_service::{
 use serde::Deserialize;
 
 use crate::{
-    extract::{
+    request::{
         Context, Json, Query, StoreResult,
         lock::LockPath,
         query::{self, Base64Bytes, BoundedNumber, Consistency, RawBytes},

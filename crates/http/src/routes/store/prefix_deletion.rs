@@ -8,7 +8,7 @@ use mainstay_service::Consistency::Linearizable;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    extract::{
+    request::{
         Context, Json, Query, StoreResult,
         lock::IfLock,
         query::{Base64Bytes, RawBytes},

@@ -12,9 +12,13 @@ use mainstay_service::{
 use mainstay_world::decode_text;
 
 use crate::{
-    extract::{Context, Json, Query, StoreResult, lock::IfLock, query::ReadQuery},
-    large_json::{LargeJson, SentJson},
-    named_keys::NamedKeys,
+    request::{
+        Context, Json, Query, StoreResult,
+        large_json::{LargeJson, SentJson},
+        lock::IfLock,
+        named_keys::NamedKeys,
+        query::ReadQuery,
+    },
     response::ResponseRevision,
     state::SharedState,
 };

@@ -26,12 +26,11 @@ use self::{
     position::{HISTORY_ID, HistorySource, Resumption},
 };
 use crate::{
-    extract::{
+    request::{
         Context, Query,
         query::{self, Base64Bytes, BoundedNumber, RawBytes},
     },
-    problem::ErrorResponse,
-    response::{EventStream, ResponseRevision, UNBUFFERED},
+    response::{EventStream, ResponseRevision, UNBUFFERED, problem::ErrorResponse},
     state::SharedState,
 };
 

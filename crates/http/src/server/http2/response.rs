@@ -14,7 +14,7 @@ use h2::{Reason, SendStream, server::SendResponse};
 use http::{Response, header::CONTENT_LENGTH};
 use http_body::Body as _;
 
-use crate::response_body::Body;
+use crate::response::body::Body;
 
 /// Waits for the response and sends it.
 pub(super) async fn send(

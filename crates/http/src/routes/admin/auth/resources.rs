@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::{ChangeResult, NamePath, apply, secret, unchanged};
 use crate::{
-    extract::{Context, Json, NoQuery, Path},
+    request::{Context, Json, NoQuery, Path},
     state::SharedState,
 };
 

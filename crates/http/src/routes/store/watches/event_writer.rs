@@ -24,7 +24,7 @@ use super::{
     initial_state::InitialPages,
     position::{HistorySource, NO_POSITION},
 };
-use crate::{event_source::RETRY, key_text};
+use crate::{request::event_source::RETRY, response::key_text};
 
 /// The most bytes of one revision that are copied at a time.
 const PART_BYTES: usize = 64 * 1024;

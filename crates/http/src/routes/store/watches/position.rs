@@ -11,7 +11,10 @@ use mainstay_api::ErrorCode;
 use mainstay_consensus::{Cluster, Replica};
 use mainstay_service::Authorized;
 
-use crate::{event_source::is_event_source, extract::context, problem::ErrorResponse};
+use crate::{
+    request::{context, event_source::is_event_source},
+    response::problem::ErrorResponse,
+};
 
 /// The header of a response that names its history.
 pub(super) const HISTORY_ID: HeaderName = HeaderName::from_static("mainstay-history-id");

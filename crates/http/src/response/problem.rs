@@ -11,7 +11,10 @@ use mainstay_monitoring::PlannedRefusal;
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use crate::{json_writer, response, response_body::Body, route_table};
+use crate::{
+    response::{self, body::Body, json_writer},
+    route_table,
+};
 
 /// The most routes that the error for an unknown path suggests.
 const SIMILAR_ROUTES_MAX: usize = 5;

@@ -23,7 +23,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
-    body_reader::SMALL_BODY_BYTES_MAX, extract::RequestInfo, response::Repeated, state::SharedState,
+    request::RequestInfo, request_body::reader::SMALL_BODY_BYTES_MAX, response::Repeated,
+    state::SharedState,
 };
 
 /// The most commands that are remembered; the oldest is forgotten first.

@@ -22,9 +22,8 @@ use mainstay_service::{
 use serde::de::DeserializeOwned;
 
 use crate::{
-    extract::{json, query},
-    misplaced_input,
-    problem::ErrorResponse,
+    request::{json, misplaced_input, query},
+    response::problem::ErrorResponse,
     route_table::Route,
     state::AppState,
 };

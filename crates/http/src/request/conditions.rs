@@ -31,7 +31,7 @@ const GUARDS: [(&str, &str); 8] = [
 pub(crate) enum Honours {
     Nothing,
     /// An idempotency key, or the number of a session: the node that ran the command
-    /// [remembers its response](crate::recent_commands).
+    /// [remembers its response](crate::request::recent_commands).
     RetryAtNode,
     /// The same, at any node: the store recognises a retry, or it does no harm.
     Repetition,

@@ -18,7 +18,7 @@ use mainstay_world::decode_text;
 
 use self::body_fields::{BodyField, BodyFields, Syntax};
 use crate::{
-    extract::query::{self, percent_decode},
+    request::query::{self, percent_decode},
     route_table::{BodyUse, Route},
 };
 

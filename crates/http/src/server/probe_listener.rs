@@ -23,13 +23,13 @@ use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
 use tokio::sync::{Mutex, watch};
 
 use crate::{
-    api_router::PROBE_METHODS,
-    dispatch::Dispatcher,
-    port_policy::{METRICS, STATUS, is_below},
-    problem,
+    dispatch::{
+        Dispatcher,
+        port_policy::{METRICS, STATUS, is_below},
+    },
     request_body::RequestBody,
-    response,
-    response_body::Body,
+    response::{self, body::Body, problem},
+    router::PROBE_METHODS,
     server::starting::starting_problem,
 };
 

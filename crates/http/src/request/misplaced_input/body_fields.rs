@@ -9,7 +9,7 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-use crate::{body_reader::SMALL_BODY_BYTES_MAX, extract::query::percent_decode};
+use crate::{request::query::percent_decode, request_body::reader::SMALL_BODY_BYTES_MAX};
 
 /// The most fields of an object; a body with more counts as other text.
 const FIELDS_MAX: usize = 1_024;

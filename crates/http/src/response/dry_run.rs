@@ -9,7 +9,7 @@ use http_body::Body;
 use http_body_util::BodyExt as _;
 use serde_json::{Map, Value};
 
-use crate::json_writer;
+use crate::response::json_writer;
 
 const DRY_RUN: HeaderName = HeaderName::from_static("mainstay-dry-run");
 

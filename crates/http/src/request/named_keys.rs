@@ -18,7 +18,7 @@ use mainstay_service::{Access, RequestContext, Service};
 use serde_json::{Map, Value};
 
 use self::without_values::WithoutValues;
-use crate::extract::query::{self, percent_decode};
+use crate::request::query::{self, percent_decode};
 
 /// The end of a range is taken for text if it begins with so many bytes of the range's start.
 const SHARED_BYTES_MIN: usize = 3;

@@ -18,7 +18,7 @@ use serde::{
     de::{self, Error as _, IntoDeserializer, Visitor, value::MapDeserializer},
 };
 
-use crate::extract::raw_plus::RawPlus;
+use crate::request::raw_plus::RawPlus;
 
 const DRY_RUN: &str = "dry_run";
 const NOT_A_SWITCH: &str = "is neither true nor false";

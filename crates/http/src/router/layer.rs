@@ -23,21 +23,22 @@ use mainstay_service::Priority;
 use serde::Deserialize;
 
 use crate::{
-    body_reader::SMALL_BODY_BYTES_MAX,
-    conditions::Honours,
-    dry_run,
-    extract::{
+    request::{
         RequestInfo,
+        conditions::Honours,
+        large_json::LargeBody,
         lock::IfLock,
+        misplaced_input,
+        named_keys::NamedKeys,
         query::{self, BoundedNumber, CommonParameters},
+        recent_commands,
     },
-    heartbeat,
-    key_text::{self, ByteFields},
-    large_json::LargeBody,
-    misplaced_input,
-    named_keys::NamedKeys,
-    problem::ErrorResponse,
-    recent_commands,
+    request_body::reader::SMALL_BODY_BYTES_MAX,
+    response::{
+        dry_run, heartbeat,
+        key_text::{self, ByteFields},
+        problem::ErrorResponse,
+    },
     route_table::{BodyUse, Route},
     state::SharedState,
 };

@@ -11,14 +11,13 @@ use serde_json::{Map, Value, json};
 
 use super::ApiHandler;
 use crate::{
-    boxed_handler::ResponseFuture,
-    extract::{
+    request::{
         Admin, Context, Json, Path, Query,
+        large_json::LargeJson,
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
-    large_json::LargeJson,
-    problem::ErrorResponse,
-    response::{EventStream, Repeated, ResponseRevision, TextResponse},
+    response::{EventStream, Repeated, ResponseRevision, TextResponse, problem::ErrorResponse},
+    router::boxed_handler::ResponseFuture,
     state::SharedState,
 };
 

@@ -8,7 +8,10 @@ use http::{
     header::{ACCEPT, CONTENT_LENGTH, CONTENT_TYPE},
 };
 
-use crate::{extract::query, problem::TemporaryProblem, response_body::Body};
+use crate::{
+    request::query,
+    response::{body::Body, problem::TemporaryProblem},
+};
 
 /// The line that tells a client to reconnect after a second; most wait three by default.
 pub(crate) const RETRY: &str = "retry: 1000\n";

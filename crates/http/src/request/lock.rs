@@ -8,11 +8,11 @@ use mainstay_api::ErrorCode;
 use mainstay_service::{LockGuard, LockName};
 
 use crate::{
-    extract::{
+    request::{
         context::only,
         query::{Base64Bytes, percent_decode},
     },
-    problem::ErrorResponse,
+    response::problem::ErrorResponse,
 };
 
 const IF_LOCK: HeaderName = HeaderName::from_static("mainstay-if-lock");

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::json_writer;
+use crate::response::json_writer;
 
 /// The names of the fields of a response that have bytes in base64.
 pub(crate) type ByteFields = &'static [&'static str];

@@ -1,11 +1,17 @@
 //! The extractors of handlers. They take the place of axum's, because they are strict and reject
 //! with a [`Problem`] that names the parameter or field.
 
+pub(crate) mod conditions;
 pub(crate) mod context;
+pub(crate) mod event_source;
 pub(crate) mod json;
+pub(crate) mod large_json;
 pub(crate) mod lock;
+pub(crate) mod misplaced_input;
+pub(crate) mod named_keys;
 pub(crate) mod query;
 pub(crate) mod raw_plus;
+pub(crate) mod recent_commands;
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -21,8 +27,9 @@ use mainstay_world::Instant;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    body_reader::SMALL_BODY_BYTES_MAX, json_writer, problem::ErrorResponse,
-    response::ResponseRevision, state::SharedState,
+    request_body::reader::SMALL_BODY_BYTES_MAX,
+    response::{ResponseRevision, json_writer, problem::ErrorResponse},
+    state::SharedState,
 };
 
 /// The result of a handler.
