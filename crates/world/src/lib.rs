@@ -9,7 +9,7 @@
 //!
 //! The production implementations are here, too ([`RealDisk`], [`RealNet`],
 //! [`FileSystemObjectStore`]), except those of cloud storage and the history, which are in
-//! `object-store` and `monitoring`; the simulated ones are in `chaos`. The crate does not know
+//! `disaster-recovery` and `monitoring`; the simulated ones are in `chaos`. The crate does not know
 //! logs, Raft, keys or HTTP.
 //!
 //! The interfaces are used as trait objects, not as type parameters: see
