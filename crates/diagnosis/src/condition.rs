@@ -156,16 +156,17 @@ impl Condition {
     /// Its form in JSON.
     #[must_use]
     pub fn report(&self) -> ConditionReport {
-        let mut report = ConditionReport::default();
-        report.severity = self.severity.as_str().to_owned();
-        report.state = self.code().to_owned();
-        report.subject = self.subject.clone();
-        report.headline = self.headline.clone();
-        report.consequences = self.consequences.clone();
-        if let Some(Advice { text, command, page }) = self.advice.clone() {
-            (report.advice, report.command, report.page) = (Some(text), command, page);
+        let advice = self.advice.as_ref();
+        ConditionReport {
+            severity: self.severity.as_str().to_owned(),
+            state: self.code().to_owned(),
+            subject: self.subject.clone(),
+            headline: self.headline.clone(),
+            consequences: self.consequences.clone(),
+            advice: advice.map(|advice| advice.text.clone()),
+            command: advice.and_then(|advice| advice.command.clone()),
+            page: advice.and_then(|advice| advice.page.clone()),
         }
-        report
     }
 
     /// The headline and the consequences in one line.

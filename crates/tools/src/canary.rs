@@ -13,7 +13,6 @@
 //! This crate is internal: its interface may change in any version.
 
 pub mod calls;
-mod canary;
 mod discovery;
 mod history_files;
 mod metrics;
@@ -21,12 +20,13 @@ mod metrics_listener;
 mod prefix;
 mod recorder;
 mod report;
+mod rounds;
 mod verdict;
 mod workload;
 
-pub use canary::{Canary, Refusal};
 pub use history_files::save_history;
 pub use metrics::Metrics;
 pub use metrics_listener::serve_metrics;
 pub use prefix::Prefix;
 pub use report::{Check, Finding, NodeReport, NodeTotals, RoundReport, RoundResult, Summary};
+pub use rounds::{Canary, Refusal};

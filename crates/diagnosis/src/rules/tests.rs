@@ -184,8 +184,7 @@ fn a_link_or_disk_beyond_what_is_supported_is_named_with_its_time() {
 
 /// Views in which every node has heard this of node 3.
 fn hearing(change: impl Fn(&mut mainstay_api::MemberDamage)) -> Vec<NodeView> {
-    let mut member = mainstay_api::MemberDamage::default();
-    member.id = 3;
+    let mut member = mainstay_api::MemberDamage { id: 3, ..Default::default() };
     change(&mut member);
     changed(cluster(1), |view| view.integrity.members.push(member.clone()))
 }

@@ -4,7 +4,7 @@
 //! machine when other credentials are incomplete. So both are checked before it sees them.
 
 use std::{
-    fs::File,
+    fs,
     io::{self, Read as _},
     path::Path,
     sync::Arc,
@@ -81,8 +81,9 @@ pub(crate) fn check_url(name: &str, url: &str) -> Result<(), SetupError> {
 }
 
 /// The text of a file with credentials or certificates.
+#[expect(clippy::disallowed_types, reason = "no simulation opens a cloud store")]
 pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+    fs::File::open(path)?.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
     Ok(decode_text(&bytes).map_err(io::Error::other)?.into_owned())
 }

@@ -44,6 +44,7 @@ impl FaultInjector {
         };
         // A node that starts during a partition must not get through it first.
         read();
+        #[expect(clippy::disallowed_methods, reason = "it ends with the injector")]
         spawn(async move {
             while read() {
                 sleep(READ_INTERVAL).await;

@@ -46,6 +46,7 @@ impl FaultyStream {
         if let Some(outgoing) = self.outgoing.take_if(|link| link.is_affected()) {
             let (own, relayed) = duplex(CHUNK_BYTES);
             let socket = std::mem::replace(&mut self.stream, Box::new(own));
+            #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
             spawn(async move {
                 let ((from_node, to_node), (from_socket, to_socket)) =
                     (split(relayed), split(socket));
