@@ -1,15 +1,15 @@
 //! The explanation of an election. It is sent to peers and stored, so variants keep their order.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 /// Why there was an election.
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize, derive_more::Display)]
 pub enum ElectionCause {
     /// No leader was known: a cluster's first election, or one after this node's restart.
+    #[display("no leader was known")]
     NoLeader,
     /// The leader was silent: phi passed the threshold in force, and the leader lease had expired.
+    #[display("the leader was silent (suspicion level phi {phi:.1}, threshold {threshold:.1})")]
     Silence {
         /// Phi of the silence when the campaign began.
         phi: f64,
@@ -18,8 +18,10 @@ pub enum ElectionCause {
     },
     /// The leader sent nothing for the longest time that the detector may veto an election, or
     /// until openraft's election timer fired.
+    #[display("the leader's lease expired")]
     LeaseExpired,
     /// The leader's disk stalled and it handed over.
+    #[display("the leader's disk stalled (a sync of {oldest_sync_ms} ms, budget {budget_ms} ms)")]
     Stall {
         /// Age of its oldest unfinished sync, in milliseconds.
         oldest_sync_ms: u64,
@@ -27,42 +29,56 @@ pub enum ElectionCause {
         budget_ms: u64,
     },
     /// The leader's storage failed and it handed over.
+    #[display("the leader's storage failed")]
     StorageFailed,
     /// The leader's event loop lagged and it handed over.
+    #[display("the leader lagged by {lag_ms} ms")]
     Lag {
         /// By how much its timers were late, in milliseconds.
         lag_ms: u64,
     },
     /// No quorum responded to the leader in time, over links that were slow to it alone, and it
     /// handed over.
+    #[display("no quorum answered the leader for {quorum_age_ms} ms")]
     NoQuorum {
         /// The time since a quorum last confirmed it, in milliseconds.
         quorum_age_ms: u64,
     },
     /// An operator asked for another leader.
+    #[display("an operator asked for it")]
     Operator,
     /// The leader shut down gracefully and handed over.
+    #[display("the leader shut down")]
     Shutdown,
     /// Another node won, and has not reported the cause.
+    #[display("the new leader has not told why")]
     Untold,
     /// The leader's disk was nearly full and it handed over to a voter with space.
+    #[display("the leader's disk was nearly full")]
     DiskFull,
     /// The leader did not hear voters that another one heard, and it handed over to that one.
+    #[display("the leader did not hear {voters} voters that another one heard")]
     Unheard {
         /// How many voters did not respond to it.
         voters: u64,
     },
     /// The leader's disk had become much slower than its peers', and it handed over.
+    #[display("the leader's disk had become slow")]
     SlowDisk,
     /// The leader's links had become much slower than those among its peers, and it handed over.
+    #[display("the leader's links had become slow")]
     SlowLinks,
     /// The leader handed over to a voter of the preferred zone.
+    #[display("leadership returned to the preferred zone")]
     PreferredZone,
     /// The leader's store was damaged and it handed over.
+    #[display("the leader's store was damaged")]
     Damaged,
     /// The leader's options did not suffice for the stored rules, and it handed over.
+    #[display("the leader's options did not suffice")]
     Options,
     /// The leader's connections had closed, and its port refused new ones.
+    #[display("the leader crashed (its connections closed and its port refused new ones)")]
     Crash,
 }
 
@@ -130,43 +146,4 @@ impl ElectionCause {
         "options",
         "crash",
     ];
-}
-
-impl fmt::Display for ElectionCause {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoLeader => formatter.write_str("no leader was known"),
-            Self::Silence { phi, threshold } => {
-                write!(
-                    formatter,
-                    "the leader was silent (suspicion level phi {phi:.1}, threshold {threshold:.1})"
-                )
-            }
-            Self::LeaseExpired => formatter.write_str("the leader's lease expired"),
-            Self::Stall { oldest_sync_ms, budget_ms } => write!(
-                formatter,
-                "the leader's disk stalled (a sync of {oldest_sync_ms} ms, budget {budget_ms} ms)"
-            ),
-            Self::StorageFailed => formatter.write_str("the leader's storage failed"),
-            Self::Lag { lag_ms } => write!(formatter, "the leader lagged by {lag_ms} ms"),
-            Self::NoQuorum { quorum_age_ms } => {
-                write!(formatter, "no quorum answered the leader for {quorum_age_ms} ms")
-            }
-            Self::Operator => formatter.write_str("an operator asked for it"),
-            Self::Shutdown => formatter.write_str("the leader shut down"),
-            Self::Untold => formatter.write_str("the new leader has not told why"),
-            Self::DiskFull => formatter.write_str("the leader's disk was nearly full"),
-            Self::Damaged => formatter.write_str("the leader's store was damaged"),
-            Self::Unheard { voters } => {
-                write!(formatter, "the leader did not hear {voters} voters that another one heard")
-            }
-            Self::Options => formatter.write_str("the leader's options did not suffice"),
-            Self::Crash => formatter.write_str(
-                "the leader crashed (its connections closed and its port refused new ones)",
-            ),
-            Self::SlowDisk => formatter.write_str("the leader's disk had become slow"),
-            Self::SlowLinks => formatter.write_str("the leader's links had become slow"),
-            Self::PreferredZone => formatter.write_str("leadership returned to the preferred zone"),
-        }
-    }
 }
