@@ -27,7 +27,7 @@ pub struct Changes {
 }
 
 /// The part already read of a revision that changed more keys than one step reads; see
-/// [`Store::changes_in_parts`](crate::Store::changes_in_parts).
+/// [`Store::stored_changes`](crate::Store::stored_changes).
 #[derive(Debug, Default)]
 pub struct PartlyReadRevision {
     /// The next version to read.
@@ -94,28 +94,8 @@ impl Keyspace {
     }
 
     /// The changes of a range of keys. They may be empty although `next_revision` is not past the
-    /// present: a step reads a bounded part of the log.
-    pub(crate) fn changes_of(
-        &self,
-        range: &KeyRange,
-        from_revision: u64,
-        bytes_max: usize,
-    ) -> Result<FoundChanges, QueryError> {
-        self.check_changes_from(from_revision)?;
-        let mut found = ChangeCollector::new(bytes_max);
-        let next_revision = if from_revision > self.revision {
-            from_revision
-        } else if range.end == RangeEnd::Single {
-            self.changes_of_key(&range.start, from_revision, &mut found)
-        } else {
-            self.changes_of_range(range, (from_revision, 0), &mut found, ScanStopPoint::RevisionEnd)
-                .0
-        };
-        Ok(found.until(next_revision))
-    }
-
-    /// As [`Self::changes_of`], but a revision that changed very many keys is read in several
-    /// steps.
+    /// present: a step reads a bounded part of the log, and a revision that changed very many keys
+    /// is read in several steps.
     pub(crate) fn changes_in_parts(
         &self,
         range: &KeyRange,
@@ -124,18 +104,22 @@ impl Keyspace {
         unfinished: &mut PartlyReadRevision,
     ) -> Result<FoundChanges, QueryError> {
         let PartlyReadRevision { next, events, cold } = std::mem::take(unfinished);
-        if range.end == RangeEnd::Single || from_revision > self.revision {
-            return self.changes_of(range, from_revision, bytes_max);
-        }
         self.check_changes_from(from_revision)?;
         let mut found = ChangeCollector::new(bytes_max);
+        if from_revision > self.revision {
+            return Ok(found.until(from_revision));
+        }
+        if range.end == RangeEnd::Single {
+            let next_revision = self.changes_of_key(&range.start, from_revision, &mut found);
+            return Ok(found.until(next_revision));
+        }
         let continues = next.0 == from_revision;
         if continues && !events.is_empty() {
             found.revisions.push(RevisionChanges { revision: from_revision, events });
             found.cold = cold;
         }
         let from = if continues { next } else { (from_revision, 0) };
-        let next = self.changes_of_range(range, from, &mut found, ScanStopPoint::AnyVersion);
+        let next = self.changes_of_range(range, from, &mut found);
         if next.1 > 0 {
             let begun = found.revisions.pop_if(|last| last.revision == next.0);
             let events = begun.map_or_else(Vec::new, |it| it.events);
@@ -151,17 +135,13 @@ impl Keyspace {
         range: &KeyRange,
         from: VersionPosition,
         found: &mut ChangeCollector,
-        stop_at: ScanStopPoint,
     ) -> VersionPosition {
         let mut current = from.0;
         let versions = self.log.from(self.log.first_at(from));
         for (steps, (_, version)) in versions.enumerate() {
             let position = version.position();
             let is_next = position.0 != current;
-            if steps >= STEPS_MAX && (is_next || stop_at == ScanStopPoint::AnyVersion) {
-                return position;
-            }
-            if is_next && found.is_full() {
+            if steps >= STEPS_MAX || (is_next && found.is_full()) {
                 return position;
             }
             current = position.0;
@@ -215,13 +195,6 @@ impl Keyspace {
         }
         Ok(())
     }
-}
-
-/// Where a scan of the log may stop after [`STEPS_MAX`] versions.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum ScanStopPoint {
-    RevisionEnd,
-    AnyVersion,
 }
 
 /// The changes found so far.

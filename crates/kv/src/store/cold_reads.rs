@@ -80,7 +80,13 @@ impl Store {
         self.keyspace.stored_range(query, CountMode::Returned, &self.values())
     }
 
-    /// As [`Self::changes_in_parts`]; cold values count towards `bytes_max`.
+    /// As [`Self::changes`], but only for the keys of `range`, skipping other keys where possible.
+    /// Cold values count towards `bytes_max`. It reads a bounded number of versions, so it may
+    /// return nothing with a `next_revision` that is not past the present.
+    ///
+    /// A revision that changed very many keys is read in several calls: its changes are returned
+    /// once they are complete, and until then `next_revision` names it again. The part already read
+    /// is kept in `unfinished`, one value for each reader.
     ///
     /// # Errors
     /// As [`Self::changes`].

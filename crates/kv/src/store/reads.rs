@@ -11,7 +11,7 @@ use crate::{
     key::Key,
     lease::LeaseView,
     mvcc::{
-        changes::{Changes, FoundChanges, PartlyReadRevision},
+        changes::{Changes, FoundChanges},
         range::CountMode,
     },
     outcome::{Applied, Refusal, TxnOutcome},
@@ -172,38 +172,5 @@ impl Store {
     /// values.
     pub fn changes(&self, from_revision: u64, bytes_max: usize) -> Result<Changes, QueryError> {
         self.keyspace.changes(from_revision, bytes_max).map(FoundChanges::in_memory)
-    }
-
-    /// As [`Store::changes`], but only for the keys of `range`, skipping other keys where possible.
-    /// It reads a bounded number of versions, so it may return nothing with a `next_revision` that
-    /// is not past the present.
-    ///
-    /// # Errors
-    /// As [`Store::changes`].
-    pub fn changes_of(
-        &self,
-        range: &KeyRange,
-        from_revision: u64,
-        bytes_max: usize,
-    ) -> Result<Changes, QueryError> {
-        self.keyspace.changes_of(range, from_revision, bytes_max).map(FoundChanges::in_memory)
-    }
-
-    /// As [`Store::changes_of`], but a revision that changed very many keys is read in several
-    /// calls: its changes are returned once they are complete, and until then `next_revision` names
-    /// it again. The part already read is kept in `unfinished`, one value for each reader.
-    ///
-    /// # Errors
-    /// As [`Store::changes`].
-    pub fn changes_in_parts(
-        &self,
-        range: &KeyRange,
-        from_revision: u64,
-        bytes_max: usize,
-        unfinished: &mut PartlyReadRevision,
-    ) -> Result<Changes, QueryError> {
-        self.keyspace
-            .changes_in_parts(range, from_revision, bytes_max, unfinished)
-            .map(FoundChanges::in_memory)
     }
 }

@@ -4,7 +4,7 @@ use mainstay_kv::{
     Changes, Command, Event, EventKind, KeyRange, KeyValue, PartlyReadRevision, QueryError,
 };
 
-use crate::harness::{TestStore, bytes, delete, op_delete, op_put, single, txn};
+use crate::harness::{TestStore, bytes, changes_in_parts, delete, op_delete, op_put, single, txn};
 
 fn changes(harness: &TestStore, from: u64) -> Changes {
     harness.store.changes(from, usize::MAX).expect("readable")
@@ -144,7 +144,7 @@ fn a_revision_that_changed_very_many_keys_is_read_in_parts_and_returned_whole() 
         let (mut unfinished, mut parts) = (PartlyReadRevision::default(), 0);
         let (mut found, mut next) = (vec![], from);
         while next <= harness.store.revision() {
-            let read = harness.store.changes_in_parts(&range, next, usize::MAX, &mut unfinished);
+            let read = changes_in_parts(&harness.store, &range, next, usize::MAX, &mut unfinished);
             let read = read.expect("nothing is compacted");
             assert!(read.next_revision >= next);
             next = read.next_revision;
@@ -171,7 +171,7 @@ fn a_reader_can_abandon_a_partly_read_revision_and_read_another() {
     let last = harness.put("after", "x");
     let mut unfinished = PartlyReadRevision::default();
     let mut read = |from| {
-        let read = harness.store.changes_in_parts(&KeyRange::all(), from, 1, &mut unfinished);
+        let read = changes_in_parts(&harness.store, &KeyRange::all(), from, 1, &mut unfinished);
         read.expect("nothing is compacted")
     };
     let begun = read(deleted);

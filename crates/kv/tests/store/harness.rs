@@ -1,10 +1,12 @@
 //! A store with a simulated leader, and shorthands for commands.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use mainstay_kv::{
-    Applied, ClockStamp, Command, Compare, Delete, ENVELOPE_FORMAT, Envelope, KeyRange, KeyValue,
-    Operand, Operation, Origin, Outcome, Proposal, Put, RangeEnd, RangeQuery, Refusal, Relation,
-    Settings, Store, Txn,
+    Applied, Changes, ClockStamp, Command, Compare, Delete, ENVELOPE_FORMAT, Envelope, KeyRange,
+    KeyValue, LoadedValues, Operand, Operation, Origin, Outcome, PartlyReadRevision, Proposal, Put,
+    QueryError, RangeEnd, RangeQuery, Refusal, Relation, Settings, Store, StoredRevision, Txn,
 };
 
 pub(crate) const TERM: u64 = 7;
@@ -103,6 +105,22 @@ pub(crate) fn envelope(time_ms: u64, proposal: Proposal) -> Envelope {
         wall_ms: time_ms,
         proposal,
     }
+}
+
+/// One step of [`Store::stored_changes`], in a store without cold values.
+pub(crate) fn changes_in_parts(
+    store: &Store,
+    range: &KeyRange,
+    from_revision: u64,
+    bytes_max: usize,
+    unfinished: &mut PartlyReadRevision,
+) -> Result<Changes, QueryError> {
+    let stored = store.stored_changes(range, from_revision, bytes_max, unfinished)?;
+    let complete = |revision: StoredRevision| {
+        Arc::unwrap_or_clone(revision.complete(&LoadedValues::new()).expect("no value is cold"))
+    };
+    let revisions = stored.revisions.into_iter().map(complete).collect();
+    Ok(Changes { revisions, next_revision: stored.next_revision })
 }
 
 pub(crate) fn keys(pairs: &[KeyValue]) -> Vec<String> {

@@ -4,12 +4,13 @@
 use bytes::Bytes;
 use mainstay_kv::{
     Applied, ClockStamp, Command, ENVELOPE_FORMAT, EPOCH_JUMP, Envelope, HighWaterMarks, KeyRange,
-    Operation, PreparedDeletes, Proposal, Put, RangeQuery, RevisionChanges, Scrub, ScrubProgress,
-    Store, StoreRestorer, Txn,
+    Operation, PartlyReadRevision, PreparedDeletes, Proposal, Put, RangeQuery, RevisionChanges,
+    Scrub, ScrubProgress, Store, StoreRestorer, Txn,
 };
 use proptest::{collection::vec, prelude::*};
 
 use crate::{
+    harness::changes_in_parts,
     model::Model,
     strategies::{EnvelopeFactory, Step, following_import, import, query, revision, steps},
 };
@@ -84,10 +85,12 @@ fn compare_changes_of(
     from: u64,
     bytes_max: usize,
 ) -> Result<(), TestCaseError> {
+    let mut unfinished = PartlyReadRevision::default();
+    let mut read = |from| changes_in_parts(store, range, from, bytes_max, &mut unfinished);
     let all = match store.changes(from, usize::MAX) {
         Ok(all) => all,
         Err(error) => {
-            prop_assert_eq!(store.changes_of(range, from, bytes_max), Err(error));
+            prop_assert_eq!(read(from), Err(error));
             return Ok(());
         }
     };
@@ -98,7 +101,7 @@ fn compare_changes_of(
     let expected: Vec<RevisionChanges> = all.revisions.into_iter().filter_map(wanted).collect();
     let (mut found, mut next) = (vec![], from);
     loop {
-        let page = store.changes_of(range, next, bytes_max).expect("it was readable just before");
+        let page = read(next).expect("it was readable just before");
         let is_last = page.next_revision == all.next_revision;
         prop_assert!(is_last || page.next_revision > next);
         next = page.next_revision;
