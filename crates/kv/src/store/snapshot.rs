@@ -26,11 +26,14 @@ use crate::{
     state_hash::StateHash,
     store::{
         Store,
-        snapshot::format::{
-            ChunkWriter, IdempotencyRow, ImportRow, LeaseOwnerRow, LeaseRow, SNAPSHOT_FORMAT,
-            SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotChunkKind, SnapshotHeader,
+        snapshot::{
+            format::{
+                CHUNK_ORDER, ChunkWriter, IdempotencyRow, ImportRow, LeaseOwnerRow, LeaseRow,
+                SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow, SnapshotChunkKind,
+                SnapshotHeader,
+            },
+            value_place::stored_row,
         },
-        snapshot::value_place::stored_row,
     },
     version_log::{ReleasedVersions, VersionLogPin},
 };
@@ -64,7 +67,8 @@ pub struct SnapshotIterator {
     token: Arc<()>,
     log: VersionLogPin,
     header: SnapshotHeader,
-    stage: SnapshotStage,
+    /// The kind of the next chunk, as an index into [`CHUNK_ORDER`].
+    stage: usize,
     chunk_number: u32,
     import_source: Option<u64>,
     site: Option<Arc<Site>>,
@@ -112,27 +116,6 @@ impl SnapshotPin {
     }
 }
 
-/// The kind of the next chunk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum SnapshotStage {
-    Header,
-    Import,
-    Site,
-    Origin,
-    Pair,
-    Losses,
-    Auth,
-    Leases,
-    LeaseOwners,
-    Sessions,
-    SessionOwners,
-    SessionOutcomes,
-    IdempotencyKeys,
-    Versions,
-    End,
-    Finished,
-}
-
 impl SnapshotIterator {
     /// The sequence of the snapshot.
     #[must_use]
@@ -161,7 +144,7 @@ impl SnapshotIterator {
     /// Whether all chunks were returned.
     #[must_use]
     pub const fn is_finished(&self) -> bool {
-        matches!(self.stage, SnapshotStage::Finished)
+        self.stage == CHUNK_ORDER.len()
     }
 
     /// Whether the versions of a finished walk match the state's hash. If not, memory is corrupt,
@@ -207,7 +190,7 @@ impl Store {
                 settings: self.settings().clone(),
                 hash: self.hash(),
             },
-            stage: SnapshotStage::Header,
+            stage: 0,
             chunk_number: 0,
             import_source: self.import_source,
             site: self.has_site().then(|| Arc::clone(&self.site)),
@@ -234,28 +217,10 @@ impl Store {
         }
         walk.cold.clear();
         loop {
-            let chunk = self.chunk(walk, bytes_budget.max(1));
-            let next = match (walk.stage, &chunk) {
-                (SnapshotStage::Finished, _) => return None,
-                (SnapshotStage::Header, _) => SnapshotStage::Import,
-                (SnapshotStage::Import, _) => SnapshotStage::Site,
-                (SnapshotStage::Site, _) => SnapshotStage::Origin,
-                (SnapshotStage::Origin, _) => SnapshotStage::Pair,
-                (SnapshotStage::Pair, _) => SnapshotStage::Losses,
-                (SnapshotStage::Losses, _) => SnapshotStage::Auth,
-                (SnapshotStage::Auth, None) => SnapshotStage::Leases,
-                (SnapshotStage::Leases, None) => SnapshotStage::LeaseOwners,
-                (SnapshotStage::LeaseOwners, None) => SnapshotStage::Sessions,
-                (SnapshotStage::Sessions, None) => SnapshotStage::SessionOwners,
-                (SnapshotStage::SessionOwners, None) => SnapshotStage::SessionOutcomes,
-                (SnapshotStage::SessionOutcomes, None) => SnapshotStage::IdempotencyKeys,
-                (SnapshotStage::IdempotencyKeys, None) => SnapshotStage::Versions,
-                (SnapshotStage::Versions, None) => SnapshotStage::End,
-                (SnapshotStage::End, _) => SnapshotStage::Finished,
-                (stage, Some(_)) => stage,
-            };
-            if next != walk.stage {
-                walk.stage = next;
+            let kind = *CHUNK_ORDER.get(walk.stage)?;
+            let chunk = self.chunk(walk, kind, bytes_budget.max(1));
+            if chunk.is_none() || kind.is_single() {
+                walk.stage += 1;
                 walk.position = (0, 0);
             }
             if chunk.is_some() {
@@ -308,57 +273,58 @@ impl Store {
         self.pin.as_ref().is_some_and(|pin| pin.belongs_to(&walk.token))
     }
 
-    /// The next chunk of the present stage; `None` if it has no more rows.
-    fn chunk(&self, walk: &mut SnapshotIterator, budget: usize) -> Option<Bytes> {
+    /// The next chunk of `kind`; `None` if there are no more rows of it.
+    fn chunk(
+        &self,
+        walk: &mut SnapshotIterator,
+        kind: SnapshotChunkKind,
+        budget: usize,
+    ) -> Option<Bytes> {
         let number = walk.chunk_number;
-        let chunk = |kind| ChunkWriter::new(number, kind, budget);
+        let chunk = ChunkWriter::new(number, kind, budget);
         let (ordinal, index) = walk.position;
-        match walk.stage {
-            SnapshotStage::Header => {
-                let mut chunk = chunk(SnapshotChunkKind::Header);
-                chunk.push(&walk.header);
-                Some(chunk.finish())
-            }
-            SnapshotStage::Import => {
+        match kind {
+            SnapshotChunkKind::Header => chunk.only_row(Some(&walk.header)),
+            SnapshotChunkKind::Import => {
                 let row = walk.import_source.map(|source| ImportRow { source });
-                chunk(SnapshotChunkKind::Import).only_row(row)
+                chunk.only_row(row)
             }
-            SnapshotStage::Site => chunk(SnapshotChunkKind::Site).only_row(walk.site.as_deref()),
-            SnapshotStage::Origin => chunk(SnapshotChunkKind::Origin).only_row(walk.origin),
-            SnapshotStage::Pair => chunk(SnapshotChunkKind::Pair).only_row(walk.pair.as_deref()),
-            SnapshotStage::Losses => {
+            SnapshotChunkKind::Site => chunk.only_row(walk.site.as_deref()),
+            SnapshotChunkKind::Origin => chunk.only_row(walk.origin),
+            SnapshotChunkKind::Pair => chunk.only_row(walk.pair.as_deref()),
+            SnapshotChunkKind::Losses => {
                 let row = Some(&*walk.losses).filter(|losses| !losses.is_empty());
-                chunk(SnapshotChunkKind::Losses).only_row(row)
+                chunk.only_row(row)
             }
-            SnapshotStage::Auth => {
+            SnapshotChunkKind::Auth => {
                 let rows = (index..).zip(walk.auth.rows(index));
-                chunk(SnapshotChunkKind::Auth).rows(rows, |at| walk.position.1 = at + 1)
+                chunk.rows(rows, |at| walk.position.1 = at + 1)
             }
-            SnapshotStage::Leases => {
+            SnapshotChunkKind::Leases => {
                 let rows = walk.leases[index..].iter().enumerate();
-                chunk(SnapshotChunkKind::Leases).rows(rows, |at| walk.position.1 = index + at + 1)
+                chunk.rows(rows, |at| walk.position.1 = index + at + 1)
             }
-            SnapshotStage::LeaseOwners => {
+            SnapshotChunkKind::LeaseOwners => {
                 let rows = (index..).zip(&walk.lease_owners[index..]);
-                chunk(SnapshotChunkKind::LeaseOwners).rows(rows, |at| walk.position.1 = at + 1)
+                chunk.rows(rows, |at| walk.position.1 = at + 1)
             }
-            SnapshotStage::Sessions => {
+            SnapshotChunkKind::Sessions => {
                 let rows = walk.sessions[index..].iter().map(|session| {
                     let (id, last_write_ms, lowest_awaited) = session.row();
                     SessionRow { id, last_write_ms, lowest_awaited }
                 });
                 let rows = rows.enumerate();
-                chunk(SnapshotChunkKind::Sessions).rows(rows, |at| walk.position.1 = index + at + 1)
+                chunk.rows(rows, |at| walk.position.1 = index + at + 1)
             }
-            SnapshotStage::SessionOwners => {
+            SnapshotChunkKind::SessionOwners => {
                 let rows =
                     walk.sessions.iter().enumerate().skip(index).filter_map(|(at, session)| {
                         let (owner, (id, ..)) = (session.owner(), session.row());
                         (!owner.is_empty()).then_some((at, SessionOwnerRow { session: id, owner }))
                     });
-                chunk(SnapshotChunkKind::SessionOwners).rows(rows, |at| walk.position.1 = at + 1)
+                chunk.rows(rows, |at| walk.position.1 = at + 1)
             }
-            SnapshotStage::SessionOutcomes => {
+            SnapshotChunkKind::SessionOutcomes => {
                 // The position is the index of a session and the number of its outcomes already
                 // written.
                 let first = usize::try_from(ordinal).expect("an index into a vector");
@@ -372,37 +338,36 @@ impl Store {
                         ((first + at, written + offset + 1), row)
                     })
                 });
-                chunk(SnapshotChunkKind::SessionOutcomes)
-                    .rows(rows, |(at, offset)| walk.position = (at as u64, offset))
+                chunk.rows(rows, |(at, offset)| walk.position = (at as u64, offset))
             }
-            SnapshotStage::IdempotencyKeys => {
+            SnapshotChunkKind::IdempotencyKeys => {
                 let rows = self.idempotency.pinned_from(ordinal).map(|(sequence, row)| {
                     let (key, applied_ms) = (row.key.clone(), row.applied_ms);
                     (sequence, IdempotencyRow { key, applied_ms, kept: &row.kept })
                 });
-                chunk(SnapshotChunkKind::IdempotencyKeys)
-                    .rows(rows, |sequence| walk.position.0 = sequence + 1)
+                chunk.rows(rows, |sequence| walk.position.0 = sequence + 1)
             }
-            SnapshotStage::Versions if self.keyspace.log.values.was_cold => {
+            SnapshotChunkKind::Versions if self.keyspace.log.values.was_cold => {
                 let logical_budget = (budget as u64).saturating_mul(LOGICAL_BUDGET_FACTOR);
                 let versions = self.keyspace.log.pinned_slice(walk.log, ordinal, logical_budget);
                 let rows = versions.map(|(ordinal, it)| ((ordinal, it), stored_row(it)));
-                chunk(SnapshotChunkKind::StoredVersions).rows(rows, |(ordinal, version)| {
+                let chunk = ChunkWriter::new(number, SnapshotChunkKind::StoredVersions, budget);
+                chunk.rows(rows, |(ordinal, version)| {
                     walk.position.0 = ordinal + 1;
                     walk.versions_hash_left -= version.hash();
                     walk.cold.extend(version.value.as_cold().cloned());
                 })
             }
-            SnapshotStage::Versions => {
+            SnapshotChunkKind::Versions => {
                 let rows = self.keyspace.log.pinned_from(walk.log, ordinal);
                 let rows = rows.map(|(ordinal, version)| ((ordinal, version), version));
-                chunk(SnapshotChunkKind::Versions).rows(rows, |(ordinal, version)| {
+                chunk.rows(rows, |(ordinal, version)| {
                     walk.position.0 = ordinal + 1;
                     walk.versions_hash_left -= version.hash();
                 })
             }
-            SnapshotStage::End => Some(chunk(SnapshotChunkKind::End).finish()),
-            SnapshotStage::Finished => None,
+            SnapshotChunkKind::End => Some(chunk.finish()),
+            SnapshotChunkKind::StoredVersions => unreachable!("it takes the place of `Versions`"),
         }
     }
 }

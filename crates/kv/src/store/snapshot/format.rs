@@ -72,6 +72,33 @@ pub(crate) enum SnapshotChunkKind {
     Origin = 15,
 }
 
+impl SnapshotChunkKind {
+    /// Whether a snapshot has at most one chunk of this kind.
+    pub(crate) const fn is_single(self) -> bool {
+        use SnapshotChunkKind::{End, Header, Import, Losses, Origin, Pair, Site};
+        matches!(self, Header | Import | Site | Origin | Pair | Losses | End)
+    }
+}
+
+/// The kinds of chunks, in the order in which they must appear.
+pub(crate) const CHUNK_ORDER: [SnapshotChunkKind; 15] = [
+    SnapshotChunkKind::Header,
+    SnapshotChunkKind::Import,
+    SnapshotChunkKind::Site,
+    SnapshotChunkKind::Origin,
+    SnapshotChunkKind::Pair,
+    SnapshotChunkKind::Losses,
+    SnapshotChunkKind::Auth,
+    SnapshotChunkKind::Leases,
+    SnapshotChunkKind::LeaseOwners,
+    SnapshotChunkKind::Sessions,
+    SnapshotChunkKind::SessionOwners,
+    SnapshotChunkKind::SessionOutcomes,
+    SnapshotChunkKind::IdempotencyKeys,
+    SnapshotChunkKind::Versions,
+    SnapshotChunkKind::End,
+];
+
 /// The first chunk: the scalar state, and the hash that the whole state must have.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotHeader {

@@ -9,6 +9,7 @@ pub(crate) mod measure;
 
 use std::sync::Arc;
 
+use bytes::Buf;
 use mainstay_codec::DecodeError;
 use serde::de::DeserializeOwned;
 
@@ -18,13 +19,15 @@ use crate::{
     index::arena::KEY_LEN_MAX,
     key::Key,
     session::cached_outcome::CachedOutcome,
-    store::snapshot::value_place::ValuePlace,
     store::{
         Store,
-        snapshot::format::{
-            CHECKSUM_LEN, CHUNK_HEADER_LEN, IdempotencyRow, ImportRow, LeaseOwnerRow, LeaseRow,
-            ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow, SessionOwnerRow, SessionRow,
-            SnapshotChunkKind, SnapshotHeader,
+        snapshot::{
+            format::{
+                CHECKSUM_LEN, CHUNK_HEADER_LEN, CHUNK_ORDER, IdempotencyRow, ImportRow,
+                LeaseOwnerRow, LeaseRow, ROW_HEADER_LEN, SNAPSHOT_FORMAT, SessionOutcomeRow,
+                SessionOwnerRow, SessionRow, SnapshotChunkKind, SnapshotHeader,
+            },
+            value_place::ValuePlace,
         },
         value_placement::ValuePlacement,
     },
@@ -255,31 +258,13 @@ impl StoreRestorer {
     }
 
     fn next_kind(&self, kind: u8) -> Result<SnapshotChunkKind, RestoreError> {
-        // In the order in which they must appear.
-        const KINDS: [SnapshotChunkKind; 15] = [
-            SnapshotChunkKind::Header,
-            SnapshotChunkKind::Import,
-            SnapshotChunkKind::Site,
-            SnapshotChunkKind::Origin,
-            SnapshotChunkKind::Pair,
-            SnapshotChunkKind::Losses,
-            SnapshotChunkKind::Auth,
-            SnapshotChunkKind::Leases,
-            SnapshotChunkKind::LeaseOwners,
-            SnapshotChunkKind::Sessions,
-            SnapshotChunkKind::SessionOwners,
-            SnapshotChunkKind::SessionOutcomes,
-            SnapshotChunkKind::IdempotencyKeys,
-            SnapshotChunkKind::Versions,
-            SnapshotChunkKind::End,
-        ];
         let first = self.next_chunk == 0;
         let ended = !first && self.kind == SnapshotChunkKind::End;
-        let rank = |kind: u8| KINDS.iter().position(|known| *known as u8 == kind);
+        let rank = |kind: u8| CHUNK_ORDER.iter().position(|known| *known as u8 == kind);
         let rank_before = rank(self.kind as u8);
         rank(kind)
             .filter(|rank| Some(*rank) >= rank_before && !ended)
-            .map(|rank| KINDS[rank])
+            .map(|rank| CHUNK_ORDER[rank])
             .filter(|kind| first == (*kind == SnapshotChunkKind::Header))
             .ok_or(RestoreError::Kind { number: self.next_chunk, kind })
     }
@@ -439,17 +424,17 @@ impl<'a> RowReader<'a> {
         let Some((head, rest)) = chunk.split_first_chunk::<CHUNK_HEADER_LEN>() else {
             return Err(RestoreError::Short { len: chunk.len() });
         };
-        let word =
-            |at: usize| u32::from_le_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
-        let number = expected.unwrap_or(word(CHECKSUM_LEN));
-        let (found, computed) = (word(0), mainstay_codec::checksum(0, &chunk[CHECKSUM_LEN..]));
+        let mut head = &head[..];
+        let (found, stated_number, kind) = (head.get_u32_le(), head.get_u32_le(), head.get_u8());
+        let number = expected.unwrap_or(stated_number);
+        let computed = mainstay_codec::checksum(0, &chunk[CHECKSUM_LEN..]);
         if found != computed {
             return Err(RestoreError::Checksum { number, found, computed });
         }
-        if word(CHECKSUM_LEN) != number {
-            return Err(RestoreError::Order { expected: number, found: word(CHECKSUM_LEN) });
+        if stated_number != number {
+            return Err(RestoreError::Order { expected: number, found: stated_number });
         }
-        Ok((head[CHUNK_HEADER_LEN - 1], Self { number, rest }))
+        Ok((kind, Self { number, rest }))
     }
 
     pub(super) fn next(&mut self) -> Result<Option<&'a [u8]>, RestoreError> {
