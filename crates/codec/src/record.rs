@@ -7,7 +7,10 @@
 //! Decoding has a size limit, so a forged or corrupt length cannot cause a large allocation. Bytes
 //! left over after a value are an error.
 
-use bincode::config::{Configuration, Limit, LittleEndian, Varint};
+use bincode::{
+    config::{Configuration, Limit, LittleEndian, Varint},
+    enc::write::SizeWriter,
+};
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The upper bound of all limits passed to [`decode`]: 256 MiB.
@@ -87,9 +90,9 @@ pub fn encode_into<T: Serialize + ?Sized>(
 /// # Errors
 /// As [`encode`].
 pub fn encoded_len<T: Serialize + ?Sized>(value: &T) -> Result<usize, EncodeError> {
-    let mut count = ByteCount(0);
-    bincode::serde::encode_into_std_write(value, &mut count, CONFIG)
-        .map(|_written| count.0)
+    let mut size = SizeWriter::default();
+    bincode::serde::encode_into_writer(value, &mut size, CONFIG)
+        .map(|()| size.bytes_written)
         .map_err(|source| EncodeError { type_name: std::any::type_name::<T>(), source })
 }
 
@@ -110,20 +113,6 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limit: usize) -> Result<T, Deco
         return Err(DecodeError::Surplus { surplus: bytes.len() - used, type_name });
     }
     Ok(value)
-}
-
-/// Counts bytes without storing them.
-struct ByteCount(usize);
-
-impl std::io::Write for ByteCount {
-    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0 += bytes.len();
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> std::io::Result<()> {
-        Ok(())
-    }
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@
 pub(crate) mod arena;
 mod cursor;
 
-use std::{fmt, ops::Bound};
+use std::ops::Bound;
 
 use self::{
     arena::{NodeArena, StagedLeaves, TrieBranch, TrieNode},
@@ -232,12 +232,6 @@ impl KeyTrie {
         // The keys below are all less than the key or all greater, or the only one is equal to it.
         let is_after = if difference.is_none() { greater } else { closest < key };
         if is_after { cursor.next() } else { cursor.settled() }
-    }
-}
-
-impl fmt::Debug for KeyTrie {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("KeyTrie").finish_non_exhaustive()
     }
 }
 

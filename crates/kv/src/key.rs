@@ -6,7 +6,7 @@
 use std::{cmp::Ordering, fmt, sync::Arc};
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// The longest key that is stored inline.
 const INLINE_LEN_MAX: usize = 22;
@@ -103,21 +103,8 @@ impl Serialize for Key {
 
 impl<'de> Deserialize<'de> for Key {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct KeyVisitor;
-
-        impl de::Visitor<'_> for KeyVisitor {
-            type Value = Key;
-
-            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("the bytes of a key")
-            }
-
-            fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Key, E> {
-                Ok(Key::new(bytes))
-            }
-        }
-
-        deserializer.deserialize_bytes(KeyVisitor)
+        // `mainstay_codec::decode` lends the bytes, so a short key needs no allocation.
+        <&[u8]>::deserialize(deserializer).map(Self::new)
     }
 }
 

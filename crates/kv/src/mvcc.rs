@@ -37,7 +37,6 @@ use crate::{
 };
 
 /// The keys and their history.
-#[derive(Debug)]
 pub(crate) struct Keyspace {
     /// The newest version of every key that has any, tombstones included.
     pub(crate) index: KeyTrie,
@@ -99,9 +98,9 @@ impl WriteTxn {
     }
 }
 
-impl Keyspace {
+impl Default for Keyspace {
     /// No keys, at revision 1.
-    pub(crate) fn new() -> Self {
+    fn default() -> Self {
         Self {
             index: KeyTrie::default(),
             log: VersionLog::default(),
@@ -112,7 +111,9 @@ impl Keyspace {
             bytes: 0,
         }
     }
+}
 
+impl Keyspace {
     /// Begins a transaction; nothing changes until it writes.
     pub(crate) const fn begin(&self) -> WriteTxn {
         WriteTxn { revision: self.revision + 1, count: 0 }

@@ -308,11 +308,10 @@ impl Session {
 
     fn forget_below(&mut self, lowest_awaited: u64) {
         self.lowest_awaited = self.lowest_awaited.max(lowest_awaited);
-        while self.outcomes.front().is_some_and(|first| first.number < self.lowest_awaited) {
-            if let Some(forgotten) = self.outcomes.pop_front() {
-                self.outcome_bytes -= forgotten.bytes;
-                self.outcome_hash -= forgotten.hash;
-            }
+        let is_forgotten = |first: &mut SessionWriteOutcome| first.number < self.lowest_awaited;
+        while let Some(forgotten) = self.outcomes.pop_front_if(is_forgotten) {
+            self.outcome_bytes -= forgotten.bytes;
+            self.outcome_hash -= forgotten.hash;
         }
     }
 }

@@ -66,6 +66,7 @@ pub(crate) const ENDED_LEASES_MAX: usize = 1_000;
 const REMOVAL_SLACK_MS: u64 = 1_000;
 
 /// The replicated state machine.
+#[derive(Default)]
 pub struct Store {
     keyspace: Keyspace,
     leases: LeaseTable,
@@ -73,7 +74,7 @@ pub struct Store {
     idempotency: IdempotencyTable,
     auth: AuthTable,
     settings: Settings,
-    settings_hash: StateHash,
+    settings_hash: SettingsHash,
     /// The number of applied envelopes; it only grows.
     sequence: u64,
     /// The replicated clock; it never goes back.
@@ -111,35 +112,7 @@ impl Store {
     /// clock at 0 and default settings.
     #[must_use]
     pub fn new() -> Self {
-        let mut store = Self {
-            keyspace: Keyspace::new(),
-            leases: LeaseTable::default(),
-            sessions: SessionTable::default(),
-            idempotency: IdempotencyTable::default(),
-            auth: AuthTable::default(),
-            settings: Settings::default(),
-            settings_hash: StateHash::default(),
-            sequence: 0,
-            clock_ms: 0,
-            wall_max_ms: 0,
-            wall_ms: 0,
-            import_source: None,
-            site: Arc::default(),
-            pair: None,
-            pair_hash: StateHash::default(),
-            origin: None,
-            losses: Arc::default(),
-            losses_hash: StateHash::default(),
-            fill: None,
-            replaced: None,
-            pin: None,
-            history_pins: Vec::new(),
-            deletions: BulkDeletes::default(),
-            provided: LoadedValues::new(),
-            scratch: Vec::new(),
-        };
-        store.set_settings(Settings::default());
-        store
+        Self::default()
     }
 
     /// The number of applied envelopes.
@@ -196,7 +169,7 @@ impl Store {
             .word(self.wall_max_ms)
             .finish();
         sum += import_hash(self.import_source);
-        sum += self.settings_hash;
+        sum += self.settings_hash.0;
         sum += self.pair_hash;
         sum += self.losses_hash;
         sum += self.keyspace.log.hash();
@@ -227,7 +200,9 @@ impl Store {
             + self.idempotency.bytes()
             + self.auth.bytes()
             + self.leases.count() * ROW_OVERHEAD_BYTES;
-        QuotaUsage::new(bytes, &self.settings)
+        let quota_bytes = self.settings.quota_bytes;
+        let warning = bytes >= self.settings.warning_bytes();
+        QuotaUsage { bytes, quota_bytes, warning, full: bytes >= quota_bytes }
     }
 
     /// The number of keys that exist now.
@@ -302,17 +277,24 @@ impl Store {
     }
 
     pub(crate) fn set_settings(&mut self, settings: Settings) {
-        self.scratch.clear();
-        mainstay_codec::encode_into(&settings, &mut self.scratch)
-            .expect("settings are numbers, which can be encoded");
-        self.settings_hash = RowHasher::new(HashedRowKind::Settings).bytes(&self.scratch).finish();
+        self.settings_hash = SettingsHash::of(&settings);
         self.settings = settings;
     }
 }
 
-impl Default for Store {
+/// The part of the state's hash that the settings contribute.
+struct SettingsHash(StateHash);
+
+impl SettingsHash {
+    fn of(settings: &Settings) -> Self {
+        let bytes = mainstay_codec::encode(settings).expect("settings are numbers");
+        Self(RowHasher::new(HashedRowKind::Settings).bytes(&bytes).finish())
+    }
+}
+
+impl Default for SettingsHash {
     fn default() -> Self {
-        Self::new()
+        Self::of(&Settings::default())
     }
 }
 
@@ -364,16 +346,6 @@ pub struct QuotaUsage {
     pub full: bool,
 }
 
-impl QuotaUsage {
-    pub(crate) const fn new(bytes: u64, settings: &Settings) -> Self {
-        Self {
-            bytes,
-            quota_bytes: settings.quota_bytes,
-            warning: bytes >= settings.warning_bytes(),
-            full: bytes >= settings.quota_bytes,
-        }
-    }
-}
 #[cfg(test)]
 mod tests {
     use super::*;

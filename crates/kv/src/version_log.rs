@@ -341,10 +341,10 @@ impl VersionLog {
     }
 
     /// The chunk that holds the first version at or after an ordinal, for verification.
-    pub(crate) fn chunk_from(&self, ordinal: u64) -> Option<VersionChunkView<'_>> {
+    pub(crate) fn chunk_from(&self, ordinal: u64) -> Option<&VersionChunk> {
         let first = self.closed_at(ordinal).unwrap_or(0);
         let mut chunks = self.closed[first..].iter().chain(std::iter::once(&self.open));
-        chunks.find(|chunk| chunk.from(ordinal).next().is_some()).map(VersionChunkView)
+        chunks.find(|chunk| chunk.from(ordinal).next().is_some())
     }
 
     /// The sum of the chunks' hashes, which must equal [`Self::hash`].
@@ -403,20 +403,6 @@ pub(crate) struct FreedVersion {
     pub(crate) bytes: u64,
     /// The previous version of its key.
     pub(crate) previous: VersionRef,
-}
-
-/// One chunk of the log, for verification.
-pub(crate) struct VersionChunkView<'a>(&'a VersionChunk);
-
-impl<'a> VersionChunkView<'a> {
-    /// The expected sum of the versions' hashes.
-    pub(crate) const fn hash(&self) -> StateHash {
-        self.0.hash
-    }
-
-    pub(crate) fn versions(&self) -> impl Iterator<Item = (u64, &'a Version)> + use<'a> {
-        self.0.from(0)
-    }
 }
 
 #[cfg(test)]
@@ -506,10 +492,10 @@ mod tests {
         let mut count = 0;
         while let Some(chunk) = log.chunk_from(next) {
             let mut sum = StateHash::default();
-            chunk.versions().for_each(|(_, version)| sum += version.hash());
-            assert_eq!(chunk.hash(), sum);
-            count += chunk.versions().count() as u64;
-            next = chunk.versions().last().map_or(next, |(ordinal, _)| ordinal + 1);
+            chunk.from(0).for_each(|(_, version)| sum += version.hash());
+            assert_eq!(chunk.hash, sum);
+            count += chunk.from(0).count() as u64;
+            next = chunk.from(0).last().map_or(next, |(ordinal, _)| ordinal + 1);
         }
         assert_eq!(count, log.count());
     }

@@ -18,7 +18,7 @@
 
 pub(crate) mod compressed_values;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use mainstay_codec::{DecodeError, DecompressError, EncodeError};
 use serde::{Deserialize, Serialize};
 
@@ -257,9 +257,7 @@ impl Envelope {
 }
 
 fn word(header: &[u8; HEADER_LEN], at: usize) -> u64 {
-    let mut word = [0; 8];
-    word.copy_from_slice(&header[at..at + 8]);
-    u64::from_le_bytes(word)
+    (&header[at..]).get_u64_le()
 }
 
 #[cfg(test)]

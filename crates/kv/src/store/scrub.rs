@@ -12,8 +12,6 @@
 //! Versions and idempotency keys that are added after its start are left to the next scrub, so it
 //! ends however fast the store grows.
 
-use std::fmt;
-
 use crate::{
     cold::ColdValue,
     state_hash::StateHash,
@@ -50,29 +48,34 @@ pub enum ScrubProgress {
 }
 
 /// The location of the corruption.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum CorruptionLocation {
     /// In versions of keys.
+    #[display("the versions from revision {from_revision}")]
     Versions {
         /// The revision of the first version in the corrupt chunk.
         from_revision: u64,
     },
     /// In the index: a version is not found by its key.
+    #[display("the index of revision {revision}")]
     Index {
         /// The revision of the version.
         revision: u64,
     },
     /// In a session.
+    #[display("a session")]
     Session {
         /// The session.
         id: u64,
     },
     /// In an idempotency key.
+    #[display("the idempotency key of sequence {sequence}")]
     IdempotencyKey {
         /// The sequence of its first application.
         sequence: u64,
     },
     /// In the leases, users or roles, or in the stored hashes.
+    #[display("the leases, the users or the stored hashes")]
     Sums,
 }
 
@@ -143,7 +146,7 @@ impl Scrub {
         let mut sum = StateHash::default();
         let mut from_revision = None;
         let mut next = ordinal;
-        for (ordinal, version) in chunk.versions() {
+        for (ordinal, version) in chunk.from(0) {
             let revision = version.mod_revision;
             from_revision.get_or_insert(revision);
             sum += version.hash();
@@ -157,7 +160,7 @@ impl Scrub {
             }
             next = ordinal + 1;
         }
-        if sum != chunk.hash() {
+        if sum != chunk.hash {
             return Err(CorruptionLocation::Versions { from_revision: from_revision.unwrap_or(0) });
         }
         self.stage = ScrubStage::Versions(next);
@@ -192,22 +195,6 @@ impl Scrub {
         self.bytes += self.scratch.len() as u64 + ROW_OVERHEAD_BYTES;
         self.stage = ScrubStage::IdempotencyKeys(sequence + 1);
         Ok(())
-    }
-}
-
-impl fmt::Display for CorruptionLocation {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Versions { from_revision } => {
-                write!(formatter, "the versions from revision {from_revision}")
-            }
-            Self::Index { revision } => write!(formatter, "the index of revision {revision}"),
-            Self::Session { .. } => formatter.write_str("a session"),
-            Self::IdempotencyKey { sequence } => {
-                write!(formatter, "the idempotency key of sequence {sequence}")
-            }
-            Self::Sums => formatter.write_str("the leases, the users or the stored hashes"),
-        }
     }
 }
 

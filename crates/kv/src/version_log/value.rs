@@ -5,7 +5,7 @@
 use std::{cell::RefCell, fmt};
 
 use bytes::Bytes;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::cold::{ColdValue, LoadedValues, MissingValues, StoredValue};
@@ -186,26 +186,7 @@ impl Serialize for Value {
 
 impl<'de> Deserialize<'de> for Value {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct ValueVisitor;
-
-        impl de::Visitor<'_> for ValueVisitor {
-            type Value = Value;
-
-            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("the bytes of a value")
-            }
-
-            fn visit_bytes<E: de::Error>(self, bytes: &[u8]) -> Result<Value, E> {
-                Ok(Value::inline(bytes)
-                    .unwrap_or_else(|| Value::Shared(Bytes::copy_from_slice(bytes))))
-            }
-
-            fn visit_byte_buf<E: de::Error>(self, bytes: Vec<u8>) -> Result<Value, E> {
-                Ok(Value::new(Bytes::from(bytes)))
-            }
-        }
-
-        deserializer.deserialize_byte_buf(ValueVisitor)
+        Bytes::deserialize(deserializer).map(Self::new)
     }
 }
 
