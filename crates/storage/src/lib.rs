@@ -44,10 +44,13 @@ mod wal;
 pub use data_dir::address_changes::{AddressChange, FILE_NAME as ADDRESS_CHANGES_FILE};
 pub use data_dir::damaged::{DamagedDirectory, SurveyOptions};
 pub use data_dir::entry_names;
-pub use data_dir::evidence::set_aside;
-pub use data_dir::evidence::{count_kept_files, keep_copy, keep_first_copy, trim_kept_files};
-pub use data_dir::inventory::{NODE_RECORD_FILE, is_node_file, remove_unrecorded_files};
-pub use data_dir::inventory::{is_segment_file, is_snapshot_file, is_state_file};
+pub use data_dir::evidence::{
+    count_kept_files, keep_copy, keep_first_copy, set_aside, trim_kept_files,
+};
+pub use data_dir::inventory::{
+    NODE_RECORD_FILE, is_node_file, is_segment_file, is_snapshot_file, is_state_file,
+    remove_unrecorded_files,
+};
 pub use data_dir::markers::Marker;
 pub use data_dir::node_record::{NODE_NAME_BYTES_MAX, NodeRecord, NodeRecordError};
 pub use data_dir::offline_reader::{OfflineReadError, OfflineReader};
@@ -56,30 +59,29 @@ pub use data_dir::repair_record::{
     REPAIR_RECORD_BYTES_MAX, load_repair_record, save_repair_record,
 };
 pub use entry::{LogEntry, LogPosition};
-pub use error::corruption::Corruption;
-pub use error::corruption::DamagedRange;
+pub use error::corruption::{Corruption, DamagedRange};
 pub use error::failure::{FreeSpaceState, StorageFailure};
-pub use error::open::FileAction;
-pub use error::open::OpenError;
+pub use error::open::{FileAction, OpenError};
 pub use identity::{ForeignFileError, Identity};
 pub use options::{StorageOptions, ValueOptions};
 pub use snapshot::SnapshotInfo;
 pub use snapshot::format::{SNAPSHOT_CHUNK_BYTES_MAX, SNAPSHOT_META_BYTES_MAX, SnapshotFormat};
 pub use snapshot::reader::{SnapshotReadError, SnapshotReader};
-pub use snapshot::writer::SnapshotTarget;
-pub use snapshot::writer::SnapshotWriter;
+pub use snapshot::writer::{SnapshotTarget, SnapshotWriter};
 pub use storage::missing_files::MissingFile;
 pub use storage::open::RecoveredState;
 pub use storage::replace::SnapshotPin;
 pub use storage::scrub::{FileScrub, FileScrubError, ScrubbedFiles};
 pub use storage::{ENTRY_BYTES_MAX, Storage, SyncProgress};
+pub use values::writer::ValueWriter;
 pub use values::{
     DeviceReader, ValueExtent, ValueFile, ValueFileStats, ValueFiles, value_file_id,
-    value_file_name, writer::ValueWriter,
+    value_file_name,
 };
 pub use vote::Vote;
 pub use wal::known_terms::{KnownTerms, TermSpan};
 pub use wal::reader::ReadError;
-pub use wal::recovery::{TornTail, replace_log::RepairedLog};
+pub use wal::recovery::TornTail;
+pub use wal::recovery::replace_log::RepairedLog;
 pub use wal::sync_stats::SyncStats;
 pub use wal::write_queue::SyncCallback;

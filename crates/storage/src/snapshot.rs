@@ -142,24 +142,15 @@ pub(crate) async fn read_snapshot(
     name: &str,
     number: u64,
 ) -> Result<(SnapshotFile, SnapshotTrailer), OpenError> {
-    let failed = |action| {
-        let file = name.to_owned();
-        move |source| OpenError::File { action, file, source }
-    };
-    let damaged = |offset: u64| {
-        move |fault: SnapshotFormatError| match fault {
-            SnapshotFormatError::Foreign(source) => OpenError::foreign(name, source),
-            fault => OpenError::damaged(name, offset, CorruptionKind::Snapshot(fault)),
-        }
-    };
+    let failed = |action| move |source| OpenError::File { action, file: name.to_owned(), source };
+    let damaged =
+        |offset| move |fault| OpenError::damaged(name, offset, CorruptionKind::Snapshot(fault));
     let file = disk.open(name).await.map_err(failed(FileAction::Open))?;
     let bytes = disk.length(file).await.map_err(failed(FileAction::Measure))?;
     let front_len = FILE_HEADER_LEN + SNAPSHOT_RECORD_LEN;
     let front = disk.read_at(file, 0, front_len).await.map_err(failed(FileAction::Read))?;
-    identity
-        .check(&front, FileKind::Snapshot, SNAPSHOT_FORMAT)
-        .map_err(SnapshotFormatError::from)
-        .map_err(damaged(0))?;
+    let checked = identity.check(&front, FileKind::Snapshot, SNAPSHOT_FORMAT);
+    checked.map_err(|source| OpenError::foreign(name, source))?;
     let (header, record) = front.split_at(FILE_HEADER_LEN);
     let record = RecordHeader::read(record).map_err(damaged(header.len() as u64))?;
     let body = disk.read_at(file, front_len as u64, record.body_len).await;

@@ -96,7 +96,11 @@ impl Storage {
         range: Range<u64>,
         bytes_max: usize,
     ) -> Result<Vec<LogEntry>, ReadError> {
-        reader::read(self.shared(), range, bytes_max).await
+        self.try_read(range, bytes_max).await.inspect_err(|error| {
+            if let Some(failure) = reader::as_failure(error) {
+                self.shared().fail(failure);
+            }
+        })
     }
 
     /// As [`Self::read`], for entries that this node does not need itself: storage goes on after

@@ -9,8 +9,6 @@
 //! 3. write the repaired log, which replaces all segments at once, and remove those
 //! 4. set damaged snapshots and a damaged vote file aside
 
-mod prefix;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -25,7 +23,7 @@ use parking_lot::Mutex;
 use crate::{
     data_dir::{
         evidence::{keep_copy, original_name, set_aside},
-        inventory::FileInventory,
+        inventory::{FileInventory, list_files},
     },
     disk::{
         SECTOR_LEN,
@@ -121,9 +119,7 @@ impl DamagedDirectory {
     /// [`OpenError`]: the vote is lost, a file is not this node's, or the disk fails.
     pub async fn survey(disk: Arc<dyn Disk>, options: SurveyOptions) -> Result<Self, OpenError> {
         let disk = RetryingDisk::over(disk);
-        let names = disk.list().await;
-        let names =
-            names.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
+        let names = list_files(&disk).await?;
         let directory =
             Self::read_files(disk, names, options, LostValues::DamageTheSnapshot).await?;
         for name in &directory.inventory.leftovers {
@@ -354,6 +350,34 @@ impl DamagedDirectory {
     #[must_use]
     pub fn covered(&self) -> Option<LogPosition> {
         self.snapshot()?.last
+    }
+
+    /// The entries after the snapshot, up to the first of which no sound frame has a copy.
+    ///
+    /// They are those of the newest log that can be traced back to the snapshot. That is the last
+    /// one, unless damage hides a change of term; then it is the log as it stood before that damage.
+    pub(super) fn intact_prefix(&self) -> Vec<TermSpan> {
+        let terms = self.known_terms();
+        let covered = self.covered();
+        let follows_snapshot = |end: &LogPosition| match covered {
+            Some(covered) => terms.term_at(*end, covered.index) == Some(covered.term),
+            None => terms.term_at(*end, 0).is_some(),
+        };
+        let earlier_ends = self.log.damage.iter().rev().filter_map(|range| range.after);
+        let Some(end) = self.last().into_iter().chain(earlier_ends).find(follows_snapshot) else {
+            return Vec::new();
+        };
+        let mut next = covered.map_or(0, |covered| covered.index + 1);
+        let mut prefix = Vec::new();
+        for span in terms.trace(end) {
+            while next <= span.last {
+                let sound = self.first_sound(TermSpan { first: next, ..span });
+                let Some(sound) = sound.filter(|sound| sound.first == next) else { return prefix };
+                next = sound.last + 1;
+                prefix.push(sound);
+            }
+        }
+        prefix
     }
 
     pub(super) fn snapshot_file(&self) -> Option<Arc<SnapshotFile>> {

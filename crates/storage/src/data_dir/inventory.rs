@@ -10,6 +10,7 @@ use crate::{
         repair_record::FILE_NAME as REPAIRS,
     },
     disk::{probe::PROBE, record_file::TEMPORARY},
+    error::open::{FileAction, OpenError},
     snapshot::snapshot_number,
     values::{value_file_id, value_file_name},
     vote::{vote_name, vote_number},
@@ -38,6 +39,11 @@ pub(crate) struct FileInventory {
     pub(crate) has_probe: bool,
     /// An id above those of all segments in the directory, including unfinished ones.
     pub(crate) next_segment: u64,
+}
+
+/// The names of all files in the data directory.
+pub(crate) async fn list_files(disk: &Arc<dyn Disk>) -> Result<Vec<String>, OpenError> {
+    disk.list().await.map_err(|source| OpenError::file(FileAction::List, "the directory", source))
 }
 
 impl FileInventory {

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     data_dir::{
-        inventory::{FileInventory, NODE_RECORD_FILE},
+        inventory::{FileInventory, NODE_RECORD_FILE, list_files},
         peer_secret::PeerSecret,
     },
     disk::{record_file, retrying_disk::RetryingDisk},
@@ -158,9 +158,7 @@ impl NodeRecord {
     /// # Errors
     /// [`OpenError::Missing`] if not: its node does not know what it has promised.
     pub async fn require_vote(disk: &Arc<dyn Disk>) -> Result<(), OpenError> {
-        let names = RetryingDisk::over(Arc::clone(disk)).list().await;
-        let names =
-            names.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
+        let names = list_files(&RetryingDisk::over(Arc::clone(disk))).await?;
         if names.iter().any(|name| vote_number(name).is_some()) {
             return Ok(());
         }

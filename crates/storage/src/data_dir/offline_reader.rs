@@ -10,12 +10,12 @@ use mainstay_world::Disk;
 use crate::{
     data_dir::{
         damaged::DamagedDirectory,
-        inventory::FileInventory,
+        inventory::{FileInventory, list_files},
         node_record::{NodeRecord, NodeRecordError},
-        scan::{DiskIoQueues, ScannedFiles, read_files},
+        scan::{ScannedFiles, read_files},
     },
     entry::{LogEntry, LogPosition},
-    error::open::{FileAction, OpenError},
+    error::open::OpenError,
     snapshot::{
         SnapshotFile, SnapshotInfo,
         reader::{SnapshotReadError, SnapshotReader},
@@ -77,13 +77,11 @@ impl OfflineReader {
     pub async fn open(disk: Arc<dyn Disk>) -> Result<Self, OfflineReadError> {
         let directory = NodeRecord::load(&disk).await?.ok_or(OfflineReadError::Empty)?;
         let identity = directory.identity();
-        let listed = disk.list().await;
-        let names =
-            listed.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
-        let disks = DiskIoQueues { log: &disk, side: &disk };
+        let names = list_files(&disk).await?;
+
         // Keep no entries in memory, only the frame index.
         let limits = ReadLimits { cache_bytes: 0, copy_bytes_max: 0 };
-        let files = read_files(disks, &identity, &FileInventory::of(names), limits).await?;
+        let files = read_files(&disk, &disk, &identity, &FileInventory::of(names), limits).await?;
         let covered = files.covered();
         let ScannedFiles { vote, mut snapshot, log, .. } = files;
         if let Some(snapshot) = &mut snapshot {

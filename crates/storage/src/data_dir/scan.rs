@@ -19,13 +19,6 @@ use crate::{
 /// The most bytes that are read of a vote file; the format needs less.
 const VOTE_FILE_LEN_MAX: usize = 64 * 1024;
 
-/// The two I/O queues to the directory.
-#[derive(Clone, Copy)]
-pub(crate) struct DiskIoQueues<'a> {
-    pub(crate) log: &'a Arc<dyn Disk>,
-    pub(crate) side: &'a Arc<dyn Disk>,
-}
-
 /// The content of a directory's files.
 pub(crate) struct ScannedFiles {
     pub(crate) vote: VoteRecord,
@@ -45,16 +38,17 @@ impl ScannedFiles {
 /// Reads vote, snapshots and log; writes nothing. Of each snapshot only the first and last records
 /// are read.
 pub(crate) async fn read_files(
-    disks: DiskIoQueues<'_>,
+    log_disk: &Arc<dyn Disk>,
+    background_disk: &Arc<dyn Disk>,
     identity: &Identity,
     inventory: &FileInventory,
     limits: ReadLimits,
 ) -> Result<ScannedFiles, OpenError> {
-    let vote = read_vote(disks, identity, inventory).await?;
+    let vote = read_vote(log_disk, identity, inventory).await?;
     let mut snapshots = BTreeMap::new();
     let mut proven = vote.synced_frame;
     for (number, name) in &inventory.snapshots {
-        let (file, end) = read_snapshot(disks.side, identity, name, *number).await?;
+        let (file, end) = read_snapshot(background_disk, identity, name, *number).await?;
         proven = proven.max(end.synced_frame);
         snapshots.insert((file.info.last.map(|last| last.index), *number), file);
     }
@@ -72,7 +66,7 @@ pub(crate) async fn read_files(
         }
         ScannedLog::empty(limits.cache_bytes)
     } else {
-        read_log(disks.log, identity, &inventory.segments, proven, limits).await?
+        read_log(log_disk, identity, &inventory.segments, proven, limits).await?
     };
     let older_snapshots = snapshots.into_values().collect();
     let files = ScannedFiles { vote, snapshot, older_snapshots, log };
@@ -82,7 +76,7 @@ pub(crate) async fn read_files(
 
 /// The vote in the newest vote file; an empty directory has none.
 async fn read_vote(
-    disks: DiskIoQueues<'_>,
+    log_disk: &Arc<dyn Disk>,
     identity: &Identity,
     inventory: &FileInventory,
 ) -> Result<VoteRecord, OpenError> {
@@ -98,8 +92,8 @@ async fn read_vote(
     };
     let name = vote_name(*newest);
     let failed = |source| OpenError::file(FileAction::Read, &name, source);
-    let file = disks.log.open(&name).await.map_err(failed)?;
-    let bytes = disks.log.read_at(file, 0, VOTE_FILE_LEN_MAX).await.map_err(failed)?;
-    disks.log.close(file).await.map_err(failed)?;
+    let file = log_disk.open(&name).await.map_err(failed)?;
+    let bytes = log_disk.read_at(file, 0, VOTE_FILE_LEN_MAX).await.map_err(failed)?;
+    log_disk.close(file).await.map_err(failed)?;
     read_vote_file(&bytes, identity).map_err(|fault| OpenError::vote(&name, fault))
 }

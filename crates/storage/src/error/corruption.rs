@@ -107,8 +107,6 @@ pub(crate) struct IndexGap {
 /// Why a file is not a valid snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum SnapshotFormatError {
-    #[error(transparent)]
-    Foreign(#[from] ForeignFileError),
     #[error("the end of the snapshot is missing or damaged")]
     End,
     #[error("the head of the snapshot is missing or damaged")]

@@ -184,16 +184,13 @@ pub(crate) fn read_end(record: &[u8]) -> Result<SnapshotTrailer, SnapshotFormatE
     {
         return Err(SnapshotFormatError::End);
     }
-    let word = |at: usize| {
-        let mut word = [0; 8];
-        word.copy_from_slice(&record[at..at + 8]);
-        u64::from_le_bytes(word)
-    };
-    let value_files = u32::from_le_bytes([record[36], record[37], record[38], record[39]]);
+    let mut body = &record[SNAPSHOT_RECORD_LEN..];
+    let (chunks, bytes, synced_frame) = (body.get_u64_le(), body.get_u64_le(), body.get_u64_le());
+    let value_files = body.get_u32_le();
     if value_files as usize > VALUE_FILES_MAX {
         return Err(SnapshotFormatError::End);
     }
-    Ok(SnapshotTrailer { chunks: word(12), bytes: word(20), synced_frame: word(28), value_files })
+    Ok(SnapshotTrailer { chunks, bytes, synced_frame, value_files })
 }
 
 /// The length of the body that lists this many value files.

@@ -6,7 +6,7 @@
 //! directory; only then does the snapshot exist. If a writer is dropped earlier, its temporary file
 //! is removed.
 
-use std::{collections::BTreeMap, fmt, io, sync::Arc};
+use std::{collections::BTreeMap, io, sync::Arc};
 
 use bytes::Bytes;
 use mainstay_codec::FileKind;
@@ -64,48 +64,6 @@ struct TemporaryFile {
 }
 
 impl SnapshotWriter {
-    pub(crate) async fn begin(
-        store: Arc<SnapshotStore>,
-        last: Option<LogPosition>,
-        meta: Bytes,
-        synced_frame: u64,
-        format: SnapshotFormat,
-    ) -> io::Result<Self> {
-        assert!(
-            meta.len() <= SNAPSHOT_META_BYTES_MAX,
-            "a snapshot's meta record has at most {SNAPSHOT_META_BYTES_MAX} bytes"
-        );
-        let number = {
-            let mut state = store.state();
-            state.next_number += 1;
-            state.next_number - 1
-        };
-        let file_name = snapshot_name(last, number);
-        let name = format!("{file_name}{TEMPORARY}");
-        let id = store.disk.create(&name).await?;
-        let header = store.identity.header(FileKind::Snapshot, format as u16).to_bytes();
-        let file = TemporaryFile { store, id, name, bytes: 0, is_renamed: false };
-
-        let head = mainstay_codec::encode(&SnapshotHead { last, meta: meta.clone() })
-            .expect("a position and bytes have known lengths");
-        let mut writer = Self {
-            file,
-            info: SnapshotInfo { last, meta, bytes: 0, content_bytes: 0, file_name },
-            number,
-            chain: chain_seed(&header),
-            end: SnapshotTrailer { synced_frame, ..SnapshotTrailer::default() },
-            buffer: Vec::new(),
-            unsynced: 0,
-            is_broken: false,
-            format,
-            value_files: BTreeMap::new(),
-        };
-        writer.put(&header);
-        writer.record(SnapshotRecordKind::Head, &head)?;
-        writer.flush().await?;
-        Ok(writer)
-    }
-
     /// Adds a chunk, compressed if the format allows it and that saves enough.
     ///
     /// # Errors
@@ -287,13 +245,39 @@ impl SnapshotTarget {
         meta: Bytes,
         format: SnapshotFormat,
     ) -> io::Result<SnapshotWriter> {
-        let snapshots = Arc::clone(&self.snapshots);
-        SnapshotWriter::begin(snapshots, last, meta, self.synced_frame, format).await
-    }
-}
+        assert!(
+            meta.len() <= SNAPSHOT_META_BYTES_MAX,
+            "a snapshot's meta record has at most {SNAPSHOT_META_BYTES_MAX} bytes"
+        );
+        let store = Arc::clone(&self.snapshots);
+        let number = {
+            let mut state = store.state();
+            state.next_number += 1;
+            state.next_number - 1
+        };
+        let file_name = snapshot_name(last, number);
+        let name = format!("{file_name}{TEMPORARY}");
+        let id = store.disk.create(&name).await?;
+        let header = store.identity.header(FileKind::Snapshot, format as u16).to_bytes();
+        let file = TemporaryFile { store, id, name, bytes: 0, is_renamed: false };
 
-impl fmt::Debug for SnapshotTarget {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("SnapshotTarget").finish_non_exhaustive()
+        let head = mainstay_codec::encode(&SnapshotHead { last, meta: meta.clone() })
+            .expect("a position and bytes have known lengths");
+        let mut writer = SnapshotWriter {
+            file,
+            info: SnapshotInfo { last, meta, bytes: 0, content_bytes: 0, file_name },
+            number,
+            chain: chain_seed(&header),
+            end: SnapshotTrailer { synced_frame: self.synced_frame, ..SnapshotTrailer::default() },
+            buffer: Vec::new(),
+            unsynced: 0,
+            is_broken: false,
+            format,
+            value_files: BTreeMap::new(),
+        };
+        writer.put(&header);
+        writer.record(SnapshotRecordKind::Head, &head)?;
+        writer.flush().await?;
+        Ok(writer)
     }
 }

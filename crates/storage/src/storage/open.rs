@@ -19,8 +19,8 @@ use tokio::sync::{Notify, watch};
 
 use crate::{
     data_dir::{
-        inventory::FileInventory,
-        scan::{DiskIoQueues, ScannedFiles, read_files},
+        inventory::{FileInventory, list_files},
+        scan::{ScannedFiles, read_files},
     },
     disk::{
         probe::{DiskProbe, PROBE},
@@ -33,7 +33,7 @@ use crate::{
     },
     identity::Identity,
     options::StorageOptions,
-    snapshot::{SnapshotFile, SnapshotInfo, SnapshotState, SnapshotStore},
+    snapshot::{SnapshotInfo, SnapshotState, SnapshotStore},
     storage::Storage,
     values::{ValueFiles, value_file_name},
     vote::{Vote, VoteFile, VoteRecord, vote_name},
@@ -111,21 +111,23 @@ impl Storage {
 
 impl StorageOpener {
     async fn run(self) -> Result<(Storage, RecoveredState), OpenError> {
-        let names = self.log_disk.list().await;
-        let names =
-            names.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
-        let inventory = FileInventory::of(names);
+        let inventory = FileInventory::of(list_files(&self.log_disk).await?);
 
-        let disks = DiskIoQueues { log: &self.log_disk, side: &self.background_disk };
         let free_bytes = self.log_disk.free_bytes().await.unwrap_or(u64::MAX);
         let limits = ReadLimits {
             cache_bytes: self.options.cache_bytes,
             copy_bytes_max: self.options.start_copy_bytes(free_bytes),
         };
-        let files = read_files(disks, &self.identity, &inventory, limits).await?;
+        let Self { log_disk, background_disk, identity, .. } = &self;
+        let files = read_files(log_disk, background_disk, identity, &inventory, limits).await?;
         let covered = files.covered();
         let ScannedFiles { vote, mut snapshot, older_snapshots, log: found } = files;
-        let value_files = self.open_value_files(&inventory, snapshot.as_mut()).await?;
+        let next_id = inventory.next_value_file();
+        let value_files =
+            ValueFiles::new(Arc::clone(&self.background_disk), self.identity, next_id);
+        if let Some(snapshot) = &mut snapshot {
+            snapshot.open_value_files(&value_files).await?;
+        }
         // Not earlier: a directory that is refused stays as it is.
         self.remove(inventory.leftovers.iter().cloned()).await;
 
@@ -149,7 +151,8 @@ impl StorageOpener {
         let (vote_file, vote) = self.rewrite_vote(next_vote, vote).await?;
         let torn_tail = found.torn.clone();
         let log = self.rewrite_log(found, covered, inventory.next_segment).await?;
-        let probe = self.open_probe(inventory.has_probe).await?;
+        let probe = DiskProbe::open(Arc::clone(&self.log_disk), inventory.has_probe).await;
+        let probe = probe.map_err(|source| OpenError::file(FileAction::Create, PROBE, source))?;
 
         let old_votes = inventory.votes.iter().map(|number| vote_name(*number));
         let old_segments = used.into_iter().filter(|id| !log.keeps(*id));
@@ -171,19 +174,6 @@ impl StorageOpener {
             unfinished_bytes: 0,
         };
         Ok((self.start(log, &recovered, (snapshots, value_files), vote_file, probe), recovered))
-    }
-
-    async fn open_value_files(
-        &self,
-        inventory: &FileInventory,
-        snapshot: Option<&mut SnapshotFile>,
-    ) -> Result<ValueFiles, OpenError> {
-        let next_id = inventory.next_value_file();
-        let files = ValueFiles::new(Arc::clone(&self.background_disk), self.identity, next_id);
-        if let Some(snapshot) = snapshot {
-            snapshot.open_value_files(&files).await?;
-        }
-        Ok(files)
     }
 
     /// Starts the writer and the preallocator on the recovered state.
@@ -325,11 +315,6 @@ impl StorageOpener {
         }
         segments.push(SegmentInfo { id: active.id, seed: active.seed });
         Ok(RewrittenLog { replay, segments, active, end, next_id: id + 1 })
-    }
-
-    async fn open_probe(&self, exists: bool) -> Result<DiskProbe, OpenError> {
-        let opened = DiskProbe::open(Arc::clone(&self.log_disk), exists).await;
-        opened.map_err(|source| OpenError::file(FileAction::Create, PROBE, source))
     }
 
     async fn sync_directory(&self) -> Result<(), OpenError> {

@@ -24,21 +24,16 @@ impl EntryCache {
 
     /// Removes the entries after `index`, or all.
     pub(crate) fn truncate_after(&mut self, index: Option<u64>) {
-        while let Some(entry) = self.entries.back()
-            && index.is_none_or(|index| entry.index > index)
-        {
-            self.bytes -= cost(entry);
-            self.entries.pop_back();
+        let is_cut = |entry: &mut LogEntry| index.is_none_or(|index| entry.index > index);
+        while let Some(entry) = self.entries.pop_back_if(is_cut) {
+            self.bytes -= cost(&entry);
         }
     }
 
     /// Removes the entries up to `index`.
     pub(crate) fn purge(&mut self, index: u64) {
-        while let Some(entry) = self.entries.front()
-            && entry.index <= index
-        {
-            self.bytes -= cost(entry);
-            self.entries.pop_front();
+        while let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= index) {
+            self.bytes -= cost(&entry);
         }
     }
 

@@ -20,11 +20,10 @@
 //! The checksum continues from that of the segment header, which contains a random salt. So a value
 //! that a client stores cannot be mistaken for a frame.
 
-use bytes::Bytes;
+use bytes::{Buf, Bytes};
 use mainstay_codec::checksum;
 
-use crate::disk::SECTOR_LEN;
-use crate::error::corruption::FrameError;
+use crate::{disk::SECTOR_LEN, error::corruption::FrameError};
 
 /// The size of a page in the operating system's page cache. Padding a write with zeros to the end
 /// of its last page avoids that the kernel first reads this page from disk.
@@ -128,15 +127,15 @@ impl FrameHeader {
         if bytes.len() < FRAME_HEADER_LEN || bytes[0..4] != MAGIC {
             return Err(FrameError::Magic);
         }
-        let word = |at: usize| u64::from_le_bytes(array(bytes, at));
+        let mut fields = &bytes[MAGIC.len()..];
+        let payload_len = fields.get_u32_le() as usize;
         let position = FramePosition {
-            segment: word(8),
-            sequence: word(16),
-            offset: word(24),
-            previous: u32::from_le_bytes(array(bytes, 32)),
+            segment: fields.get_u64_le(),
+            sequence: fields.get_u64_le(),
+            offset: fields.get_u64_le(),
+            previous: fields.get_u32_le(),
         };
-        let payload_len = u32::from_le_bytes(array(bytes, 4)) as usize;
-        let checksum = u32::from_le_bytes(array(bytes, CHECKSUM_AT));
+        let checksum = fields.get_u32_le();
         Ok(Self { position, payload_len, checksum })
     }
 
@@ -165,12 +164,6 @@ pub(crate) const fn frame_len(payload_len: usize) -> usize {
 
 fn frame_checksum(frame: &[u8], seed: u32) -> u32 {
     checksum(checksum(seed, &frame[..CHECKSUM_AT]), &frame[FRAME_HEADER_LEN..])
-}
-
-fn array<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    let mut part = [0; N];
-    part.copy_from_slice(&bytes[at..at + N]);
-    part
 }
 
 #[cfg(test)]

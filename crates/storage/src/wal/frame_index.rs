@@ -60,11 +60,8 @@ impl FrameIndex {
 
     /// Removes the frames whose entries are all at or before `index`.
     pub(crate) fn purge(&mut self, index: u64) {
-        while let Some(span) = self.spans.front()
-            && span.last <= index
-        {
+        while let Some(span) = self.spans.pop_front_if(|span| span.last <= index) {
             self.purged = span.written;
-            self.spans.pop_front();
         }
         if self.spans.is_empty() {
             self.purged = self.written;

@@ -56,13 +56,6 @@ enum Space {
     Reserved(String),
 }
 
-/// A failed call, with its action and file.
-struct FileError {
-    action: &'static str,
-    file: String,
-    source: io::Error,
-}
-
 impl Preallocator {
     /// Runs until the writer ends.
     pub(crate) async fn run(mut self) {
@@ -78,14 +71,14 @@ impl Preallocator {
                     self.retry = TransientRetry::from_now();
                     true
                 }
-                Err(file_error) if is_full(&file_error.source) => {
+                Err(failure) if failure.cause().is_some_and(is_full) => {
                     self.retry = TransientRetry::from_now();
                     false
                 }
-                Err(file_error) if self.retry.should_retry(&file_error.source) => true,
-                Err(FileError { action, file, source }) => {
-                    return self.shared.fail(StorageFailure::file(action, &file, source));
+                Err(failure) if failure.cause().is_some_and(|it| self.retry.should_retry(it)) => {
+                    true
                 }
+                Err(failure) => return self.shared.fail(failure),
             };
             self.publish_space(has_spare_room).await;
             tokio::select! {
@@ -97,10 +90,10 @@ impl Preallocator {
     }
 
     /// Holds the space of a full segment, in a spare one and in the files of the reserve.
-    async fn ensure_spare_and_reserve(&mut self) -> Result<(), FileError> {
+    async fn ensure_spare_and_reserve(&mut self) -> Result<(), StorageFailure> {
         match self.ensure_spare().await {
             // The unfinished file was deleted, perhaps with the whole directory. It had no entries.
-            Err(gone) if gone.source.kind() == io::ErrorKind::NotFound => {
+            Err(gone) if gone.cause().map(io::Error::kind) == Some(io::ErrorKind::NotFound) => {
                 self.ensure_spare().await?
             }
             outcome => outcome?,
@@ -110,7 +103,7 @@ impl Preallocator {
             return Ok(());
         };
         let held = self.hold_reserve(self.shared.options.segment_bytes.saturating_sub(spare_len));
-        held.await.map_err(|source| FileError { action: "fill", file: "reserve".into(), source })
+        held.await.map_err(|source| StorageFailure::file("fill", "reserve", source))
     }
 
     /// Holds `bytes` in the files of the reserve, but not in the space that the next snapshot needs:
@@ -121,7 +114,7 @@ impl Preallocator {
     }
 
     /// Creates a spare segment if there is none that is large enough.
-    async fn ensure_spare(&mut self) -> Result<(), FileError> {
+    async fn ensure_spare(&mut self) -> Result<(), StorageFailure> {
         let (len, len_min, too_small) = {
             let mut state = self.shared.state();
             let len_min = state.spare_bytes_min;
@@ -136,7 +129,7 @@ impl Preallocator {
             drop(self.shared.log_disk.close(spare.file));
             let name = segment_name(spare.id);
             let removed = self.shared.background_disk.remove(&name).await;
-            removed.map_err(|source| FileError { action: "remove", file: name, source })?;
+            removed.map_err(|source| StorageFailure::file("remove", &name, source))?;
         }
         let last = self.begun_at.replace(Instant::now());
         let shorter_by = u32::try_from(self.shared.options.segment_bytes / len).unwrap_or(u32::MAX);
@@ -144,7 +137,7 @@ impl Preallocator {
             last.is_some_and(|last| last.elapsed() < SHORT_SEGMENT_LIFE / shorter_by.max(1));
         let space = if is_log_fast { Space::Allocated } else { Space::Zeros };
         let made = match self.make_or_remove(len, space).await {
-            Err(full) if is_full(&full.source) => {
+            Err(full) if full.cause().is_some_and(is_full) => {
                 // The disk may still have room for a smaller segment, as after a start.
                 drop(self.hold_reserve(self.shared.options.segment_bytes).await);
                 let (file, len) = self.reserve.take(len_min).await.ok_or(full)?;
@@ -158,7 +151,11 @@ impl Preallocator {
     }
 
     /// Makes the next segment; after a failure, it removes what exists of it.
-    async fn make_or_remove(&mut self, len: u64, space: Space) -> Result<SpareSegment, FileError> {
+    async fn make_or_remove(
+        &mut self,
+        len: u64,
+        space: Space,
+    ) -> Result<SpareSegment, StorageFailure> {
         let (id, name) = (self.next_id, segment_name(self.next_id));
         self.next_id += 1;
         let temporary = match &space {
@@ -180,9 +177,9 @@ impl Preallocator {
         temporary: &str,
         len: u64,
         space: &Space,
-    ) -> Result<SpareSegment, FileError> {
+    ) -> Result<SpareSegment, StorageFailure> {
         let (disk, name) = (&self.shared.background_disk, &segment_name(id));
-        let file_error = |action| move |source| FileError { action, file: name.to_owned(), source };
+        let file_error = |action| move |source| StorageFailure::file(action, name, source);
         let identity = self.shared.identity;
         let (sector, seed) = segment_header(&identity, id, random_u64());
         let file = match space {
@@ -191,9 +188,7 @@ impl Preallocator {
         };
         let filled = async {
             if let Space::Zeros = space {
-                self.fill(file, len)
-                    .await
-                    .map_err(|(action, source)| file_error(action)(source))?;
+                self.fill(file, name, len).await?;
             } else {
                 disk.reserve(file, len).await.map_err(file_error("fill"))?;
             }
@@ -212,16 +207,17 @@ impl Preallocator {
     }
 
     /// Fills a file with zeros; an error comes with its action.
-    async fn fill(&self, file: FileId, len: u64) -> Result<(), (&'static str, io::Error)> {
+    async fn fill(&self, file: FileId, name: &str, len: u64) -> Result<(), StorageFailure> {
+        let file_error = |action| move |source| StorageFailure::file(action, name, source);
         let disk = &self.shared.background_disk;
         let mut filled = 0;
         while filled < len {
             let step_end = len.min(filled + self.shared.options.preallocate_step_bytes);
             while filled < step_end {
                 filled = self.next_piece(filled, step_end).await;
-                disk.allocate(file, filled).await.map_err(|error| ("fill", error))?;
+                disk.allocate(file, filled).await.map_err(file_error("fill"))?;
             }
-            disk.sync_data(file).await.map_err(|error| ("sync", error))?;
+            disk.sync_data(file).await.map_err(file_error("sync"))?;
         }
         Ok(())
     }

@@ -69,20 +69,8 @@ enum EntryLocation {
     Disk { frames: Vec<FrameSpan>, seed: u32, range: Range<u64> },
 }
 
-/// The entries of `range` up to about `bytes_max`, but at least one if the first exists.
-pub(crate) async fn read(
-    shared: &WalShared,
-    range: Range<u64>,
-    bytes_max: usize,
-) -> Result<Vec<LogEntry>, ReadError> {
-    try_read(shared, range, bytes_max).await.inspect_err(|error| {
-        if let Some(failure) = as_failure(error) {
-            shared.fail(failure);
-        }
-    })
-}
-
-/// As [`read`], but storage does not fail with the read.
+/// The entries of `range` up to about `bytes_max`, but at least one if the first exists. Storage
+/// does not fail with the read.
 pub(crate) async fn try_read(
     shared: &WalShared,
     range: Range<u64>,
@@ -215,7 +203,7 @@ fn frame_entries(
 }
 
 /// The storage failure that a failed read amounts to, if any.
-fn as_failure(error: &ReadError) -> Option<StorageFailure> {
+pub(crate) fn as_failure(error: &ReadError) -> Option<StorageFailure> {
     match error {
         ReadError::Purged { .. } => None,
         ReadError::Read { file, source, .. } => {

@@ -10,12 +10,11 @@ use mainstay_world::{Buggify, Disk};
 use crate::{
     data_dir::{
         damaged::{DamagedDirectory, LostValues, SurveyOptions},
-        inventory::NODE_RECORD_FILE,
+        inventory::{NODE_RECORD_FILE, list_files},
         node_record::{NodeRecord, NodeRecordError},
         offline_reader::{EntrySource, OfflineReadError, OfflineReader},
     },
     entry::{LogEntry, LogPosition},
-    error::open::{FileAction, OpenError},
     identity::Identity,
     options::StorageOptions,
     snapshot::snapshot_number,
@@ -35,9 +34,7 @@ impl OfflineReader {
         unusable_snapshot: Option<String>,
     ) -> Result<(Self, Vec<String>), OfflineReadError> {
         let mut faults = Vec::new();
-        let listed = disk.list().await;
-        let mut names =
-            listed.map_err(|source| OpenError::file(FileAction::List, "the directory", source))?;
+        let mut names = list_files(&disk).await?;
         names.sort();
         let mut owners = Vec::new();
         for name in &names {

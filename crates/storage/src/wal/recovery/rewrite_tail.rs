@@ -125,10 +125,7 @@ impl SegmentImage {
         let disk = target.disk;
         let name = segment_name(self.id);
         let temporary = format!("{name}{TEMPORARY}");
-        let failed = |action| {
-            let file = name.clone();
-            move |source| OpenError::file(action, &file, source)
-        };
+        let failed = |action| move |source| OpenError::file(action, &segment_name(self.id), source);
         // Leave room for some batches, so that there is time to prepare the next segment.
         let used = self.bytes.len() as u64;
         let len = (used + room).next_multiple_of(SECTOR_LEN as u64);

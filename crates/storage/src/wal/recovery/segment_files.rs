@@ -139,10 +139,8 @@ struct SegmentFile {
 impl SegmentFile {
     async fn open(disk: &Arc<dyn Disk>, identity: &Identity, id: u64) -> Result<Self, OpenError> {
         let name = segment_name(id);
-        let failed = |action| {
-            let name = name.clone();
-            move |source| OpenError::File { action, file: name, source }
-        };
+        let failed =
+            |action| move |source| OpenError::File { action, file: segment_name(id), source };
         let file = disk.open(&name).await.map_err(failed(FileAction::Open))?;
         let len = disk.length(file).await.map_err(failed(FileAction::Measure))?;
         let sector = disk.read_at(file, 0, SECTOR_LEN).await.map_err(failed(FileAction::Read))?;
