@@ -15,6 +15,7 @@ use std::{collections::BTreeMap, future::Future, sync::Arc};
 
 use futures_util::{Stream, StreamExt};
 use mainstay_peer::{
+    connection::dialer::Connection,
     link::{PeerLink, PeerLinks, channel::RpcFailure},
     member_record::MemberRecord,
     message::{self, AppendResponse, ElectionCause, PeerRequest, PeerResponse},
@@ -38,7 +39,7 @@ use parking_lot::Mutex;
 use crate::{
     apply::{RaftSnapshot, SnapshotData},
     network::{
-        log_stream::{IdleReplicationConnection, LogStreamError},
+        log_stream::LogStreamError,
         repair_queue::{RepairInput, RepairQueue},
     },
     raft::{
@@ -134,7 +135,7 @@ pub(crate) struct PeerNetwork {
     recorder: Arc<WriteRecorder>,
     transfer_notice: SharedTransferNotice,
     purpose: RaftConnectionPurpose,
-    connection: Option<IdleReplicationConnection>,
+    connection: Option<Connection>,
 }
 
 /// The member, as far as its acknowledgements are concerned.

@@ -97,9 +97,8 @@ impl ReadQueue {
     /// Spawns the task that serves read requests in rounds, and returns its queue. The task ends
     /// when the last clone of the queue is dropped.
     pub(crate) fn start(node: NodeContext) -> Self {
-        let task = ReadTask { node };
+        let task = Arc::new(ReadTask { node });
         let (queue, waiting) = mpsc::channel(READERS_MAX);
-        let task = Arc::new(task);
         world::spawn_critical("read-index", serve_rounds(Arc::clone(&task), waiting));
         Self { queue, task }
     }

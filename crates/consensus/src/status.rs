@@ -12,9 +12,10 @@ use mainstay_peer::{connection::traffic::PeerByteCounts, member_record::MemberRe
 use mainstay_replica::{histogram::DurationCounts, versions::PeerVersions};
 
 /// The role of a node in the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Role {
     /// Not in a cluster, or removed from it.
+    #[default]
     Outsider,
     /// Receives the log and has no vote.
     Learner,
@@ -153,47 +154,39 @@ impl ReadOnlyReason {
 }
 
 /// Why requests to a node wait for long, although it knows a leader with a quorum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+///
+/// Its text names no member, because probes show it to every client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
 pub enum LogFault {
     /// The leader responds to this node, but sends it nothing.
+    #[display(
+        "this node reaches the leader, but gets no entries from it; the leader may be \
+         unable to connect to this node's peer address"
+    )]
     NoAppends,
     /// This node has no working connection for passing requests on to the leader.
+    #[display("this node cannot connect to the leader to forward requests")]
     CannotForward,
     /// The link between this node and the leader loses large messages.
+    #[display(
+        "large writes through this node fail, because its link to the leader loses large messages"
+    )]
     LinkLosesLarge,
     /// This node leads, and the links that pass large messages leave it no quorum.
+    #[display("large writes do not commit, because the leader's links lose large messages")]
     QuorumLosesLarge,
     /// The leader has had entries for seconds, and has not committed them.
+    #[display("the leader has not committed its entries for several seconds")]
     NotCommitting,
     /// This node has applied nothing for seconds, although entries are committed.
+    #[display("this node has not applied the committed entries for several seconds")]
     Stuck,
     /// This node applies entries, but is seconds behind.
+    #[display("this node is several seconds behind the leader's log")]
     Behind,
     /// The log has not reached this node yet since its start, or since it was without a leader.
+    #[display("this node has not caught up with the leader's log yet")]
     CatchingUp,
-}
-
-/// It names no member, because probes show it to every client.
-impl fmt::Display for LogFault {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::NoAppends => {
-                "this node reaches the leader, but gets no entries from it; the leader may be \
-                 unable to connect to this node's peer address"
-            }
-            Self::CannotForward => "this node cannot connect to the leader to forward requests",
-            Self::LinkLosesLarge => {
-                "large writes through this node fail, because its link to the leader loses large messages"
-            }
-            Self::QuorumLosesLarge => {
-                "large writes do not commit, because the leader's links lose large messages"
-            }
-            Self::NotCommitting => "the leader has not committed its entries for several seconds",
-            Self::Stuck => "this node has not applied the committed entries for several seconds",
-            Self::Behind => "this node is several seconds behind the leader's log",
-            Self::CatchingUp => "this node has not caught up with the leader's log yet",
-        })
-    }
 }
 
 /// A running member to which the leader cannot send its log.
@@ -277,7 +270,7 @@ pub struct Status {
 }
 
 /// The positions of a node; log indexes are `None` before the first entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RaftPosition {
     /// The role of this node.
     pub role: Role,

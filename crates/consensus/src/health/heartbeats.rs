@@ -9,7 +9,7 @@
 //! On a leader this task also triggers openraft's heartbeats, which renew the leader lease. So both
 //! kinds leave in one write, and openraft's timer, which fires five times a period, can be off.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use mainstay_failure_detector::Level;
@@ -45,7 +45,7 @@ pub(crate) struct HeartbeatTask {
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
     pub(crate) apply_lag: ApplyLag,
-    pub(crate) log_health: LogHealth,
+    pub(crate) log_health: Arc<LogHealth>,
     pub(crate) period: Duration,
 }
 

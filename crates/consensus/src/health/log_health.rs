@@ -31,11 +31,8 @@ use crate::{
 /// The least time between two samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(190);
 
-/// The judgement of one node; clones share it.
-#[derive(Clone)]
-pub(crate) struct LogHealth(Arc<Shared>);
-
-struct Shared {
+/// The judgement of one node.
+pub(crate) struct LogHealth {
     node: NodeContext,
     detector: PeerMonitor,
     started_at: Instant,
@@ -56,7 +53,7 @@ struct State {
 }
 
 impl LogHealth {
-    pub(crate) fn new(node: NodeContext, detector: PeerMonitor) -> Self {
+    pub(crate) fn new(node: NodeContext, detector: PeerMonitor) -> Arc<Self> {
         let now = Instant::now();
         let state = Mutex::new(State {
             next_sample: now,
@@ -68,7 +65,7 @@ impl LogHealth {
             led_term: None,
             replication: ReplicationWatch::default(),
         });
-        Self(Arc::new(Shared { node, detector, started_at: now, state }))
+        Arc::new(Self { node, detector, started_at: now, state })
     }
 
     /// Samples the progress of the log, at most once in [`SAMPLE_INTERVAL`]. It records where the
@@ -76,27 +73,26 @@ impl LogHealth {
     ///
     /// It then starts tests of suspect links, and logs when this node falls behind or recovers.
     pub(crate) fn sample(&self) {
-        let shared = &self.0;
         let now = Instant::now();
-        let mut state = shared.state.lock();
+        let mut state = self.state.lock();
         if now < state.next_sample {
             return;
         }
         state.next_sample = now + SAMPLE_INTERVAL;
-        let leadership = *shared.node.leadership.borrow();
-        if let Some(end) = shared.leader_end(leadership) {
-            state.leader_log_ends.observe(now, end, shared.lag_max());
+        let leadership = *self.node.leadership.borrow();
+        if let Some(end) = self.leader_end(leadership) {
+            state.leader_log_ends.observe(now, end, self.lag_max());
             // A node that is catching up must not wait for entries that the leader does not have.
             state.recovery.limit_to(end);
         }
-        let applied = shared.node.applied_index();
+        let applied = self.node.applied_index();
         if applied != state.applied {
             state.applied = applied;
             state.applied_since = now;
         }
         // A node that has lost contact may miss entries, so it must catch up again before it counts
         // as ready.
-        if !shared.has_contact(leadership) {
+        if !self.has_contact(leadership) {
             state.recovery.restart();
         }
         let led_term = leadership.leads.then_some(leadership.term);
@@ -106,13 +102,13 @@ impl LogHealth {
             state.replication = ReplicationWatch::default();
         }
         if leadership.leads {
-            state.replication.observe(&shared.node, &shared.detector, now);
+            state.replication.observe(&self.node, &self.detector, now);
         }
-        shared.test_forwarding(leadership);
-        shared.test_links_after_silence();
+        self.test_forwarding(leadership);
+        self.test_links_after_silence();
         // Faults are logged only while there is a leader whose log this node could keep up with.
-        if shared.has_responding_leader(leadership) {
-            let fault = shared.fault(&mut state, leadership);
+        if self.has_responding_leader(leadership) {
+            let fault = self.fault_in(&mut state, leadership);
             log_fault(&mut state.logged_fault, fault);
         }
     }
@@ -120,33 +116,32 @@ impl LogHealth {
     /// Why requests to this node would wait for long although it knows a leader with a quorum;
     /// `None` if the log reaches it in time.
     pub(crate) fn fault(&self, leadership: KnownLeader) -> Option<LogFault> {
-        self.0.fault(&mut self.0.state.lock(), leadership)
+        self.fault_in(&mut self.state.lock(), leadership)
     }
 
     /// Whether this node gets appends from a leader that it cannot connect to itself.
     pub(crate) fn cannot_dial(&self, leadership: KnownLeader) -> bool {
-        let lease = self.0.node.peers.timeouts().lease();
-        let gets_appends = self.0.detector.last_append().is_some_and(|at| at.elapsed() < lease);
-        let link = self.0.leader_link(leadership);
+        let lease = self.node.peers.timeouts().lease();
+        let gets_appends = self.detector.last_append().is_some_and(|at| at.elapsed() < lease);
+        let link = self.leader_link(leadership);
         gets_appends && link.is_some_and(|link| keeps_failing(&link, &link.control))
     }
 
     /// Whether the member `id`, which may be this node, could help to commit: its log has every
     /// entry that it should have by now, its disk is not stuck, and replication to it works.
     pub(crate) fn keeps_up(&self, id: u64, leadership: KnownLeader) -> bool {
-        let shared = &self.0;
-        let node = &shared.node;
-        let mut state = shared.state.lock();
+        let node = &self.node;
+        let mut state = self.state.lock();
         planted!(node.buggify, ToleranceIgnoresLog, return true);
-        shared.advance_recovery(&mut state, leadership);
+        self.advance_recovery(&mut state, leadership);
         let (last_index, oldest_sync) = if id == node.peers.node_id {
-            if shared.gets_no_appends(leadership) || shared.loses_large_messages(leadership) {
+            if self.gets_no_appends(leadership) || self.loses_large_messages(leadership) {
                 return false;
             }
             let last_index = node.last_entry().index.max(node.applied_index());
             (last_index, node.storage.progress().oldest_unfinished)
         } else {
-            let health = shared.detector.peer_health(id);
+            let health = self.detector.peer_health(id);
             let last_index = health.map(|health| health.last.index).max(node.matched(id));
             (last_index.unwrap_or(0), health.map(|health| health.oldest_sync))
         };
@@ -155,13 +150,13 @@ impl LogHealth {
         // The index that this node had to reach after its last start or outage.
         let recovery_index = state.recovery.required();
         last_index >= overdue_index.max(recovery_index)
-            && oldest_sync.unwrap_or_default() < shared.lag_max()
+            && oldest_sync.unwrap_or_default() < self.lag_max()
             && state.replication.failures.iter().all(|failure| failure.member != id)
     }
 
     /// The running members to which this leader cannot send its log.
     pub(crate) fn replication_failures(&self) -> Vec<ReplicationFailure> {
-        self.0.state.lock().replication.failures.clone()
+        self.state.lock().replication.failures.clone()
     }
 
     /// The state of `link` from this node, as the leader of `term`, to a member. A link that
@@ -170,19 +165,17 @@ impl LogHealth {
         if !link.is_healthy() {
             return LinkState::Silent;
         }
-        let state = self.0.state.lock();
+        let state = self.state.lock();
         match state.replication.links.get(&link.node_id) {
             Some(sampled) if state.led_term == Some(term) => *sampled,
             Some(_) | None => LinkState::Works,
         }
     }
-}
 
-impl Shared {
     /// The first fault on the path of a write through this node: it gets no appends, large messages
     /// are lost, it cannot forward to the leader, it is behind with applying, or it is still
     /// catching up after a start or an outage. `None` if there is none.
-    fn fault(&self, state: &mut State, leadership: KnownLeader) -> Option<LogFault> {
+    fn fault_in(&self, state: &mut State, leadership: KnownLeader) -> Option<LogFault> {
         if self.gets_no_appends(leadership) {
             return Some(LogFault::NoAppends);
         }

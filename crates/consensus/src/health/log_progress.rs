@@ -25,11 +25,9 @@ impl LogEnds {
         if end > self.recent.back().map_or(self.overdue, |(_at, newest)| *newest) {
             self.recent.push_back((now, end));
         }
-        while let Some(&(seen_at, oldest_end)) = self.recent.front()
-            && now.since(seen_at) >= lag_max
-        {
+        let is_overdue = |(seen_at, _end): &mut (Instant, u64)| now.since(*seen_at) >= lag_max;
+        while let Some((_seen_at, oldest_end)) = self.recent.pop_front_if(is_overdue) {
             self.overdue = oldest_end;
-            self.recent.pop_front();
         }
     }
 

@@ -32,7 +32,7 @@ pub(crate) struct FactSource {
     pub(crate) detector: PeerMonitor,
     pub(crate) disk_space: DiskSpace,
     pub(crate) local_health: LocalHealth,
-    pub(crate) log_health: LogHealth,
+    pub(crate) log_health: Arc<LogHealth>,
     pub(crate) options: KnownOptions,
     /// The zone in which this node wants the leader, or empty.
     pub(crate) preferred_zone: Arc<str>,

@@ -147,9 +147,7 @@ pub(crate) fn note_end(raft: &RaftHandle, failure: &watch::Sender<Option<String>
 
 fn log_leader_change(now: KnownLeader) {
     match now.leader {
-        Some(leader) => {
-            info!(term = now.term, leader, "there is a leader");
-        }
+        Some(leader) => info!(term = now.term, leader, "there is a leader"),
         None => info!(term = now.term, "there is no leader now"),
     }
 }

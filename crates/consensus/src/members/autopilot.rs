@@ -11,6 +11,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 
@@ -49,7 +50,7 @@ const REMINDERS_MAX: u32 = 5;
 pub(crate) struct Autopilot {
     pub(crate) node: NodeContext,
     pub(crate) detector: PeerMonitor,
-    pub(crate) changes: MembershipChanger,
+    pub(crate) changes: Arc<MembershipChanger>,
     pub(crate) history: AutopilotHistory,
 }
 

@@ -61,18 +61,10 @@ const ASSIGN_INTERVAL: Duration = Duration::from_millis(250);
 const ASSIGN_ATTEMPTS_MAX: u32 = 40;
 
 /// Changes the members of the cluster that this node leads.
-#[derive(Clone)]
-pub(crate) struct MembershipChanger(Arc<MembershipChangerState>);
-
-/// The dependencies of a membership change.
-pub(crate) struct MembershipChangeContext {
-    pub(crate) node: NodeContext,
-    pub(crate) transfer: Arc<LeaderTransfer>,
-    pub(crate) local_identity: Arc<LocalIdentity>,
-}
-
-struct MembershipChangerState {
-    context: MembershipChangeContext,
+pub(crate) struct MembershipChanger {
+    node: NodeContext,
+    transfer: Arc<LeaderTransfer>,
+    local_identity: Arc<LocalIdentity>,
     lock: AsyncMutex<()>,
     origin: Instant,
     readiness: Mutex<LearnerReadiness>,
@@ -90,22 +82,18 @@ pub(crate) struct MembershipPrecheck {
 }
 
 impl MembershipChanger {
-    pub(crate) fn new(context: MembershipChangeContext) -> Self {
-        Self(Arc::new(MembershipChangerState {
-            context,
-            lock: AsyncMutex::default(),
-            origin: Instant::now(),
-            readiness: Mutex::default(),
-        }))
-    }
-
-    fn node(&self) -> &NodeContext {
-        &self.0.context.node
+    pub(crate) fn new(
+        node: NodeContext,
+        transfer: Arc<LeaderTransfer>,
+        local_identity: Arc<LocalIdentity>,
+    ) -> Arc<Self> {
+        let (lock, readiness) = (AsyncMutex::default(), Mutex::default());
+        Arc::new(Self { node, transfer, local_identity, lock, origin: Instant::now(), readiness })
     }
 
     /// The exclusive right to change the members, unless a change is in progress.
     pub(crate) fn try_lock(&self) -> Option<MembershipChangeGuard<'_>> {
-        self.0.lock.try_lock().ok().map(MembershipChangeGuard)
+        self.lock.try_lock().ok().map(MembershipChangeGuard)
     }
 
     /// Runs `work` on the learners' progress under its lock, passing it the time since this node's
@@ -114,8 +102,8 @@ impl MembershipChanger {
         &self,
         work: impl FnOnce(&mut LearnerReadiness, Duration) -> T,
     ) -> T {
-        let mut readiness = self.0.readiness.lock();
-        work(&mut readiness, self.0.origin.elapsed())
+        let mut readiness = self.readiness.lock();
+        work(&mut readiness, self.origin.elapsed())
     }
 
     /// Why the learner `id` cannot be promoted yet, as a clause for a message; `None` if it can. It
@@ -123,9 +111,9 @@ impl MembershipChanger {
     /// caught up is enough.
     fn not_ready_reason(&self, id: u64, skips_learner_wait: bool) -> Option<String> {
         let stable_ms =
-            if skips_learner_wait { 0 } else { self.node().store.settings().learner_stable_ms };
+            if skips_learner_wait { 0 } else { self.node.store.settings().learner_stable_ms };
         let stable = Duration::from_millis(stable_ms);
-        planted!(self.node().buggify, PromoteUnready, return None);
+        planted!(self.node.buggify, PromoteUnready, return None);
         self.readiness(|readiness, now| readiness.not_ready_reason(id, now, stable))
     }
 
@@ -153,7 +141,7 @@ impl MembershipChanger {
         if let ChangeRequest::Describe(record) = &requested {
             self.apply_moved_addresses(&mut check.view, record.directory_id);
         }
-        let buggify = &self.node().buggify;
+        let buggify = &self.node.buggify;
         let mut force = request.force;
         // Two deliberate bugs that tests can switch on. They are never active in production.
         planted!(buggify, AlwaysForce, force = true);
@@ -189,7 +177,7 @@ impl MembershipChanger {
     /// operator has moved them. Otherwise, of two members that have swapped addresses, each would
     /// find its new address taken by the other.
     fn apply_moved_addresses(&self, view: &mut ClusterView, except: u64) {
-        let moved = &self.0.context.local_identity.moved;
+        let moved = &self.local_identity.moved;
         let others = view.members.iter_mut().filter(|(id, _member)| **id != except);
         for (id, MemberView { record, .. }) in others {
             if let Some(address) = moved.new_address(*id, &record.peer_address) {
@@ -241,7 +229,7 @@ impl MembershipChanger {
     /// The check is skipped for an unknown member and for the only member of a cluster. It is also
     /// skipped if an operator has supplied the address, with `mainstay recover --new-addresses`.
     async fn check_new_address(&self, updated: &MemberRecord) -> Result<(), MembershipError> {
-        let MembershipChangeContext { node, local_identity, .. } = &self.0.context;
+        let Self { node, local_identity, .. } = self;
         let MemberRecord { directory_id: id, peer_address: address, .. } = updated;
         let membership = node.membership();
         let Some(known) = membership.record(*id) else { return Ok(()) };
@@ -270,7 +258,7 @@ impl MembershipChanger {
     ) -> ChangeRequest {
         // Usually nothing runs at the address yet, so the wait is bounded. A node that is too slow
         // to respond here asks for the reserved id later.
-        let timeouts = self.node().peers.timeouts();
+        let timeouts = self.node.peers.timeouts();
         let found =
             world::timeout(timeouts.dial() + timeouts.silence(), self.identify(address, None));
         let found = found.await.ok().and_then(Result::ok);
@@ -313,10 +301,10 @@ impl MembershipChanger {
     /// before dialling, so that such a request cannot make the leader connect to an arbitrary
     /// address.
     fn check_claim(&self, address: &str, directory_id: u64) -> Result<(), MembershipError> {
-        let membership = self.node().membership();
+        let membership = self.node.membership();
         let mut records: Vec<_> =
             membership.records().map(|(_id, record)| record.clone()).collect();
-        planted!(self.node().buggify, ClaimTwice, planted_bugs::forget_claims(records.iter_mut()));
+        planted!(self.node.buggify, ClaimTwice, planted_bugs::forget_claims(records.iter_mut()));
         claimable(records.iter(), |id| membership.is_voter(id), address, directory_id).map(drop)
     }
 
@@ -329,7 +317,7 @@ impl MembershipChanger {
         name: &str,
     ) -> Result<JoiningNode, MembershipError> {
         let node = self.identify(address, Some(directory_id)).await?;
-        let membership = self.node().membership();
+        let membership = self.node.membership();
         for record in [&node.record].into_iter().chain(membership.record(directory_id)) {
             if record.name != name {
                 return Err(MembershipError::NameTaken {
@@ -366,9 +354,9 @@ impl MembershipChanger {
     /// This node's identity if `address` is its own peer address, else `None`. Callers use it in
     /// place of a query, because a node does not connect to itself.
     fn own_identity_if_at(&self, address: &str) -> Option<JoiningNode> {
-        let local_identity = &self.0.context.local_identity;
-        let membership = self.node().membership();
-        let record = membership.record(self.node().peers.node_id)?;
+        let local_identity = &self.local_identity;
+        let membership = self.node.membership();
+        let record = membership.record(self.node.peers.node_id)?;
         (record.peer_address == address).then(|| JoiningNode {
             record: record.clone(),
             cluster_id: local_identity.cluster_id,
@@ -379,7 +367,7 @@ impl MembershipChanger {
     /// Asks the node at `address` for its identity. Fails if it cannot be reached, or shares no
     /// protocol version with this node.
     async fn query_node(&self, address: &str) -> Result<JoiningNode, MembershipError> {
-        let (channel, peer_versions) = self.node().peers.links.channel_to(address);
+        let (channel, peer_versions) = self.node.peers.links.channel_to(address);
         let state = query_state(&channel, address).await;
         if let Some(why) = peer_versions.incompatibility() {
             let address = address.to_owned();
@@ -398,7 +386,7 @@ impl MembershipChanger {
         &self,
         skips_learner_wait: bool,
     ) -> Result<MembershipPrecheck, MembershipError> {
-        let node = self.node();
+        let node = &self.node;
         let leadership = *node.leadership.borrow();
         // The view includes the store's list of removed node ids, which may be incomplete until an
         // entry of this term is applied.
@@ -418,7 +406,7 @@ impl MembershipChanger {
             members.insert(*id, MemberView { record: record.clone(), responds, not_ready_reason });
         }
         let view = ClusterView {
-            cluster_id: self.0.context.local_identity.cluster_id,
+            cluster_id: self.local_identity.cluster_id,
             format: node.store.read(|store| store.settings().format),
             leader: node.peers.node_id,
             voters: membership.voter_sets().to_vec(),
@@ -431,10 +419,10 @@ impl MembershipChanger {
     /// Whether the member `id` responds to a ping. This node counts as responding unless its
     /// storage has failed.
     async fn responds(&self, id: u64) -> bool {
-        if id == self.node().peers.node_id {
-            return !self.node().has_failed_storage();
+        if id == self.node.peers.node_id {
+            return !self.node.has_failed_storage();
         }
-        let Some(link) = self.node().peers.links.find(id) else { return false };
+        let Some(link) = self.node.peers.links.find(id) else { return false };
         matches!(link.control.call(&PeerRequest::Ping).await, Ok(PeerResponse::Heartbeat(_)))
     }
 
@@ -481,8 +469,8 @@ impl MembershipChanger {
             dry_run: false,
             failures_tolerated_before: decision.before,
             failures_tolerated_after: decision.after,
-            cluster_id: self.0.context.local_identity.cluster_id,
-            epoch: self.0.context.local_identity.epoch,
+            cluster_id: self.local_identity.cluster_id,
+            epoch: self.local_identity.epoch,
             took: Duration::ZERO,
         }
     }
@@ -540,7 +528,7 @@ impl MembershipChanger {
         id: u64,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        match self.0.context.transfer.run_until(None, ElectionCause::Operator, deadline).await {
+        match self.transfer.run_until(None, ElectionCause::Operator, deadline).await {
             Ok(_handed_over) => Err(MembershipError::NoLeader),
             Err(error) => {
                 let name = view.name(id);
@@ -554,7 +542,7 @@ impl MembershipChanger {
         &self,
         guard: &MembershipChangeGuard<'_>,
     ) -> Result<(), MembershipError> {
-        let membership = self.node().membership();
+        let membership = self.node.membership();
         // With any change, even an empty one, openraft leaves the joint configuration.
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
         self.propose(guard, &membership, nothing).await
@@ -569,7 +557,7 @@ impl MembershipChanger {
         membership: &Arc<StoredMembership>,
         change: ChangeMembers<u64, MemberRecord>,
     ) -> Result<(), MembershipError> {
-        let node = self.node();
+        let node = &self.node;
         let initial_entry = membership.entry;
         let unchanged_since = |last_membership_log_id| {
             [Precondition::<TypeConfig>::LastMembershipLogId { last_membership_log_id }]
@@ -623,8 +611,8 @@ impl MembershipChanger {
     /// Tells a newly added member which cluster it is in. A background task retries until the
     /// member confirms that, at most [`ASSIGN_ATTEMPTS_MAX`] times.
     fn send_assignment(&self, record: MemberRecord) {
-        let LocalIdentity { cluster_id, epoch, .. } = *self.0.context.local_identity;
-        let (channel, _announced) = self.node().peers.links.channel_to(&record.peer_address);
+        let LocalIdentity { cluster_id, epoch, .. } = *self.local_identity;
+        let (channel, _announced) = self.node.peers.links.channel_to(&record.peer_address);
         // The same message announces a new cluster to its founding members. A node accepts it only
         // if it is listed in `founders`, so the added member is listed there.
         let founders = BTreeMap::from([(record.directory_id, record)]);

@@ -10,7 +10,7 @@ use mainstay_peer::{link::channel::RpcFailure, message::PeerResponse};
 use mainstay_world as world;
 use tokio::sync::watch;
 
-use crate::status::known_leader::{KnownLeader, deposed};
+use crate::status::known_leader::KnownLeader;
 
 /// A leader that was called.
 pub(crate) struct CalledLeader {
@@ -32,11 +32,14 @@ impl CalledLeader {
         deposed_grace: Duration,
         when_deposed: impl FnOnce(),
     ) -> Result<PeerResponse, RpcFailure> {
+        let Self { node, seen, mut leadership } = self;
         let mut call = pin!(call);
+        // An error means that the node is stopping; callers learn that elsewhere.
+        let deposed = async { drop(leadership.wait_for(|now| now.is_deposed(node, seen)).await) };
         tokio::select! {
             biased;
             response = &mut call => return response,
-            () = deposed(self.leadership, self.node, self.seen) => when_deposed(),
+            () = deposed => when_deposed(),
         }
         world::timeout(deposed_grace, call).await.unwrap_or(Err(RpcFailure::Lost))
     }
@@ -54,7 +57,7 @@ mod tests {
     const DEPOSED_GRACE: Duration = Duration::from_millis(300);
 
     fn led_by(leader: u64, term: u64) -> KnownLeader {
-        KnownLeader { term, leader: Some(leader), ..KnownLeader::UNKNOWN }
+        KnownLeader { term, leader: Some(leader), ..KnownLeader::default() }
     }
 
     fn called(leadership: &watch::Sender<KnownLeader>) -> CalledLeader {

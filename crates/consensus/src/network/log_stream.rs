@@ -25,7 +25,10 @@ use std::{io, sync::Arc, time::Duration};
 
 use futures_util::{Stream, StreamExt, stream};
 use mainstay_peer::{
-    connection::frame::{FrameReader, FrameWriter},
+    connection::{
+        dialer::Connection,
+        frame::{FrameReader, FrameWriter},
+    },
     link::{PeerLink, PeerLinks},
     message::{APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, PROGRESS},
 };
@@ -49,12 +52,6 @@ const PING_AFTER: Duration = Duration::from_secs(2);
 
 /// The time until the first ping after a failure. It is longer than openraft's backoff.
 const PING_AFTER_FAILURE: Duration = Duration::from_millis(600);
-
-/// A connection that is not in use by a stream.
-pub(crate) struct IdleReplicationConnection {
-    reader: FrameReader,
-    writer: FrameWriter,
-}
 
 /// Why a stream ended.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -85,7 +82,7 @@ struct Awaited {
 
 /// A running stream. Its writing task returns the frame writer when the requests end.
 struct LogStreamState<'a> {
-    idle: &'a mut Option<IdleReplicationConnection>,
+    idle: &'a mut Option<Connection>,
     reader: FrameReader,
     sent: mpsc::Receiver<Awaited>,
     writing: AbortOnDrop<io::Result<FrameWriter>>,
@@ -106,7 +103,7 @@ struct LogStreamState<'a> {
 /// writes the requests, while the returned stream reads the responses. `purged` is the index up to
 /// which the leader's log has been purged. `is_probing` says whether the first request is a probe.
 pub(crate) async fn run<'a, S>(
-    idle: &'a mut Option<IdleReplicationConnection>,
+    idle: &'a mut Option<Connection>,
     links: &PeerLinks,
     current_link: impl Fn() -> PeerLink,
     purged: u64,
@@ -122,12 +119,11 @@ where
     let Some(first) = outgoing.next().await else { return Ok(stream::empty().left_stream()) };
     let outgoing = stream::iter([first]).chain(outgoing);
     let link = current_link();
-    let IdleReplicationConnection { reader, writer } = match idle.take() {
+    let (reader, writer) = match idle.take() {
         Some(connection) => connection,
         None => {
             let dialled = link.dial_log().await.map_err(LogStreamError::Unreachable);
-            let (reader, writer) = dialled.inspect_err(|error| record_failure(&link, error))?;
-            IdleReplicationConnection { reader, writer }
+            dialled.inspect_err(|error| record_failure(&link, error))?
         }
     };
     let (sent_tx, sent) = mpsc::channel(REQUESTS_MAX);
@@ -260,7 +256,7 @@ impl LogStreamState<'_> {
     async fn finish(mut self) -> Option<(Result<AppendOutcome, LogStreamError>, Self)> {
         match (&mut self.writing.0).await {
             Ok(Ok(writer)) => {
-                *self.idle = Some(IdleReplicationConnection { reader: self.reader, writer });
+                *self.idle = Some((self.reader, writer));
                 None
             }
             Ok(Err(error)) => {

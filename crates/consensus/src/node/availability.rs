@@ -70,7 +70,7 @@ impl NodeState {
     /// up by an older node. A standby takes no writes anyway.
     pub(super) fn awaits_newer_format(&self, leadership: KnownLeader) -> bool {
         !leadership.leads
-            && self.options().versions.is_outdated(self.store.format().now())
+            && self.options.versions.is_outdated(self.store.format().now())
             && self.store.site().is_primary()
     }
 }

@@ -45,7 +45,7 @@ const WAIT_BEFORE_REPORT: Duration = Duration::from_secs(1);
 /// If the cluster exists without this node, the node asks to join it if its options allow that.
 /// Otherwise it reports that its data directory is new.
 pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
-    let is_first_founder = list.first().is_some_and(|first| first.name == core.options().name);
+    let is_first_founder = list.first().is_some_and(|first| first.name == core.options.name);
     let others = channels(&core, &list);
     let started = world::Instant::now();
     let mut polls_as_outsider = 0;
@@ -54,7 +54,7 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
         // Any founder may become the first leader, which chooses the format.
         if responses.len() == others.len() {
             let newest = responses.iter().map(|state| state.formats.1);
-            let common = newest.fold(core.options().versions.formats.1, u64::min);
+            let common = newest.fold(core.options.versions.formats.1, u64::min);
             core.signals.founders_format.send_replace(common);
         }
         let is_cluster_new = !responses.iter().any(|state| state.initialised);
@@ -68,9 +68,9 @@ pub(crate) async fn run(core: Arc<NodeState>, list: Vec<BootstrapPeer>) {
             // being created, or it exists without this node, whose directory may have been lost.
             polls_as_outsider += 1;
             // A deliberate bug that only tests switch on, to prove that they detect it.
-            planted!(core.world().buggify, ReuseWipedId, drop(enter(&core, member).await));
+            planted!(core.world.buggify, ReuseWipedId, drop(enter(&core, member).await));
             let has_waited_for_id = polls_as_outsider >= POLLS_BEFORE_REPORT;
-            if matches!(core.options().bootstrap, BootstrapMode::BootstrapOrJoin(..)) {
+            if matches!(core.options.bootstrap, BootstrapMode::BootstrapOrJoin(..)) {
                 request_join(&core, &responses);
             } else if is_first_founder || (has_waited_for_id && member.initialised) {
                 // The first founder stores the cluster id before anybody else, so it can report
@@ -124,14 +124,14 @@ fn report_new_directory(core: &NodeState, peer: &BootstrapState) {
     core.set_unavailable_reason(&format!(
         "the data directory of {} is new, and {} is in cluster {} already: this node casts no vote and changes nothing; \
          if its directory was lost, have it replace its former self with: mainstay member add {}",
-        core.options().name, peer.record.name, peer.cluster_id, core.options().peer_address,
+        core.options.name, peer.record.name, peer.cluster_id, core.options.peer_address,
     ));
 }
 
 /// Reports the founders in `list` that do not respond, or clears that report if all do.
 fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[BootstrapState]) {
     let responds = |name: &String| {
-        *name == core.options().name || responses.iter().any(|state| state.record.name == *name)
+        *name == core.options.name || responses.iter().any(|state| state.record.name == *name)
     };
     let missing: Vec<_> = list.iter().filter(|peer| !responds(&peer.name)).cloned().collect();
     // The start of Raft clears the report. If Raft runs already, nothing would clear a new one.
@@ -230,6 +230,6 @@ pub(super) fn channels(core: &NodeState, list: &[BootstrapPeer]) -> Vec<RpcChann
     let own = core.local_identity();
     let others = list.iter().filter(|peer| peer.name != own.name);
     let dialers =
-        others.map(|peer| Dialer::for_bootstrap(&core.world().net, &peer.peer_address, &own));
+        others.map(|peer| Dialer::for_bootstrap(&core.world.net, &peer.peer_address, &own));
     dialers.map(RpcChannel::start).collect()
 }

@@ -85,7 +85,7 @@ async fn request(
     let temporary = |why: &str| ClaimError::Temporary(format!("{through}: {why}"));
     let failed = |failure: RpcFailure| temporary(&failure.to_string());
     let own = core.local_identity();
-    let dialer = Dialer::for_bootstrap(&core.world().net, through, &own);
+    let dialer = Dialer::for_bootstrap(&core.world.net, through, &own);
     let channel = RpcChannel::for_first_contact(dialer);
     // The first call only finds out whether that node is in a cluster.
     let query = channel.call(&PeerRequest::BootstrapQuery).await;
@@ -95,7 +95,7 @@ async fn request(
     if member.cluster_id == 0 {
         return Err(temporary("that node is in no cluster"));
     }
-    let peer_address = core.options().peer_address.clone();
+    let peer_address = core.options.peer_address.clone();
     // Until it adopts the reserved id, this node is known by the random id of its data directory.
     let directory = own.node_id;
     let claim = match entitlement {

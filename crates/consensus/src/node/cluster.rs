@@ -76,7 +76,7 @@ impl Cluster {
     /// The peer protocols and replicated formats that this node supports.
     #[must_use]
     pub fn versions(&self) -> Versions {
-        self.core.options().versions
+        self.core.options.versions
     }
 
     /// The newest format that this node supports, if it leads and the switch to it is blocked.

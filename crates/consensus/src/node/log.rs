@@ -21,7 +21,7 @@ use crate::{
     health::apply_lag::ApplyLag,
     node::{replica::Replica, state::NodeState},
     raft::type_config::LogId,
-    status::{LogFault, RaftPosition, ReadOnlyReason},
+    status::{LogFault, RaftPosition, ReadOnlyReason, known_leader::KnownLeader},
 };
 
 /// The replicated log as this node takes part in it; cheap to clone.
@@ -135,17 +135,8 @@ impl Log {
     /// this is cheap enough for frequent calls.
     #[must_use]
     pub fn raft_position(&self) -> RaftPosition {
-        let leadership = *self.core.signals.leadership.borrow();
-        let mut position = RaftPosition {
-            role: leadership.role,
-            term: leadership.term,
-            leader: leadership.leader,
-            last: None,
-            committed: None,
-            applied: None,
-            snapshot: None,
-            purged: None,
-        };
+        let KnownLeader { role, term, leader, .. } = *self.core.signals.leadership.borrow();
+        let mut position = RaftPosition { role, term, leader, ..RaftPosition::default() };
         if let Some(running) = self.core.running() {
             // Prefer the term that openraft has last written: the one in `leadership` may be newer,
             // and known only from a peer.

@@ -50,7 +50,7 @@ impl LocalNode {
                 peers: running.peers.clone(),
                 identity: core.local_identity(),
                 append_guard: Arc::clone(&running.append_guard),
-                archive_floor: core.options().archive_floor.clone(),
+                archive_floor: core.options.archive_floor.clone(),
                 failure: core.signals.storage_failure.subscribe(),
                 leaving: core.signals.leaving.subscribe(),
                 running,

@@ -27,7 +27,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 /// An address that an operator has recorded takes precedence over the former one in the options;
 /// that only causes a warning. Returns when the node stops.
 pub(crate) async fn keep_current(cluster: Cluster) {
-    let peer_urls = &cluster.core.options().peer_urls;
+    let peer_urls = &cluster.core.options.peer_urls;
     let mut membership = cluster.core.signals.membership.subscribe();
     let mut stopping = cluster.core.signals.stopping.subscribe();
     let mut backoff = Backoff::new(PAUSE, PAUSE_MAX);

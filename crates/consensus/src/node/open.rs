@@ -5,6 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use mainstay_kv::Store;
+use mainstay_peer::server::PeerServer;
 use mainstay_replica::damage::DamageReports;
 use mainstay_storage::{Marker, Storage};
 use mainstay_world::{self as world, BoxFuture, Listener, World};
@@ -17,7 +18,7 @@ use crate::{
     node::{
         LocalNode, bootstrap, member_record,
         options::Options,
-        other_clusters, peer_server,
+        other_clusters,
         state::{NodeState, OpenedStorage},
     },
 };
@@ -50,19 +51,19 @@ impl OpenedNode {
         Box::pin(async move {
             let (repair, repair_inputs) = RepairQueue::new();
             let core = NodeState::open(options, world, repair).await?;
-            core.store.agreement().copy.open(&core.world().log_disk).await;
+            core.store.agreement().copy.open(&core.world.log_disk).await;
             if !core.is_in_cluster() {
                 // The storage is opened when the node enters a cluster. Until then there is no log
                 // that could end in a partly written entry (a torn tail).
                 return Ok(Self { core, repair_inputs, storage: None, had_torn_tail: false });
             }
             // A directory that cannot be listed fails when its storage is opened.
-            if Marker::Superseded.is_set(&core.world().log_disk).await.unwrap_or(false) {
+            if Marker::Superseded.is_set(&core.world.log_disk).await.unwrap_or(false) {
                 return Err(StartError::Superseded);
             }
             other_clusters::check_at_start(&core).await?;
             let own = core.local_identity();
-            let loaded = relocation::load(core.world(), &own, &core.options().peer_address).await;
+            let loaded = relocation::load(&core.world, &own, &core.options.peer_address).await;
             loaded.map_err(|refusal| StartError::Preparation(Box::new(refusal)))?;
             let OpenedStorage { storage, had_torn_tail } = core.open_storage().await?;
             Ok(Self { core, repair_inputs, storage: Some(storage), had_torn_tail })
@@ -109,12 +110,12 @@ impl OpenedNode {
                 }
                 return Err(error);
             }
-            let served = Arc::clone(&core);
+            let server = PeerServer::new(Arc::clone(&core), Arc::clone(&core.in_flight));
             world::spawn_critical("peer-listener", async move {
                 // `accept` never returns, so its result has no variants.
-                match peer_server::accept(&served, peer_listener.as_mut()).await {}
+                match server.accept(peer_listener.as_mut()).await {}
             });
-            let Options { bootstrap: mode, name, .. } = core.options();
+            let Options { bootstrap: mode, name, .. } = &core.options;
             // A founder is one of the nodes that are configured to create the cluster together.
             if mode.is_founder(name) && !core.is_initialised().await {
                 let founding = bootstrap::run(Arc::clone(&core), mode.founders().to_vec());

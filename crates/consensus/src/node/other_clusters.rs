@@ -75,7 +75,7 @@ fn gives_way(own: &ClusterStanding, other: &ClusterStanding) -> bool {
 
 /// Whether this node is a lone cluster, and its bootstrap list names other nodes.
 pub(crate) async fn is_lone_among_peers(core: &NodeState) -> bool {
-    if core.local_identity().epoch <= 1 || core.options().bootstrap.founders().len() < 2 {
+    if core.local_identity().epoch <= 1 || core.options.bootstrap.founders().len() < 2 {
         return false;
     }
     // Raft publishes the members a moment after the start.
@@ -88,13 +88,13 @@ pub(crate) async fn is_lone_among_peers(core: &NodeState) -> bool {
 /// Fails, and marks the data directory so that it does not start again, if this node is a lone cluster
 /// that has to give way.
 pub(crate) async fn give_way_if_due(core: &NodeState) -> Result<(), StartError> {
-    planted!(core.world().buggify, LoneClustersCoexist, return Ok(()));
+    planted!(core.world.buggify, LoneClustersCoexist, return Ok(()));
     let peers = ask_peers(core).await;
     let own = standing(core);
     let is_winner = |peer: &Peer| peer.standing.is_some_and(|other| gives_way(&own, &other));
     let Some(Peer { state, .. }) = peers.into_iter().find(is_winner) else { return Ok(()) };
     let error = StartError::GaveWay { peer: state.record.name, found: state.cluster_id };
-    if let Err(error) = Marker::Superseded.set(&core.world().log_disk, &error.to_string()).await {
+    if let Err(error) = Marker::Superseded.set(&core.world.log_disk, &error.to_string()).await {
         warn!(%error, "the data directory could not be marked as superseded");
     }
     Err(error)
@@ -115,7 +115,7 @@ pub(crate) async fn watch(core: &NodeState) -> StartError {
 /// What this node says of its cluster.
 pub(crate) fn standing(core: &NodeState) -> ClusterStanding {
     let own = core.local_identity();
-    let facts = core.options().gate.facts(core.store.site().chain.epoch);
+    let facts = core.options.gate.facts(core.store.site().chain.epoch);
     let leadership = *core.signals.leadership.borrow();
     let has_quorum = core.running().is_some_and(|running| has_quorum(leadership, &running));
     let activity = if !core.signals.is_serving.load(Relaxed) {
@@ -131,7 +131,7 @@ pub(crate) fn standing(core: &NodeState) -> ClusterStanding {
     // A cluster that was founded has the epoch 1.
     let lone = (own.epoch > 1 && is_alone).then(|| LoneCluster {
         has_writes: core.store.read(|store| store.origin_if_unwritten().is_none()),
-        started_ms: core.signals.started_ms,
+        started_ms: core.started_ms,
     });
     ClusterStanding { cluster_id: own.cluster_id, epoch: own.epoch, activity, lone }
 }
@@ -139,7 +139,7 @@ pub(crate) fn standing(core: &NodeState) -> ClusterStanding {
 /// The other nodes of the bootstrap list that respond and are in a cluster.
 async fn ask_peers(core: &NodeState) -> Vec<Peer> {
     let own = core.local_identity().cluster_id;
-    let channels = bootstrap::channels(core, core.options().bootstrap.founders());
+    let channels = bootstrap::channels(core, core.options.bootstrap.founders());
     let questions = channels.iter().map(async |channel| {
         let state = bootstrap::query(channel).await.filter(|state| state.cluster_id != 0)?;
         if state.cluster_id == own {

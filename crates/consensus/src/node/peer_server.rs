@@ -14,10 +14,10 @@ use mainstay_peer::{
         APPEND, APPEND_RESPONSE, COMMIT_NOTICE, LOG_PING, MemberOperation, PROGRESS, PeerRequest,
         PeerResponse,
     },
-    server::{Caller, PeerHandler, PeerServer, next_arrival},
+    server::{Caller, PeerHandler, next_arrival},
     snapshot_stream::{self, SnapshotBegin, SnapshotReply},
 };
-use mainstay_world::{CrashPoint, Listener, with_causes};
+use mainstay_world::{CrashPoint, with_causes};
 use openraft::raft::AppendEntriesRequest;
 use tokio::sync::mpsc;
 use tracing::warn;
@@ -34,11 +34,6 @@ use crate::{
         type_config::TypeConfig,
     },
 };
-
-/// Accepts peers until the future is dropped; their connections outlast it.
-pub(super) async fn accept(core: &Arc<NodeState>, listener: &mut dyn Listener) -> ! {
-    PeerServer::new(Arc::clone(core), Arc::clone(&core.in_flight)).accept(listener).await
-}
 
 impl PeerHandler for NodeState {
     fn local_identity(&self) -> Arc<LocalIdentity> {
@@ -91,7 +86,7 @@ impl PeerHandler for NodeState {
     fn replaces_a_member(&self) -> bool {
         let own = self.local_identity().node_id;
         let membership = self.signals.membership.borrow();
-        membership.other_addresses(own).any(|address| *address == self.options().peer_address)
+        membership.other_addresses(own).any(|address| *address == self.options.peer_address)
     }
 }
 
@@ -140,7 +135,7 @@ async fn handle(core: &Arc<NodeState>, caller: Caller, call: PeerRequest) -> Pee
         }
         // A fault injection point: tests can pause the node before it takes over.
         PeerRequest::TransferLeader(..) => {
-            core.world().buggify.pause(CrashPoint::BeforeTakeover).await
+            core.world.buggify.pause(CrashPoint::BeforeTakeover).await
         }
         _ => {}
     }
@@ -258,7 +253,7 @@ async fn serve_snapshot(
     let response = match received.await {
         Ok(store) => {
             // The snapshot may have a replicated format that this binary cannot apply.
-            if let Err(unknown) = core.options().versions.check_store(&store) {
+            if let Err(unknown) = core.options.versions.check_store(&store) {
                 warn!(error = %unknown, "a snapshot was refused");
                 let refusal = SnapshotReply::Failed(unknown.to_string());
                 return Ok(snapshot_stream::reply(&mut writer, &refusal).await?);

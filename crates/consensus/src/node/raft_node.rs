@@ -36,9 +36,7 @@ use crate::{
         task::LeadershipTask, transfer::LeaderTransfer,
     },
     members::{
-        autopilot::Autopilot,
-        autopilot_history::AutopilotHistory,
-        changes::{MembershipChangeContext, MembershipChanger},
+        autopilot::Autopilot, autopilot_history::AutopilotHistory, changes::MembershipChanger,
         secret_distribution::SecretDistributor,
     },
     network::{
@@ -78,11 +76,11 @@ pub(crate) struct RaftNode {
     pub(crate) detector: PeerMonitor,
     pub(crate) elections: ElectionHistory,
     pub(crate) transfer: Arc<LeaderTransfer>,
-    pub(crate) member_changes: MembershipChanger,
+    pub(crate) member_changes: Arc<MembershipChanger>,
     pub(crate) autopilot: AutopilotHistory,
     pub(crate) campaigns: Arc<AtomicU64>,
     pub(crate) apply_lag: ApplyLag,
-    pub(crate) log_health: LogHealth,
+    pub(crate) log_health: Arc<LogHealth>,
     pub(crate) format: FormatUpgradeStatus,
     pub(crate) disk_space: DiskSpace,
     pub(crate) secret: ClusterSecret,
@@ -113,12 +111,14 @@ impl RaftNode {
         options: &Options,
         world: &World,
         signals: &NodeWatchSenders,
+        repair: &RepairQueue,
         store: SharedStore,
         storage: Storage,
         local_identity: Arc<LocalIdentity>,
     ) -> Result<Arc<Self>, StartError> {
         let spawner =
-            TaskSpawner::begin(options, world, signals, store, storage, local_identity).await?;
+            TaskSpawner::begin(options, world, signals, repair, store, storage, local_identity)
+                .await?;
         let batch_counters = Arc::new(BatchCounters::default());
         let proposals = spawner.start_batcher(Arc::clone(&batch_counters));
         let reads = ReadQueue::start(spawner.node.clone());
@@ -128,7 +128,9 @@ impl RaftNode {
         let source = spawner.fact_source(&log_health);
         let notice = Arc::clone(&spawner.transfer_notice);
         let transfer = LeaderTransfer::new(source.clone(), proposals.clone(), notice);
-        let member_changes = spawner.member_changes(&transfer);
+        let own = Arc::clone(&spawner.local_identity);
+        let member_changes =
+            MembershipChanger::new(spawner.node.clone(), Arc::clone(&transfer), own);
         let autopilot = spawner.start_autopilot(&member_changes);
         let campaigns = spawner.start_leadership(&transfer, source);
         let apply_lag = spawner.start_heartbeats(&log_health);
@@ -164,7 +166,7 @@ impl RaftNode {
             disk_space,
             secret,
             append_guard,
-            repair: signals.repair.clone(),
+            repair: repair.clone(),
             options: known_options,
             buggify,
         }))
@@ -178,6 +180,7 @@ impl<'a> TaskSpawner<'a> {
         options: &'a Options,
         world: &'a World,
         signals: &'a NodeWatchSenders,
+        repair: &RepairQueue,
         store: SharedStore,
         storage: Storage,
         local_identity: Arc<LocalIdentity>,
@@ -197,7 +200,7 @@ impl<'a> TaskSpawner<'a> {
             store: store.clone(),
             storage: storage.clone(),
             acknowledged: Acknowledged::default(),
-            repair: signals.repair.clone(),
+            repair: repair.clone(),
             buggify: world.buggify.clone(),
             recorder: Arc::clone(&signals.recorder),
             transfer_notice: Arc::clone(&transfer_notice),
@@ -313,12 +316,12 @@ impl<'a> TaskSpawner<'a> {
     }
 
     /// The source of the facts from which elections and leadership transfers are decided.
-    fn fact_source(&self, log_health: &LogHealth) -> FactSource {
+    fn fact_source(&self, log_health: &Arc<LogHealth>) -> FactSource {
         FactSource {
             node: self.node.clone(),
             detector: self.detector.clone(),
             disk_space: self.disk_space.clone(),
-            log_health: log_health.clone(),
+            log_health: Arc::clone(log_health),
             options: self.known_options.clone(),
             local_health: LocalHealth::new(self.node.clone(), self.detector.clone()),
             preferred_zone: self.options.preferred_zone.as_str().into(),
@@ -327,22 +330,13 @@ impl<'a> TaskSpawner<'a> {
         }
     }
 
-    /// The executor of membership changes.
-    fn member_changes(&self, transfer: &Arc<LeaderTransfer>) -> MembershipChanger {
-        MembershipChanger::new(MembershipChangeContext {
-            node: self.node.clone(),
-            transfer: Arc::clone(transfer),
-            local_identity: Arc::clone(&self.local_identity),
-        })
-    }
-
     /// Starts the task that changes the members automatically, and returns its history.
-    fn start_autopilot(&self, changes: &MembershipChanger) -> AutopilotHistory {
+    fn start_autopilot(&self, changes: &Arc<MembershipChanger>) -> AutopilotHistory {
         let record = AutopilotHistory::new(Arc::clone(&self.world.history));
         let task = Autopilot {
             node: self.node.clone(),
             detector: self.detector.clone(),
-            changes: changes.clone(),
+            changes: Arc::clone(changes),
             history: record.clone(),
         };
         world::spawn_critical("autopilot", task.run());
@@ -370,7 +364,7 @@ impl<'a> TaskSpawner<'a> {
 
     /// Starts the task that sends heartbeats. That task also samples the commit index into the
     /// returned [`ApplyLag`], which shows how far the local store is behind the committed log.
-    fn start_heartbeats(&self, log_health: &LogHealth) -> ApplyLag {
+    fn start_heartbeats(&self, log_health: &Arc<LogHealth>) -> ApplyLag {
         let apply_lag = ApplyLag::default();
         let task = HeartbeatTask {
             node: self.node.clone(),
@@ -378,7 +372,7 @@ impl<'a> TaskSpawner<'a> {
             detector: self.detector.clone(),
             elections: self.elections.clone(),
             apply_lag: apply_lag.clone(),
-            log_health: log_health.clone(),
+            log_health: Arc::clone(log_health),
             period: Duration::from_millis(self.options.settings.heartbeat_ms),
         };
         world::spawn_critical_job("heartbeats", task.run());

@@ -9,10 +9,7 @@ use mainstay_peer::{membership::StoredMembership, message::BootstrapPeer};
 use mainstay_world::{self as world, Instant};
 use tokio::sync::watch;
 
-use crate::{
-    network::repair_queue::RepairQueue, status::known_leader::KnownLeader,
-    write_trace::WriteRecorder,
-};
+use crate::{status::known_leader::KnownLeader, write_trace::WriteRecorder};
 
 /// The pause before a request without a leader is tried again, unless the leader changes sooner.
 pub(super) const PAUSE: Duration = Duration::from_millis(25);
@@ -27,6 +24,7 @@ pub(crate) struct Trouble {
 }
 
 /// The senders; readers subscribe.
+#[derive(Default)]
 pub(crate) struct NodeWatchSenders {
     pub(crate) leadership: watch::Sender<KnownLeader>,
     pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
@@ -48,32 +46,8 @@ pub(crate) struct NodeWatchSenders {
     pub(crate) has_had_quorum: AtomicBool,
     /// Set when the node serves clients, and so its write gate has all its facts.
     pub(crate) is_serving: AtomicBool,
-    /// When the node started, in milliseconds since 1970.
-    pub(crate) started_ms: u64,
     /// Where the tasks note the stages of timed writes.
     pub(crate) recorder: Arc<WriteRecorder>,
-    pub(crate) repair: RepairQueue,
-}
-
-impl NodeWatchSenders {
-    pub(crate) fn new(repair: RepairQueue) -> Self {
-        Self {
-            leadership: watch::Sender::new(KnownLeader::UNKNOWN),
-            membership: watch::Sender::new(Arc::default()),
-            trouble: watch::Sender::new(None),
-            excluded_from_bootstrap: watch::Sender::new(None),
-            founders_format: watch::Sender::new(0),
-            storage_failure: watch::Sender::new(None),
-            leaving: watch::Sender::new(false),
-            removal: watch::Sender::new(false),
-            stopping: watch::Sender::new(false),
-            has_had_quorum: AtomicBool::new(false),
-            is_serving: AtomicBool::new(false),
-            started_ms: world::wall_clock_ms(),
-            recorder: Arc::default(),
-            repair,
-        }
-    }
 }
 
 /// Waits until leadership changes, but at most for a short pause. Returns whether the caller may

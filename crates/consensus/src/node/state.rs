@@ -38,8 +38,8 @@ const FIRST_START_PAUSE: Duration = Duration::from_secs(1);
 
 /// What a node has from its start: its options, identity and store.
 pub(crate) struct NodeState {
-    options: Options,
-    world: World,
+    pub(crate) options: Options,
+    pub(crate) world: World,
     directory: Mutex<NodeRecord>,
     local_identity: RwLock<Arc<LocalIdentity>>,
     running: OnceLock<Arc<RaftNode>>,
@@ -50,6 +50,9 @@ pub(crate) struct NodeState {
     pub(crate) in_flight: Arc<InFlightRequests>,
     pub(crate) log_throttle: LogThrottle,
     pub(super) counters: RequestCounters,
+    /// When the node started, in milliseconds since 1970.
+    pub(crate) started_ms: u64,
+    pub(crate) repair: RepairQueue,
 }
 
 /// The storage of a node after its recovery.
@@ -102,19 +105,13 @@ impl NodeState {
             running: OnceLock::new(),
             entering: tokio::sync::Mutex::default(),
             store,
-            signals: NodeWatchSenders::new(repair),
+            signals: NodeWatchSenders::default(),
             in_flight: Arc::default(),
             log_throttle: LogThrottle::default(),
             counters: RequestCounters::default(),
+            started_ms: world::wall_clock_ms(),
+            repair,
         }))
-    }
-
-    pub(crate) const fn options(&self) -> &Options {
-        &self.options
-    }
-
-    pub(crate) const fn world(&self) -> &World {
-        &self.world
     }
 
     /// The running consensus, if the node is in a cluster.
@@ -370,15 +367,14 @@ impl NodeState {
         self: &Arc<Self>,
         storage: Storage,
     ) -> Result<(), StartError> {
-        let world = &self.world;
-        let local_identity = self.local_identity();
         let running = RaftNode::start(
             &self.options,
-            world,
+            &self.world,
             &self.signals,
+            &self.repair,
             self.store.clone(),
             storage,
-            local_identity,
+            self.local_identity(),
         )
         .await
         .map_err(|error| match self.signals.storage_failure.borrow().clone() {

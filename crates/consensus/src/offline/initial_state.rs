@@ -55,22 +55,6 @@ pub(super) struct InitialState {
 }
 
 impl InitialState {
-    /// Writes the snapshot, log and vote of a new node to the empty directory on `disk`.
-    /// `on_written` reports progress: it gets the size of each written piece of `store`.
-    pub(super) async fn write(
-        self,
-        disk: &Arc<dyn Disk>,
-        store: &mut Store,
-        options: StorageOptions,
-        buggify: Buggify,
-        on_written: &(dyn Fn(u64) + Sync),
-    ) -> Result<(), NewClusterError> {
-        let storage = self.open(disk, options, buggify).await?;
-        let written = self.write_to(&storage, store, on_written).await;
-        storage.close().await;
-        written
-    }
-
     /// Opens the storage on `disk`, which has no files. The caller closes it.
     pub(super) async fn open(
         &self,

@@ -115,7 +115,10 @@ impl NewCluster {
                 // Ids of the old cluster mean nothing in the new one.
                 removed: BTreeSet::new(),
             };
-            state.write(disk, &mut store, options, buggify, on_written).await?;
+            let storage = state.open(disk, options, buggify).await?;
+            let written = state.write_to(&storage, &mut store, on_written).await;
+            storage.close().await;
+            written?;
             // The node record is written last, so that no node starts on an incomplete directory.
             let node_record = NodeRecord {
                 node_id: identity.node_id,

@@ -64,21 +64,17 @@ pub(crate) struct ProposalForwarder {
     pub(crate) delay: QueueDelay,
 }
 
-struct ForwardingTask {
-    node: NodeContext,
-}
-
 impl ProposalForwarder {
     /// Spawns the task that forwards the urgent and the ordinary lane, and returns its queue. The
     /// task ends when the last clone of the queue is dropped.
     pub(crate) fn start(node: NodeContext) -> Self {
-        let task = Arc::new(ForwardingTask { node });
+        let node = Arc::new(node);
         let delay = QueueDelay::new();
         let (urgent, urgent_waiting) = mpsc::channel(WAITING_MAX);
         let (ordinary, waiting) = mpsc::channel(WAITING_MAX);
         let lanes = join(
-            Arc::clone(&task).forward_lane(urgent_waiting, None),
-            task.forward_lane(waiting, Some(delay.clone())),
+            forward_lane(Arc::clone(&node), urgent_waiting, None),
+            forward_lane(node, waiting, Some(delay.clone())),
         );
         world::spawn_critical("forwarding", lanes.map(drop));
         Self { queues: PriorityLanes { urgent, ordinary }, delay }
@@ -107,85 +103,83 @@ impl ProposalForwarder {
     }
 }
 
-impl ForwardingTask {
-    /// Collects the proposals of one lane into batches, and spawns a task that sends each batch to
-    /// the leader. Runs until the lane is closed. If `delay` is given, the queueing delay is
-    /// recorded there.
-    async fn forward_lane(
-        self: Arc<Self>,
-        mut lane: mpsc::Receiver<PendingForward>,
-        delay: Option<QueueDelay>,
-    ) {
-        let timeouts = self.node.peers.links.quorum_timeouts.clone();
-        let window = BatchWindow::new(USUAL_BATCHES_IN_FLIGHT, timeouts);
-        let mut linger = BatchLinger::default();
-        let mut previous_bytes = 0;
-        while let Some(first) = lane.recv().await {
-            // Waits until another batch may be in flight. It counts as such while `permit` lives.
-            let permit = window.admit(previous_bytes).await;
-            let may_wait = |proposal: &PendingForward| proposal.handling.may_linger(&proposal.body);
-            // Under load, waits briefly for more proposals, so that the batch is larger.
-            let mut batch = linger.start(first, &mut lane, may_wait).await;
-            let mut bytes: usize = batch.iter().map(|proposal| proposal.body.len()).sum();
-            while batch.len() < BATCH_PROPOSALS_MAX && bytes < BATCH_BYTES_MAX {
-                let Ok(next) = lane.try_recv() else { break };
-                bytes += next.body.len();
-                batch.push(next);
-            }
-            previous_bytes = bytes;
-            if let Some((delay, newest)) = delay.as_ref().zip(batch.last()) {
-                delay.note(newest.queued, lane.is_empty());
-            }
-            // Proposals whose callers have given up are left out.
-            batch.retain(|proposal| proposal.cancel_token.claim());
-            if batch.is_empty() {
-                continue;
-            }
-            let task = Arc::clone(&self);
-            world::spawn_critical_job("forwarding", async move {
-                batch.iter().for_each(|proposal| proposal.handling.lap(WriteStage::Queue));
-                let bodies = batch.iter_mut().map(|proposal| std::mem::take(&mut proposal.body));
-                let response =
-                    task.send_to_leader(bodies.collect(), forward_options(&batch), permit).await;
-                respond_all(batch, response);
-            });
+/// Collects the proposals of one lane into batches, and spawns a task that sends each batch to
+/// the leader. Runs until the lane is closed. If `delay` is given, the queueing delay is
+/// recorded there.
+async fn forward_lane(
+    node: Arc<NodeContext>,
+    mut lane: mpsc::Receiver<PendingForward>,
+    delay: Option<QueueDelay>,
+) {
+    let timeouts = node.peers.links.quorum_timeouts.clone();
+    let window = BatchWindow::new(USUAL_BATCHES_IN_FLIGHT, timeouts);
+    let mut linger = BatchLinger::default();
+    let mut previous_bytes = 0;
+    while let Some(first) = lane.recv().await {
+        // Waits until another batch may be in flight. It counts as such while `permit` lives.
+        let permit = window.admit(previous_bytes).await;
+        let may_wait = |proposal: &PendingForward| proposal.handling.may_linger(&proposal.body);
+        // Under load, waits briefly for more proposals, so that the batch is larger.
+        let mut batch = linger.start(first, &mut lane, may_wait).await;
+        let mut bytes: usize = batch.iter().map(|proposal| proposal.body.len()).sum();
+        while batch.len() < BATCH_PROPOSALS_MAX && bytes < BATCH_BYTES_MAX {
+            let Ok(next) = lane.try_recv() else { break };
+            bytes += next.body.len();
+            batch.push(next);
         }
+        previous_bytes = bytes;
+        if let Some((delay, newest)) = delay.as_ref().zip(batch.last()) {
+            delay.note(newest.queued, lane.is_empty());
+        }
+        // Proposals whose callers have given up are left out.
+        batch.retain(|proposal| proposal.cancel_token.claim());
+        if batch.is_empty() {
+            continue;
+        }
+        let node = Arc::clone(&node);
+        world::spawn_critical_job("forwarding", async move {
+            batch.iter().for_each(|proposal| proposal.handling.lap(WriteStage::Queue));
+            let bodies = batch.iter_mut().map(|proposal| std::mem::take(&mut proposal.body));
+            let response =
+                send_to_leader(&node, bodies.collect(), forward_options(&batch), permit).await;
+            respond_all(batch, response);
+        });
     }
+}
 
-    /// Sends a batch of encoded proposals to the leader and returns its response. The batch counts
-    /// as in flight while `permit` lives. `permit` is dropped early if that leader is deposed, so
-    /// that a batch for the next leader can leave.
-    async fn send_to_leader(
-        &self,
-        bodies: Vec<Bytes>,
-        forward_options: ForwardOptions,
-        permit: OwnedSemaphorePermit,
-    ) -> Result<PeerResponse, RpcFailure> {
-        let NodeContext { peers, leadership, buggify, .. } = &self.node;
-        let seen = *leadership.borrow();
-        let Some(link) = seen.leader.and_then(|leader| peers.links.find(leader)) else {
-            return Err(RpcFailure::NotSent("there is no leader".into()));
-        };
-        let call = if forward_options == ForwardOptions::default() {
-            PeerRequest::Forward(bodies)
-        } else {
-            PeerRequest::ForwardWithOptions(bodies, forward_options)
-        };
-        let response = link.forward.call(&call);
-        let called = CalledLeader { node: link.node_id, seen, leadership: leadership.clone() };
-        let when_deposed = || {
-            planted!(
-                buggify,
-                WaitForDeposedLeader,
-                return planted_bugs::keep(permit, mainstay_peer::timeouts::RESPONSE_MAX)
-            );
-            drop(permit);
-        };
-        // A deposed leader gets some more time to respond, because one that has transferred
-        // leadership still reports the outcome.
-        let deposed_grace = link.times().timeouts().lease();
-        called.response(response, deposed_grace, when_deposed).await
-    }
+/// Sends a batch of encoded proposals to the leader and returns its response. The batch counts
+/// as in flight while `permit` lives. `permit` is dropped early if that leader is deposed, so
+/// that a batch for the next leader can leave.
+async fn send_to_leader(
+    node: &NodeContext,
+    bodies: Vec<Bytes>,
+    forward_options: ForwardOptions,
+    permit: OwnedSemaphorePermit,
+) -> Result<PeerResponse, RpcFailure> {
+    let NodeContext { peers, leadership, buggify, .. } = node;
+    let seen = *leadership.borrow();
+    let Some(link) = seen.leader.and_then(|leader| peers.links.find(leader)) else {
+        return Err(RpcFailure::NotSent("there is no leader".into()));
+    };
+    let call = if forward_options == ForwardOptions::default() {
+        PeerRequest::Forward(bodies)
+    } else {
+        PeerRequest::ForwardWithOptions(bodies, forward_options)
+    };
+    let response = link.forward.call(&call);
+    let called = CalledLeader { node: link.node_id, seen, leadership: leadership.clone() };
+    let when_deposed = || {
+        planted!(
+            buggify,
+            WaitForDeposedLeader,
+            return planted_bugs::keep(permit, mainstay_peer::timeouts::RESPONSE_MAX)
+        );
+        drop(permit);
+    };
+    // A deposed leader gets some more time to respond, because one that has transferred
+    // leadership still reports the outcome.
+    let deposed_grace = link.times().timeouts().lease();
+    called.response(response, deposed_grace, when_deposed).await
 }
 
 /// What the leader is told about a batch: whether all of it is urgent, and the position and span of

@@ -11,10 +11,10 @@ use std::{
     sync::Arc,
 };
 
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use mainstay_peer::member_record::MemberRecord;
 use mainstay_replica::damage::DamageReports;
-use mainstay_storage::{LogPosition, ReadError, Storage, StorageFailure};
+use mainstay_storage::{LogPosition, Storage};
 use mainstay_world::{Buggify, MemberSets, NodeEvent};
 use openraft::{
     LogState, Membership, OptionalSend, RaftLogReader,
@@ -58,41 +58,35 @@ impl LogStore {
         Self { damage, ..self }
     }
 
-    /// Reports a failed read as damage, and converts its error. openraft stops on that error; the
-    /// damage report makes the node restart and repair the log.
-    fn read_failed(&self, error: ReadError) -> io::Error {
-        self.damage.report_read(&error);
-        io::Error::other(error)
-    }
-
     fn committed_index(&self) -> Option<u64> {
         self.storage.committed().map(|committed| committed.index)
     }
 
-    /// Reads entries from `start` up to, but not including, `end`. It may return fewer, to stay
-    /// near `bytes_max`.
-    async fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        let stored = self.storage.read(start..end, bytes_max).await;
-        let stored = stored.map_err(|error| self.read_failed(error))?;
-        stored.into_iter().map(entry_of).collect()
-    }
-
-    /// Reads all entries that the log has from `start` up to, but not including, `end`, in as many
-    /// reads as that takes.
-    async fn read_all(&self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        let mut entries = self.read(start, end, usize::MAX).await?;
-        while let Some(last) = entries.last() {
-            let next = last.log_id.index + 1;
+    /// All entries that the log has from `start` up to, but not including, `end`, read in parts of
+    /// about `bytes_max` bytes.
+    ///
+    /// A failed read ends the stream, and is reported as damage. openraft stops on the error; the
+    /// damage report makes the node restart and repair the log.
+    fn entries(
+        &self,
+        start: u64,
+        end: u64,
+        bytes_max: usize,
+    ) -> impl Stream<Item = io::Result<Entry>> + use<> {
+        let parts = stream::try_unfold((self.clone(), start), move |(store, next)| async move {
             if next >= end {
-                break;
+                return io::Result::Ok(None);
             }
-            let more = self.read(next, end, usize::MAX).await?;
-            if more.is_empty() {
-                break;
-            }
-            entries.extend(more);
-        }
-        Ok(entries)
+            let stored = store.storage.read(next..end, bytes_max).await;
+            let stored = stored.inspect_err(|error| store.damage.report_read(error));
+            let stored = stored.map_err(io::Error::other)?;
+            let entries = stored.into_iter().map(entry_of).collect::<io::Result<Vec<_>>>()?;
+            let Some(next) = entries.last().map(|last| last.log_id.index + 1) else {
+                return Ok(None);
+            };
+            Ok(Some((stream::iter(entries).map(Ok), (store, next))))
+        });
+        parts.try_flatten()
     }
 }
 
@@ -104,7 +98,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let (start, end) = bounds(&range);
         // Purged entries may be missing at the beginning.
         let first_kept = self.storage.purged().map_or(0, |purged| purged.index.saturating_add(1));
-        self.read_all(start.max(first_kept), end).await
+        self.entries(start.max(first_kept), end, usize::MAX).try_collect().await
     }
 
     /// Reads the entries for one replication request, up to [`REPLICATION_BYTES_MAX`]. Returns none
@@ -135,14 +129,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = bounds(&range);
-        let state = EntryStream {
-            store: self.clone(),
-            next: start,
-            end,
-            ready: Vec::new().into_iter(),
-            failed: false,
-        };
-        Box::pin(stream::unfold(state, EntryStream::next))
+        Box::pin(self.entries(start, end, STREAM_BYTES_MAX))
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -178,7 +165,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 "{vote:?} contradicts {before:?}"
             );
         }
-        self.storage.save_vote(vote).await.map_err(failure)?;
+        self.storage.save_vote(vote).await.map_err(io::Error::other)?;
         assert_eq!(self.storage.vote(), Some(vote), "a vote is durable before it is granted");
         self.buggify.note(|| NodeEvent::VoteSaved {
             term: vote.term,
@@ -239,7 +226,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                     buggify.note(|| NodeEvent::Flushed { through: last });
                     recorder.reached(LogTraceEvent::Synced, last);
                 }
-                callback.io_completed(outcome.map_err(failure));
+                callback.io_completed(outcome.map_err(io::Error::other));
             }),
         );
         Ok(())
@@ -252,44 +239,13 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let last = last.map(|last| last.index);
         let committed = self.committed_index();
         assert!(committed <= last, "the log is cut after {last:?}, {committed:?} is committed");
-        self.storage.truncate_after(last).await.map_err(failure)
+        self.storage.truncate_after(last).await.map_err(io::Error::other)
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), io::Error> {
         self.buggify.note(|| NodeEvent::Purged { through: upto.index });
         self.storage.purge(position(&upto));
         Ok(())
-    }
-}
-
-/// A range of entries, read in pieces.
-struct EntryStream {
-    store: LogStore,
-    next: u64,
-    end: u64,
-    ready: std::vec::IntoIter<Entry>,
-    failed: bool,
-}
-
-impl EntryStream {
-    /// Yields the next entry, reading another piece of the range when the last one is used up. The
-    /// stream ends after an error.
-    async fn next(mut self) -> Option<(io::Result<Entry>, Self)> {
-        if self.failed {
-            return None;
-        }
-        if self.ready.len() == 0 && self.next < self.end {
-            match self.store.read(self.next, self.end, STREAM_BYTES_MAX).await {
-                Ok(entries) => self.ready = entries.into_iter(),
-                Err(error) => {
-                    self.failed = true;
-                    return Some((Err(error), self));
-                }
-            }
-        }
-        let entry = self.ready.next()?;
-        self.next = entry.log_id.index + 1;
-        Some((Ok(entry), self))
     }
 }
 
@@ -317,10 +273,6 @@ fn bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
         Bound::Unbounded => u64::MAX,
     };
     (start, end)
-}
-
-fn failure(failure: StorageFailure) -> io::Error {
-    io::Error::other(failure)
 }
 
 #[cfg(test)]

@@ -56,18 +56,13 @@ pub(crate) type RpcError = openraft::errors::RPCError<TypeConfig>;
 pub(crate) type AppendOutcome = Result<Option<LogId>, openraft::raft::AppendError<TypeConfig>>;
 
 /// The encoded envelope, as it is stored in the log.
-#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize, derive_more::Display)]
+#[display("{self:?}")]
 pub(crate) struct EncodedCommand(pub(crate) Bytes);
 
 impl fmt::Debug for EncodedCommand {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "envelope of {} bytes", self.0.len())
-    }
-}
-
-impl fmt::Display for EncodedCommand {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(self, formatter)
     }
 }
 

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use mainstay_world::Instant;
-use tokio::sync::watch;
 
 use crate::status::Role;
 
-/// The leader, as far as this node knows.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The leader, as far as this node knows. The default is the value before anything is known.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct KnownLeader {
     /// The term.
     pub(crate) term: u64,
@@ -27,17 +26,6 @@ pub(crate) struct KnownLeader {
 }
 
 impl KnownLeader {
-    /// The value before anything is known.
-    pub(crate) const UNKNOWN: Self = Self {
-        term: 0,
-        leader: None,
-        changed_at: None,
-        leads: false,
-        alone: false,
-        role: Role::Outsider,
-        changes: 0,
-    };
-
     /// Whether the leader changed, or was lost, within `time`.
     pub(crate) fn changed_within(&self, time: Duration) -> bool {
         self.changed_at.is_none_or(|changed_at| changed_at.elapsed() <= time)
@@ -47,7 +35,7 @@ impl KnownLeader {
     /// to lead: another node leads, or a later term has begun without a leader. `node` need not be
     /// the leader in `seen`: after an address change, a node contacts any member that claims to
     /// lead.
-    fn is_deposed(&self, node: u64, seen: Self) -> bool {
+    pub(crate) fn is_deposed(&self, node: u64, seen: Self) -> bool {
         self.leader != Some(node) && (self.leader.is_some() || self.term > seen.term)
     }
 
@@ -58,23 +46,13 @@ impl KnownLeader {
     }
 }
 
-/// Waits until `node`, which was taken for the leader in `seen`, is known not to lead any more.
-pub(crate) async fn deposed(
-    mut leadership: watch::Receiver<KnownLeader>,
-    node: u64,
-    seen: KnownLeader,
-) {
-    // An error means that the node is stopping; callers learn that elsewhere.
-    let _ended = leadership.wait_for(|now| now.is_deposed(node, seen)).await;
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_leader_is_deposed_by_another_one_and_by_a_later_term_without_one() {
-        let seen = KnownLeader { term: 4, leader: Some(1), ..KnownLeader::UNKNOWN };
+        let seen = KnownLeader { term: 4, leader: Some(1), ..KnownLeader::default() };
         let is_deposed = |term, leader| KnownLeader { term, leader, ..seen }.is_deposed(1, seen);
         assert!(!is_deposed(4, Some(1)));
         assert!(is_deposed(5, None), "an election is on");
@@ -93,7 +71,7 @@ mod tests {
             changed_at: before.changed_at_when_next_is(leader),
             ..before
         };
-        let begun = follow(KnownLeader::UNKNOWN, None);
+        let begun = follow(KnownLeader::default(), None);
         assert!(begun.changed_within(lease), "it has just begun to look");
         tokio::time::advance(lease * 2).await;
         assert!(!follow(begun, None).changed_within(lease));

@@ -143,7 +143,7 @@ impl Cluster {
     /// The slow voters, and the preferences that decide where the leader should be.
     #[must_use]
     pub fn placement(&self) -> Placement {
-        let own_preference = &self.core.options().preferred_zone;
+        let own_preference = &self.core.options.preferred_zone;
         let preferred_zone = (!own_preference.is_empty()).then(|| own_preference.clone());
         let mut placement = Placement { preferred_zone, ..Placement::default() };
         let Some(running) = self.core.running() else { return placement };

@@ -57,7 +57,7 @@ impl Log {
             let running = self.core.running().ok_or(AppliedLogError::NotReady)?;
             let applied = *running.store.applied_index().borrow();
             let mut end = range.end.min(applied + 1);
-            planted!(self.core.world().buggify, ArchiveUncommitted, end = u64::MAX);
+            planted!(self.core.world.buggify, ArchiveUncommitted, end = u64::MAX);
             if range.start >= end {
                 return Ok(Vec::new());
             }
@@ -88,7 +88,7 @@ impl Log {
     /// report it.
     pub fn free_bytes(&self) -> BoxFuture<'_, Option<u64>> {
         Box::pin(async move {
-            let query = self.core.world().snapshot_disk.free_bytes();
+            let query = self.core.world.snapshot_disk.free_bytes();
             world::timeout(FREE_BYTES_DEADLINE, query).await.ok()?.ok()
         })
     }

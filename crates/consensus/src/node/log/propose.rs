@@ -172,7 +172,7 @@ impl Log {
                 // The leader might append it under the old format, so it waits as for a leader.
                 Some(_) if self.core.awaits_newer_format(seen) => Err(ProposalFailure::NotLeader),
                 Some(_) => {
-                    self.core.world().buggify.note(|| NodeEvent::ProposalForwarded);
+                    self.core.world.buggify.note(|| NodeEvent::ProposalForwarded);
                     running.forwarding.submit(body.clone(), handling.clone())
                 }
                 None => Err(ProposalFailure::NotLeader),
@@ -233,7 +233,7 @@ impl Log {
     /// is too short, or compression gains nothing. A large proposal is compressed on another
     /// thread.
     async fn compressed(&self, proposal: &Proposal, plain_len: usize) -> Option<Bytes> {
-        let len_min = self.core.options().storage.values.compress_len_min?;
+        let len_min = self.core.options.storage.values.compress_len_min?;
         if plain_len < len_min {
             return None;
         }

@@ -1,18 +1,19 @@
 //! Responds to the calls of peers, on a node that is in a cluster.
 
-use std::time::Duration;
+use std::{error::Error, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::{Command, Proposal, RecordedLoss, SiteCommand, outcome::Applied};
 use mainstay_peer::message::{
-    AutopilotState, CompletedLeaderTransfer, DowntimeReport, ElectionCause, FaultReport,
-    FollowedLeader, ForwardOptions, HandOverError, HeartbeatRequest, HeartbeatResponse, LinkReport,
-    MemberChange, MemberRequest, MembershipError, PeerRequest, PeerResponse, ProposalFailure,
+    AutopilotState, ElectionCause, FaultReport, FollowedLeader, ForwardOptions, HeartbeatRequest,
+    HeartbeatResponse, LinkReport, MembershipError, PeerRequest, PeerResponse, ProposalFailure,
 };
 use mainstay_replica::proposed_options::ProposedOptions;
 use mainstay_world::{Instant, planted, whole_ms, with_causes};
 use openraft::{
-    async_runtime::WatchReceiver as _, metrics::RaftDataMetrics, raft::AppendEntriesRequest,
+    async_runtime::WatchReceiver as _,
+    metrics::RaftDataMetrics,
+    raft::{AppendEntriesRequest, VoteResponse},
 };
 
 use crate::{
@@ -41,10 +42,7 @@ impl RaftNode {
                 if let Some(candidate) = self.peers.links.find(peer) {
                     candidate.forward.notify(PeerRequest::Ping);
                 }
-                match self.raft.vote(for_voter(&request, self.vote())).await {
-                    Ok(response) => PeerResponse::Vote(response.into_message()),
-                    Err(error) => PeerResponse::Refused(with_causes(&error)),
-                }
+                vote_response(self.raft.vote(for_voter(&request, self.vote())).await)
             }
             // This node wrongly suspected its leader. openraft would grant the pre-vote, which
             // could depose a healthy leader.
@@ -52,10 +50,7 @@ impl RaftNode {
                 PeerResponse::Refused("this node hears its leader".to_owned())
             }
             PeerRequest::PreVote(request) => {
-                match self.raft.pre_vote(for_voter(&request, self.vote())).await {
-                    Ok(response) => PeerResponse::Vote(response.into_message()),
-                    Err(error) => PeerResponse::Refused(with_causes(&error)),
-                }
+                vote_response(self.raft.pre_vote(for_voter(&request, self.vote())).await)
             }
             PeerRequest::TransferLeader(request, cause) => {
                 self.elections.announce(request.from.term, cause);
@@ -97,10 +92,13 @@ impl RaftNode {
                 options: Box::new(ProposedOptions::clone(&self.options.own)),
             },
             PeerRequest::Downtimes(report) => {
-                self.on_downtime_report(&report);
+                let leadership = *self.leadership.borrow();
+                self.autopilot.on_downtime_report(&report, leadership, &self.detector);
                 PeerResponse::Heartbeat(self.pong())
             }
-            PeerRequest::HandOver(to) => PeerResponse::HandedOver(self.hand_over_here(to).await),
+            PeerRequest::HandOver(to) => {
+                PeerResponse::HandedOver(self.transfer.run(to, ElectionCause::Operator).await)
+            }
             PeerRequest::Forward(proposals) => PeerResponse::Forwarded(
                 self.propose_forwarded(proposals, ForwardOptions::default()).await,
             ),
@@ -121,7 +119,9 @@ impl RaftNode {
                 PeerResponse::Autopilot(Box::new(self.autopilot_here(limit)))
             }
             PeerRequest::ChangeMembers(request) => {
-                PeerResponse::MembersChanged(Box::new(self.change_members_here(&request).await))
+                let deadline = Instant::now() + self.peers.timeouts().hand_over();
+                let outcome = self.member_changes.run(&request, deadline).await;
+                PeerResponse::MembersChanged(Box::new(outcome))
             }
             PeerRequest::Secret(call) => PeerResponse::Secret(self.secret.handle(call).await),
             // The repair task compares state hashes and serves the repair of damaged members.
@@ -197,12 +197,6 @@ impl RaftNode {
         PeerResponse::Heartbeat(self.pong())
     }
 
-    /// Processes a leader's report of members that do not respond, or a reminder to a new leader.
-    fn on_downtime_report(&self, report: &DowntimeReport) {
-        let leadership = *self.leadership.borrow();
-        self.autopilot.on_downtime_report(report, leadership, &self.detector);
-    }
-
     /// Whether openraft may see an append of a log stream. A follower that has used up the reserve
     /// of its disk takes no entries, so that a snapshot still fits.
     pub(crate) async fn admits(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
@@ -223,22 +217,6 @@ impl RaftNode {
         let command = Command::Site(Box::new(SiteCommand::RecordLoss(loss)));
         let body = Proposal::by_system(command).to_bytes().expect("a loss is three numbers");
         PeerResponse::Forwarded(self.propose_forwarded(vec![body], ForwardOptions::default()).await)
-    }
-
-    /// Hands leadership over from this node, at an operator's request.
-    async fn hand_over_here(
-        &self,
-        to: Option<u64>,
-    ) -> Result<CompletedLeaderTransfer, HandOverError> {
-        self.transfer.run(to, ElectionCause::Operator).await
-    }
-
-    /// Changes the members from this node, for a request that another node forwarded.
-    async fn change_members_here(
-        &self,
-        request: &MemberRequest,
-    ) -> Result<MemberChange, MembershipError> {
-        self.member_changes.run(request, Instant::now() + self.peers.timeouts().hand_over()).await
     }
 
     /// The state of autopilot, if this node is the leader.
@@ -334,5 +312,12 @@ impl RaftNode {
             });
         }
         outcomes
+    }
+}
+
+fn vote_response(outcome: Result<VoteResponse<TypeConfig>, impl Error>) -> PeerResponse {
+    match outcome {
+        Ok(response) => PeerResponse::Vote(response.into_message()),
+        Err(error) => PeerResponse::Refused(with_causes(&error)),
     }
 }
