@@ -276,13 +276,12 @@ struct MemberLink {
 impl PeerLinks {
     /// No link exists until [`Self::to`] is called.
     pub fn new(net: Arc<dyn Net>, local_identity: Arc<LocalIdentity>) -> Self {
-        let removal = watch::Sender::new(false);
         Self {
             net,
             own_times: OwnTimes::new(local_identity.floors()),
             quorum_timeouts: SharedTimeouts::new(local_identity.floors()),
             local_identity,
-            removal,
+            removal: watch::Sender::new(false),
             peer_versions: PeerVersionTable::default(),
             traffic: PeerTrafficCounters::default(),
             read_acks: ReadAcks::default(),

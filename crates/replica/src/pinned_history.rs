@@ -53,7 +53,7 @@ impl PinnedKeyHistory {
         // The store may be some entries ahead of this index, never behind.
         let applied_index = *store.applied_index().borrow();
         let applied_term = store.applied_term();
-        let walk = Some(store.begin_history());
+        let walk = Some(store.lock_mut().history_begin());
         Self { store, walk, applied_index, applied_term, throttle: ScanThrottle::default() }
     }
 
@@ -119,7 +119,9 @@ impl PinnedKeyHistory {
 impl Drop for PinnedKeyHistory {
     fn drop(&mut self) {
         if let Some(walk) = self.walk.take() {
-            self.store.end_history(walk);
+            // Freed outside the lock, because it may be large.
+            let released = self.store.lock_mut().history_end(walk);
+            drop(released);
         }
     }
 }

@@ -14,9 +14,7 @@ use std::{
     time::Duration,
 };
 
-use mainstay_kv::{
-    HistoryIterator, Settings, Site, SnapshotIterator, Store, StoredValue, ValueBatch,
-};
+use mainstay_kv::{Settings, Site, SnapshotIterator, Store, StoredValue, ValueBatch};
 use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tokio::sync::watch;
 
@@ -141,18 +139,6 @@ impl SharedStore {
     /// Gives the values of `batch` other places.
     pub fn replace_values(&self, batch: &ValueBatch, moved: &[StoredValue]) {
         self.lock_mut().placement().replace(batch, moved);
-    }
-
-    /// Pins the store for a walk over its whole history as of now.
-    pub(crate) fn begin_history(&self) -> HistoryIterator {
-        self.lock_mut().history_begin()
-    }
-
-    /// Ends such a walk.
-    pub(crate) fn end_history(&self, walk: HistoryIterator) {
-        let released = self.lock_mut().history_end(walk);
-        // Freed outside the lock, because it may be large.
-        drop(released);
     }
 
     /// The store's position, changed after each applied batch.

@@ -50,12 +50,12 @@ impl Acceptor {
     /// trusted authorities to expire, if that is earlier.
     #[must_use]
     pub fn expiring(&self) -> Vec<Certificate> {
-        self.0.expiring()
+        self.0.tls.get().expiring.clone()
     }
 
     /// Reads the files at once, instead of within a few seconds.
     pub fn refresh(&self) {
-        self.0.refresh();
+        self.0.tls.refresh();
     }
 }
 

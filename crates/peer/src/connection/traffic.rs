@@ -51,14 +51,11 @@ impl PeerTrafficCounters {
 
     /// The bytes so far, by member.
     pub fn totals(&self) -> BTreeMap<u64, PeerByteCounts> {
-        let bytes = |(node_id, traffic): (&u64, &Arc<PeerTraffic>)| {
-            let bytes = PeerByteCounts {
-                received: traffic.received.load(Relaxed),
-                sent: traffic.sent.load(Relaxed),
-            };
-            (*node_id, bytes)
+        let counts = |traffic: &PeerTraffic| PeerByteCounts {
+            received: traffic.received.load(Relaxed),
+            sent: traffic.sent.load(Relaxed),
         };
-        self.0.lock().iter().map(bytes).collect()
+        self.0.lock().iter().map(|(node_id, traffic)| (*node_id, counts(traffic))).collect()
     }
 }
 

@@ -30,7 +30,7 @@ const REPEAT_LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct AcceptorState {
     pub(crate) mode: Mode,
     pub(crate) reports_name: bool,
-    tls: Arc<Reloader<ServerTls>>,
+    pub(crate) tls: Arc<Reloader<ServerTls>>,
     pub(crate) limiter: HandshakeLimiter,
     pub(crate) open: Arc<OpenConnections>,
     /// The response to plain text where TLS is required.
@@ -64,14 +64,6 @@ impl AcceptorState {
         })
     }
 
-    pub(crate) fn expiring(&self) -> Vec<Certificate> {
-        self.tls.get().expiring.clone()
-    }
-
-    pub(crate) fn refresh(&self) {
-        self.tls.refresh();
-    }
-
     pub(crate) fn acceptor(&self) -> TlsAcceptor {
         self.tls.get().acceptor.clone()
     }
@@ -94,9 +86,9 @@ impl AcceptorState {
 }
 
 /// The TLS configuration that is built from the files.
-struct ServerTls {
+pub(crate) struct ServerTls {
     acceptor: TlsAcceptor,
-    expiring: Vec<Certificate>,
+    pub(crate) expiring: Vec<Certificate>,
 }
 
 fn server_tls(

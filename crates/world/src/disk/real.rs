@@ -7,7 +7,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     fs::{File, OpenOptions},
     io,
     os::unix::fs::{FileExt, OpenOptionsExt},
@@ -17,14 +16,15 @@ use std::{
 
 use bytes::{Bytes, BytesMut};
 use parking_lot::RwLock;
-#[cfg(target_os = "linux")]
-use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use tokio::sync::oneshot;
 
 use crate::disk::{
     Disk, DiskFuture, FileId, data_dir_lock::FILE_MODE, directory::DiskDirectory,
     paced_removal::PacedRemoval, space::free_bytes,
 };
+
+#[cfg(target_os = "linux")]
+use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 
 /// The zeros that are written per call to allocate a file.
 static ZEROS: AlignedZeros = AlignedZeros([0; 1024 * 1024]);
@@ -55,15 +55,10 @@ struct DiskThread {
 }
 
 /// A directory of the file system.
+#[derive(Debug)]
 pub struct RealDisk {
     jobs: mpsc::Sender<Job>,
     files: Arc<OpenFiles>,
-}
-
-impl fmt::Debug for RealDisk {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("RealDisk").field("files", &self.files).finish_non_exhaustive()
-    }
 }
 
 impl RealDisk {
@@ -140,38 +135,38 @@ impl RealDisk {
 impl Disk for RealDisk {
     fn create(&self, name: &str) -> DiskFuture<FileId> {
         let name = name.to_owned();
-        self.submit(move |directory| {
+        self.submit(move |thread| {
             let mut options = OpenOptions::new();
             options.read(true).write(true).create_new(true).mode(FILE_MODE);
-            directory.open(&name, &options)
+            thread.open(&name, &options)
         })
     }
 
     fn open(&self, name: &str) -> DiskFuture<FileId> {
         let name = name.to_owned();
-        self.submit(move |directory| {
-            let writes = !directory.is_read_only;
-            directory.open(&name, OpenOptions::new().read(true).write(writes))
+        self.submit(move |thread| {
+            let writes = !thread.is_read_only;
+            thread.open(&name, OpenOptions::new().read(true).write(writes))
         })
     }
 
     fn close(&self, file: FileId) -> DiskFuture<()> {
-        self.submit(move |directory| {
-            let closed = directory.files.0.write().remove(&file);
+        self.submit(move |thread| {
+            let closed = thread.files.0.write().remove(&file);
             drop(closed);
-            directory.direct.remove(&file);
+            thread.direct.remove(&file);
             Ok(())
         })
     }
 
     fn write_at(&self, file: FileId, offset: u64, data: Bytes) -> DiskFuture<()> {
-        self.submit(move |directory| directory.file(file)?.write_all_at(&data, offset))
+        self.submit(move |thread| thread.files.get(file)?.write_all_at(&data, offset))
     }
 
     fn read_at(&self, file: FileId, offset: u64, len: usize) -> DiskFuture<Bytes> {
-        self.submit(move |directory| {
-            let read = if directory.direct.contains(&file) { read_blocks } else { read_up_to };
-            read(&*directory.file(file)?, offset, len)
+        self.submit(move |thread| {
+            let read = if thread.direct.contains(&file) { read_blocks } else { read_up_to };
+            read(&*thread.files.get(file)?, offset, len)
         })
     }
 
@@ -193,26 +188,26 @@ impl Disk for RealDisk {
 
     #[cfg(target_os = "linux")]
     fn bypass_cache(&self, file: FileId) {
-        drop(self.submit(move |directory| {
-            let open = directory.file(file)?;
+        drop(self.submit(move |thread| {
+            let open = thread.files.get(file)?;
             fcntl_setfl(&*open, fcntl_getfl(&*open)? | OFlags::DIRECT)?;
-            directory.direct.insert(file);
+            thread.direct.insert(file);
             Ok(())
         }));
     }
 
     fn length(&self, file: FileId) -> DiskFuture<u64> {
-        self.submit(move |directory| Ok(directory.file(file)?.metadata()?.len()))
+        self.submit(move |thread| Ok(thread.files.get(file)?.metadata()?.len()))
     }
 
     fn allocate(&self, file: FileId, len: u64) -> DiskFuture<()> {
-        self.submit(move |directory| extend_with_zeros(&*directory.file(file)?, len))
+        self.submit(move |thread| extend_with_zeros(&*thread.files.get(file)?, len))
     }
 
     #[cfg(target_os = "linux")]
     fn reserve(&self, file: FileId, len: u64) -> DiskFuture<()> {
-        self.submit(move |directory| {
-            let file = directory.file(file)?;
+        self.submit(move |thread| {
+            let file = thread.files.get(file)?;
             // File systems refuse it in many ways, and writing zeros finds any real fault again.
             rustix::fs::fallocate(&*file, rustix::fs::FallocateFlags::empty(), 0, len)
                 .or_else(|_refused| extend_with_zeros(&file, len))
@@ -220,7 +215,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_data(&self, file: FileId) -> DiskFuture<()> {
-        self.submit(move |directory| sync_data(&*directory.file(file)?))
+        self.submit(move |thread| sync_data(&*thread.files.get(file)?))
     }
 
     fn sync_directory(&self) -> DiskFuture<()> {
@@ -229,24 +224,24 @@ impl Disk for RealDisk {
 
     fn rename(&self, from: &str, to: &str) -> DiskFuture<()> {
         let (from, to) = (from.to_owned(), to.to_owned());
-        self.submit(move |directory| {
-            let path = directory.path()?;
+        self.submit(move |thread| {
+            let path = thread.directory.path()?;
             std::fs::rename(path.join(from), path.join(to))
         })
     }
 
     fn remove(&self, name: &str) -> DiskFuture<()> {
         let name = name.to_owned();
-        self.submit(move |directory| {
-            let path = directory.path()?.join(name);
-            directory.removal.remove(&path)
+        self.submit(move |thread| {
+            let path = thread.directory.path()?.join(name);
+            thread.removal.remove(&path)
         })
     }
 
     fn list(&self) -> DiskFuture<Vec<String>> {
-        self.submit(|directory| {
+        self.submit(|thread| {
             let mut names = Vec::new();
-            for entry in std::fs::read_dir(directory.path()?)? {
+            for entry in std::fs::read_dir(thread.directory.path()?)? {
                 let entry = entry?;
                 if entry.file_type()?.is_file() {
                     names.push(entry.file_name().to_string_lossy().into_owned());
@@ -263,20 +258,12 @@ impl Disk for RealDisk {
 }
 
 impl DiskThread {
-    fn path(&self) -> io::Result<&Path> {
-        self.directory.path()
-    }
-
     fn open(&mut self, name: &str, options: &OpenOptions) -> io::Result<FileId> {
-        let file = options.open(self.path()?.join(name))?;
+        let file = options.open(self.directory.path()?.join(name))?;
         let id = FileId(self.next_file);
         self.next_file += 1;
         self.files.0.write().insert(id, Arc::new(file));
         Ok(id)
-    }
-
-    fn file(&self, id: FileId) -> io::Result<Arc<File>> {
-        self.files.get(id)
     }
 }
 

@@ -43,33 +43,6 @@ impl MemoryObjectStore {
         objects.insert(name.to_owned(), bytes);
         Ok(())
     }
-
-    fn get_now(&self, name: &str, bytes_max: usize) -> Result<Bytes, ObjectError> {
-        let found = self.objects.lock().get(name).cloned();
-        let bytes = found.ok_or_else(|| {
-            ObjectError::new(ObjectErrorKind::NotFound, format!("there is no object {name}"))
-        })?;
-        if bytes.len() > bytes_max {
-            let why = format!("the object {name} has {} bytes, more than {bytes_max}", bytes.len());
-            return Err(ObjectError::new(ObjectErrorKind::Refused, why));
-        }
-        Ok(bytes)
-    }
-
-    fn list_now(&self, prefix: &str, after: &str) -> Vec<String> {
-        let start = if after < prefix {
-            Bound::Included(prefix.to_owned())
-        } else {
-            Bound::Excluded(after.to_owned())
-        };
-        self.objects
-            .lock()
-            .range((start, Bound::Unbounded))
-            .take_while(|(name, _bytes)| name.starts_with(prefix))
-            .take(OBJECT_PAGE_MAX)
-            .map(|(name, _bytes)| name.clone())
-            .collect()
-    }
 }
 
 impl ObjectStore for MemoryObjectStore {
@@ -86,7 +59,18 @@ impl ObjectStore for MemoryObjectStore {
         name: &'a str,
         bytes_max: usize,
     ) -> BoxFuture<'a, Result<Bytes, ObjectError>> {
-        Box::pin(async move { self.get_now(name, bytes_max) })
+        Box::pin(async move {
+            let found = self.objects.lock().get(name).cloned();
+            let bytes = found.ok_or_else(|| {
+                ObjectError::new(ObjectErrorKind::NotFound, format!("there is no object {name}"))
+            })?;
+            if bytes.len() > bytes_max {
+                let why =
+                    format!("the object {name} has {} bytes, more than {bytes_max}", bytes.len());
+                return Err(ObjectError::new(ObjectErrorKind::Refused, why));
+            }
+            Ok(bytes)
+        })
     }
 
     fn list<'a>(
@@ -94,7 +78,20 @@ impl ObjectStore for MemoryObjectStore {
         prefix: &'a str,
         after: &'a str,
     ) -> BoxFuture<'a, Result<Vec<String>, ObjectError>> {
-        Box::pin(async move { Ok(self.list_now(prefix, after)) })
+        Box::pin(async move {
+            let start = if after < prefix {
+                Bound::Included(prefix.to_owned())
+            } else {
+                Bound::Excluded(after.to_owned())
+            };
+            let objects = self.objects.lock();
+            let names = objects
+                .range((start, Bound::Unbounded))
+                .take_while(|(name, _bytes)| name.starts_with(prefix))
+                .take(OBJECT_PAGE_MAX)
+                .map(|(name, _bytes)| name.clone());
+            Ok(names.collect())
+        })
     }
 
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
