@@ -137,14 +137,6 @@ impl Client {
         Self { is_forced: true, ..self.clone() }
     }
 
-    /// `path` with the parameter `force`, if this client is [forced](Self::forced).
-    pub(crate) fn with_force(&self, mut path: String) -> String {
-        if self.is_forced {
-            path += if path.contains('?') { "&force=true" } else { "?force=true" };
-        }
-        path
-    }
-
     /// Another client on the same network, whose writes have the same guard.
     fn with(&self, options: ClientOptions, credentials: Option<Credentials>) -> Self {
         let (net, buggify) = (Arc::clone(&self.shared.net), self.shared.buggify.clone());

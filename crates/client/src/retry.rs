@@ -141,8 +141,11 @@ impl Client {
         body: Vec<u8>,
     ) -> Result<Response<T>, CallError> {
         let path = path_and_query.to_owned();
-        let call =
-            if method.is_safe() { Call::read(path) } else { Call::write(method, path).json(body) };
+        let call = if method.is_safe() {
+            Call::read(path)
+        } else {
+            Call::write(method, path).json_text(body)
+        };
         // A job that has failed is passed on whole.
         self.call_json(&call.accepting(StatusCode::FAILED_DEPENDENCY)).await
     }

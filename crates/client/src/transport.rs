@@ -130,15 +130,9 @@ impl Transport {
             .map_err(|_elapsed| busy())?
             .expect("the semaphore is never closed");
         let (connection, response) = self.send_pooled(request, deadline, wait).await?;
-        let (parts, body) = response.into_parts();
-        let body = self.read_body(body, deadline, wait).await?;
+        let response = self.read_whole(response, deadline, wait).await?;
         self.keep(connection);
-        Ok(RawResponse {
-            endpoint: self.endpoint.clone(),
-            status: parts.status,
-            headers: parts.headers,
-            body,
-        })
+        Ok(response)
     }
 
     /// Sends `request` on a new connection and returns when the headers of the response have arrived.
@@ -165,7 +159,17 @@ impl Transport {
         wait: Duration,
     ) -> Result<RawResponse, Failure> {
         let deadline = Instant::now() + wait;
-        let (head, body) = self.stream(request, wait).await?.into_parts();
+        self.read_whole(self.stream(request, wait).await?, deadline, wait).await
+    }
+
+    /// Reads the body of `response` before `deadline`.
+    async fn read_whole(
+        &self,
+        response: Response<Incoming>,
+        deadline: Instant,
+        wait: Duration,
+    ) -> Result<RawResponse, Failure> {
+        let (head, body) = response.into_parts();
         let body = self.read_body(body, deadline, wait).await?;
         let endpoint = self.endpoint.clone();
         Ok(RawResponse { endpoint, status: head.status, headers: head.headers, body })

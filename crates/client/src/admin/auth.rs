@@ -8,7 +8,6 @@ use serde::de::DeserializeOwned;
 use crate::{
     client::Client,
     error::CallError,
-    json::to_bytes,
     response::Response,
     retry::{Call, unsendable},
     write_origin::fresh_key,
@@ -20,7 +19,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn auth_status(&self) -> Result<Response<AuthStatus>, CallError> {
-        self.call_json(&Call::read("/v1/auth".to_owned())).await
+        self.call_json(&Call::read("/v1/auth")).await
     }
 
     /// Changes users, roles or permissions.
@@ -31,8 +30,7 @@ impl Client {
         &self,
         change: &AuthChange,
     ) -> Result<Response<AuthChanged>, CallError> {
-        let path = self.with_force("/v1/auth".to_owned());
-        let call = Call::write(Method::POST, path).json(to_bytes(change));
+        let call = Call::write(Method::POST, "/v1/auth").flag("force", self.is_forced).json(change);
         self.call_json(&call.origin(&fresh_key())?).await
     }
 
@@ -41,7 +39,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn users(&self) -> Result<Response<Vec<User>>, CallError> {
-        let response = self.call_json::<Users>(&Call::read("/v1/auth/users".to_owned())).await?;
+        let response = self.call_json::<Users>(&Call::read("/v1/auth/users")).await?;
         Ok(response.map(|response| response.users))
     }
 
@@ -58,7 +56,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn roles(&self) -> Result<Response<Vec<Role>>, CallError> {
-        let response = self.call_json::<Roles>(&Call::read("/v1/auth/roles".to_owned())).await?;
+        let response = self.call_json::<Roles>(&Call::read("/v1/auth/roles")).await?;
         Ok(response.map(|response| response.roles))
     }
 

@@ -6,9 +6,7 @@ use http::Method;
 use mainstay_api::{Backup, BackupPoint, BaseList, DrillStarted, Drills, LostWritePage};
 use mainstay_world::Instant;
 
-use crate::{
-    client::Client, error::CallError, kv::keys::QueryBuilder, response::Response, retry::Call,
-};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 /// The longest that a base may take: it has the whole state, and the store may be slow.
 const BASE_TIME_MAX: Duration = Duration::from_secs(3_600);
@@ -22,7 +20,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn backup(&self) -> Result<Response<Backup>, CallError> {
-        self.call_json(&Call::read("/v1/backup".to_owned())).await
+        self.call_json(&Call::read("/v1/backup")).await
     }
 
     /// Archives the present state as a base, from which a restore can start. Repeating it costs
@@ -33,7 +31,7 @@ impl Client {
     pub async fn archive_base(&self) -> Result<Response<BackupPoint>, CallError> {
         // If no node responds, this call fails without waiting for the long upload timeout.
         self.backup().await?;
-        let call = Call::write(Method::POST, "/v1/backup/base".to_owned());
+        let call = Call::write(Method::POST, "/v1/backup/base");
         self.call_json_until(&call, Instant::now() + BASE_TIME_MAX).await
     }
 
@@ -42,7 +40,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.
     pub async fn bases(&self) -> Result<Response<BaseList>, CallError> {
-        let call = Call::read("/v1/backup/bases".to_owned()).long_polling(LISTING_TIME_MAX);
+        let call = Call::read("/v1/backup/bases").long_polling(LISTING_TIME_MAX);
         self.call_json_until(&call, self.deadline() + LISTING_TIME_MAX).await
     }
 
@@ -64,9 +62,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn drills(&self, limit: u64) -> Result<Response<Drills>, CallError> {
-        let mut path = "/v1/backup/drills".to_owned();
-        QueryBuilder::new(&mut path).number("limit", limit);
-        self.call_json(&Call::read(path)).await
+        self.call_json(&Call::read("/v1/backup/drills").number("limit", limit)).await
     }
 
     /// Starts a restore drill.
@@ -74,7 +70,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.
     pub async fn start_drill(&self) -> Result<Response<DrillStarted>, CallError> {
-        let call = Call::write(Method::POST, "/v1/backup/drills".to_owned()).repeatable();
+        let call = Call::write(Method::POST, "/v1/backup/drills").repeatable();
         self.call_json(&call).await
     }
 }

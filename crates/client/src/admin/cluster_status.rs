@@ -18,7 +18,7 @@ impl Client {
     /// Requests the members from one node after another until one responds.
     async fn refresh_members(&self) {
         let shared = &*self.shared;
-        let call = Call::read("/v1/cluster".to_owned());
+        let call = Call::read("/v1/cluster");
         let mut tried = Vec::new();
         let response = loop {
             let now = Instant::now();
@@ -43,7 +43,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn cluster(&self) -> Result<Response<Cluster>, CallError> {
-        self.call_json(&Call::read("/v1/cluster".to_owned())).await
+        self.call_json(&Call::read("/v1/cluster")).await
     }
 
     /// The health of the responding node; nodes that cannot serve requests respond as well.
@@ -51,7 +51,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn health(&self) -> Result<Response<Health>, CallError> {
-        let call = Call::read("/health".to_owned()).accepting(StatusCode::SERVICE_UNAVAILABLE);
+        let call = Call::read("/health").accepting(StatusCode::SERVICE_UNAVAILABLE);
         self.call_json(&call).await
     }
 
@@ -60,7 +60,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn live(&self) -> Result<(), CallError> {
-        self.call(&Call::read("/livez".to_owned())).await.map(|_response| ())
+        self.call(&Call::read("/livez")).await.map(|_response| ())
     }
 
     /// The versions of the responding node.
@@ -68,6 +68,6 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn version(&self) -> Result<Response<Version>, CallError> {
-        self.call_json(&Call::read("/version".to_owned())).await
+        self.call_json(&Call::read("/version")).await
     }
 }

@@ -8,8 +8,7 @@ use mainstay_api::{ImportProgress, ImportRequest, ImportState};
 use mainstay_kv_types::Import;
 
 use crate::{
-    client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,
-    write_origin::fresh_key,
+    client::Client, error::CallError, response::Response, retry::Call, write_origin::fresh_key,
 };
 
 impl Client {
@@ -18,7 +17,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn import_state(&self) -> Result<Response<ImportState>, CallError> {
-        self.call_json(&Call::read("/v1/cluster/import".to_owned())).await
+        self.call_json(&Call::read("/v1/cluster/import")).await
     }
 
     /// Runs one step of an import.
@@ -27,9 +26,8 @@ impl Client {
     /// [`CallError`]; the code is `not_empty` if the cluster is not empty, and `import_running`
     /// during another import.
     pub async fn import(&self, step: &Import) -> Result<Response<ImportProgress>, CallError> {
-        let call = Call::write(Method::POST, "/v1/cluster/import".to_owned())
-            .json(to_bytes(&ImportRequest(step.clone())))
-            .origin(&fresh_key())?;
-        self.call_json(&call).await
+        let call =
+            Call::write(Method::POST, "/v1/cluster/import").json(&ImportRequest(step.clone()));
+        self.call_json(&call.origin(&fresh_key())?).await
     }
 }

@@ -11,7 +11,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn integrity(&self) -> Result<Response<Integrity>, CallError> {
-        self.call_json(&Call::read("/v1/integrity".to_owned())).await
+        self.call_json(&Call::read("/v1/integrity")).await
     }
 
     /// Lets the responding node verify its memory and files now, and waits for the result. That can
@@ -20,6 +20,6 @@ impl Client {
     /// # Errors
     /// [`CallError`]. Damage is a result, and no error.
     pub async fn scrub(&self) -> Result<Response<Scrubbed>, CallError> {
-        self.call_json(&Call::write(Method::POST, "/v1/scrub".to_owned())).await
+        self.call_json(&Call::write(Method::POST, "/v1/scrub")).await
     }
 }

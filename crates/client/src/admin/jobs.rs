@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use mainstay_api::{Job, JobList, KeyRestoreRequest};
 use mainstay_world::whole_ms;
 
-use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 /// The status of a job that has not succeeded. Its problem document has the fields of the job, whose
 /// `state` tells the caller.
@@ -18,7 +18,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `busy` if the node is running another job.
     pub async fn start_verification(&self) -> Result<Response<Job>, CallError> {
-        let call = Call::write(Method::POST, "/v1/backup/verify?wait_ms=0".to_owned());
+        let call = Call::write(Method::POST, "/v1/backup/verify?wait_ms=0");
         self.call_json(&call.accepting(JOB_FAILED)).await
     }
 
@@ -31,11 +31,9 @@ impl Client {
         request: &KeyRestoreRequest,
         dry_run: bool,
     ) -> Result<Response<Job>, CallError> {
-        let path = self.with_force(format!("/v1/backup/restore-keys?wait_ms=0&dry_run={dry_run}"));
-        self.call_json(
-            &Call::write(Method::POST, path).json(to_bytes(request)).accepting(JOB_FAILED),
-        )
-        .await
+        let path = format!("/v1/backup/restore-keys?wait_ms=0&dry_run={dry_run}");
+        let call = Call::write(Method::POST, path).flag("force", self.is_forced).json(request);
+        self.call_json(&call.accepting(JOB_FAILED)).await
     }
 
     /// A job of any member, after waiting up to `wait` for its end.
@@ -53,7 +51,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn jobs(&self) -> Result<Response<JobList>, CallError> {
-        self.call_json(&Call::read("/v1/jobs".to_owned())).await
+        self.call_json(&Call::read("/v1/jobs")).await
     }
 
     /// Cancels a job, unless it has ended. What it has written stays.

@@ -3,7 +3,7 @@
 use http::Method;
 use mainstay_api::{LeaderChange, LeaderRequest};
 
-use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 impl Client {
     /// Transfers the leadership to the member with this name or id, or by default to the healthiest
@@ -20,8 +20,8 @@ impl Client {
         &self,
         to: Option<&str>,
     ) -> Result<Response<LeaderChange>, CallError> {
-        let call = Call::write(Method::POST, "/v1/cluster/leader".to_owned());
+        let call = Call::write(Method::POST, "/v1/cluster/leader");
         let request = LeaderRequest { to: to.map(str::to_owned) };
-        self.call_json(&call.json(to_bytes(&request))).await
+        self.call_json(&call.json(&request)).await
     }
 }

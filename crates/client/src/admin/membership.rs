@@ -4,7 +4,7 @@ use http::Method;
 use mainstay_api::{MemberChange, NewMember};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 impl Client {
     /// Adds the node at a peer address as a learner; the call is idempotent. The learner is
@@ -18,9 +18,8 @@ impl Client {
         member: &NewMember,
         dry_run: bool,
     ) -> Result<Response<MemberChange>, CallError> {
-        let path = with_flags("/v1/cluster/members".to_owned(), false, dry_run);
-        let call = Call::write(Method::POST, path).json(to_bytes(member));
-        self.call_json(&call.repeatable()).await
+        let call = Call::write(Method::POST, "/v1/cluster/members").flag("dry_run", dry_run);
+        self.call_json(&call.json(member).repeatable()).await
     }
 
     /// Promotes a learner, given by name or id, to a voter; the call is idempotent.
@@ -32,8 +31,8 @@ impl Client {
         member: &str,
         dry_run: bool,
     ) -> Result<Response<MemberChange>, CallError> {
-        let path = with_flags(format!("{}/promote", path_of(member)), false, dry_run);
-        self.call_json(&Call::write(Method::POST, path).repeatable()).await
+        let call = Call::write(Method::POST, format!("{}/promote", path_of(member)));
+        self.call_json(&call.flag("dry_run", dry_run).repeatable()).await
     }
 
     /// Removes a member, given by name or id, permanently. Unless forced, it is refused if fewer
@@ -47,22 +46,13 @@ impl Client {
         force: bool,
         dry_run: bool,
     ) -> Result<Response<MemberChange>, CallError> {
-        let path = with_flags(path_of(member), force, dry_run);
-        self.call_json(&Call::write(Method::DELETE, path)).await
+        let call = Call::write(Method::DELETE, path_of(member));
+        self.call_json(&call.flag("force", force).flag("dry_run", dry_run)).await
     }
 }
 
 fn path_of(member: &str) -> String {
     format!("/v1/cluster/members/{}", utf8_percent_encode(member, NON_ALPHANUMERIC))
-}
-
-fn with_flags(path: String, force: bool, dry_run: bool) -> String {
-    match (force, dry_run) {
-        (false, false) => path,
-        (true, false) => path + "?force=true",
-        (false, true) => path + "?dry_run=true",
-        (true, true) => path + "?force=true&dry_run=true",
-    }
 }
 
 #[cfg(test)]
@@ -81,6 +71,7 @@ mod tests {
     fn a_name_of_any_kind_stays_one_part_of_the_path() {
         assert_eq!(path_of("n1"), "/v1/cluster/members/n1");
         assert_eq!(path_of("a/b?c"), "/v1/cluster/members/a%2Fb%3Fc");
-        assert_eq!(with_flags("/m".to_owned(), true, true), "/m?force=true&dry_run=true");
+        let call = Call::write(Method::DELETE, "/m").flag("force", true).flag("dry_run", true);
+        assert_eq!(call.path, "/m?force=true&dry_run=true");
     }
 }

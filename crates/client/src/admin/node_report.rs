@@ -10,7 +10,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn node(&self) -> Result<Response<NodeReport>, CallError> {
-        self.call_json(&Call::read("/v1/node".to_owned())).await
+        self.call_json(&Call::read("/v1/node")).await
     }
 
     /// All that the responding node says about itself, with settings that this client may not know.
@@ -18,6 +18,6 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn report(&self) -> Result<Response<Report>, CallError> {
-        self.call_json(&Call::read("/v1/node/report".to_owned())).await
+        self.call_json(&Call::read("/v1/node/report")).await
     }
 }

@@ -9,8 +9,7 @@ use mainstay_api::{Problem, ReadOnly};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,
-    write_origin::fresh_key,
+    client::Client, error::CallError, response::Response, retry::Call, write_origin::fresh_key,
 };
 
 impl CallError {
@@ -40,9 +39,8 @@ impl Client {
         &self,
         read_only: bool,
     ) -> Result<Response<ReadOnlyChange>, CallError> {
-        let call = Call::write(Method::PUT, "/v1/cluster/settings".to_owned())
-            .json(to_bytes(&ReadOnlyChange { read_only }))
-            .origin(&fresh_key())?;
-        self.call_json(&call).await
+        let call =
+            Call::write(Method::PUT, "/v1/cluster/settings").json(&ReadOnlyChange { read_only });
+        self.call_json(&call.origin(&fresh_key())?).await
     }
 }

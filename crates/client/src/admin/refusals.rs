@@ -4,9 +4,7 @@ use std::ops::RangeInclusive;
 
 use mainstay_api::Refusals;
 
-use crate::{
-    client::Client, error::CallError, kv::keys::QueryBuilder, response::Response, retry::Call,
-};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 impl Client {
     /// The newest requests that the responding node refused within `at_ms`, in milliseconds since
@@ -20,14 +18,9 @@ impl Client {
         user: Option<&str>,
         limit: u32,
     ) -> Result<Response<Refusals>, CallError> {
-        let mut path = "/v1/refusals".to_owned();
-        let mut query = QueryBuilder::new(&mut path);
-        query.number("since_ms", *at_ms.start());
-        query.number("until_ms", *at_ms.end());
-        query.number("limit", limit.into());
-        if let Some(user) = user {
-            query.bytes("user", user.as_bytes());
-        }
-        self.call_json(&Call::read(path)).await
+        let call = Call::read("/v1/refusals")
+            .number("since_ms", *at_ms.start())
+            .number("until_ms", *at_ms.end());
+        self.call_json(&call.number("limit", u64::from(limit)).parameter("user", user)).await
     }
 }

@@ -4,7 +4,7 @@ use http::Method;
 use mainstay_api::{Capacity, CircuitBreaker, Protection, ProtectionChange, Reliability, Warnings};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::{client::Client, error::CallError, json::to_bytes, response::Response, retry::Call};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 /// A state that a circuit breaker keeps until it is reset or its node restarts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,7 +21,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn reliability(&self) -> Result<Response<Reliability>, CallError> {
-        self.call_json(&Call::read("/reliability".to_owned())).await
+        self.call_json(&Call::read("/reliability")).await
     }
 
     /// Closes a circuit breaker of the responding node, or forces it into a state.
@@ -33,14 +33,13 @@ impl Client {
         name: &str,
         force: Option<ForcedBreakerState>,
     ) -> Result<Response<CircuitBreaker>, CallError> {
-        let query = match force {
-            None => "",
-            Some(ForcedBreakerState::Open) => "?hold=open",
-            Some(ForcedBreakerState::Closed) => "?hold=closed",
-        };
+        let hold = force.map(|state| match state {
+            ForcedBreakerState::Open => "open",
+            ForcedBreakerState::Closed => "closed",
+        });
         let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
-        let path = format!("/reliability/circuit-breaker/{name}/reset{query}");
-        self.call_json(&Call::write(Method::POST, path).repeatable()).await
+        let call = Call::write(Method::POST, format!("/reliability/circuit-breaker/{name}/reset"));
+        self.call_json(&call.parameter("hold", hold).repeatable()).await
     }
 
     /// What the responding node uses of its resources.
@@ -48,7 +47,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn capacity(&self) -> Result<Response<Capacity>, CallError> {
-        self.call_json(&Call::read("/v1/capacity".to_owned())).await
+        self.call_json(&Call::read("/v1/capacity")).await
     }
 
     /// The slow voters that the responding node knows of, and its resources that run out.
@@ -56,7 +55,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn warnings(&self) -> Result<Response<Warnings>, CallError> {
-        self.call_json(&Call::read("/v1/warnings".to_owned())).await
+        self.call_json(&Call::read("/v1/warnings")).await
     }
 
     /// The limits of the responding node.
@@ -64,7 +63,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn protection(&self) -> Result<Response<Protection>, CallError> {
-        self.call_json(&Call::read("/v1/protection".to_owned())).await
+        self.call_json(&Call::read("/v1/protection")).await
     }
 
     /// Changes limits of the responding node until its restart: all that are named, or none.
@@ -75,7 +74,7 @@ impl Client {
         &self,
         change: &ProtectionChange,
     ) -> Result<Response<Protection>, CallError> {
-        let call = Call::write(Method::PUT, "/v1/protection".to_owned()).json(to_bytes(change));
+        let call = Call::write(Method::PUT, "/v1/protection").json(change);
         self.call_json(&call.repeatable()).await
     }
 }

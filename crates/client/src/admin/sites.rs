@@ -10,10 +10,7 @@ use mainstay_api::{
 use mainstay_world::Instant;
 use serde::{Serialize, de::DeserializeOwned};
 
-use crate::{
-    client::Client, error::CallError, json::to_bytes, kv::keys::QueryBuilder, response::Response,
-    retry::Call,
-};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 /// Longer than a node takes to check an order and to wait for its completion.
 const ORDER_TIME_MAX: Duration = Duration::from_secs(60);
@@ -37,7 +34,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `no_archive` if the node has none.
     pub async fn site(&self) -> Result<Response<SiteStatus>, CallError> {
-        self.call_json(&Call::read("/v1/dr".to_owned())).await
+        self.call_json(&Call::read("/v1/dr")).await
     }
 
     /// Changes the roles, and waits until the new primary takes writes.
@@ -68,9 +65,9 @@ impl Client {
         site: &str,
         dry_run: bool,
     ) -> Result<Response<SitePlan>, CallError> {
-        let mut path = "/v1/dr/switchover".to_owned();
-        QueryBuilder::new(&mut path).bytes("to", site.as_bytes());
-        self.order(&path, &SiteRequest { dry_run, force: false }).await
+        let call = Call::write(Method::POST, "/v1/dr/switchover").parameter("to", Some(site));
+        let call = call.json(&SiteRequest { dry_run, force: false });
+        self.call_json_until(&call, Instant::now() + ORDER_TIME_MAX).await
     }
 
     /// Takes back an order at the responding site that has not taken effect; with `force`, also a
@@ -109,7 +106,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn pair(&self) -> Result<Response<PairStatus>, CallError> {
-        self.call_json(&Call::read("/v1/dr/pair".to_owned())).await
+        self.call_json(&Call::read("/v1/dr/pair")).await
     }
 
     /// At the primary: makes the options on which all its voters agree the rules of the pair.
@@ -166,7 +163,7 @@ impl Client {
         path: &str,
         request: &(impl Serialize + Sync),
     ) -> Result<Response<T>, CallError> {
-        let call = Call::write(Method::POST, path.to_owned()).json(to_bytes(request));
+        let call = Call::write(Method::POST, path).json(request);
         self.call_json_until(&call, Instant::now() + ORDER_TIME_MAX).await
     }
 }

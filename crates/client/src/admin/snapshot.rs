@@ -16,7 +16,7 @@ use crate::{
     client::Client,
     endpoint::Endpoint,
     error::{CallError, Failure},
-    kv::keys::{Consistency, QueryBuilder},
+    kv::keys::Consistency,
     response::ResponseMetadata,
     retry::{Call, refusal},
     transport::Transport,
@@ -44,9 +44,7 @@ impl Client {
     /// # Errors
     /// [`CallError`] if no node sends it.
     pub async fn snapshot(&self, consistency: Consistency) -> Result<SnapshotStream, CallError> {
-        let mut path = String::from("/v1/snapshot");
-        QueryBuilder::new(&mut path).consistency(consistency);
-        let call = Call::read(path);
+        let call = Call::read("/v1/snapshot").consistency(consistency);
         let mut tried: Vec<Endpoint> = Vec::new();
         let mut node = self.shared.endpoints.preferred(Instant::now());
         loop {

@@ -1,6 +1,6 @@
 //! Reading, writing and deleting keys, and reading many keys in pages.
 
-use std::{fmt::Write as _, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{
@@ -9,7 +9,6 @@ use http::{
 };
 use mainstay_api::{Deleted, ErrorCode, Page, Written};
 use mainstay_kv_types::{Origin, query::KeyValue};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_encode};
 
 use crate::{
     client::Client,
@@ -19,11 +18,9 @@ use crate::{
     transport::RawResponse,
 };
 
-/// The characters that are not percent-encoded in a path.
-const PATH: &AsciiSet =
-    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
-/// The characters that are not percent-encoded in a query.
-const QUERY: &AsciiSet = &PATH.add(b'/');
+/// The path below which single keys are.
+const KEYS: &str = "/v1/kv/";
+
 /// The longest key that is sent: in base64 it fits into the 64 KiB of the head of a request.
 const KEY_BYTES_MAX: usize = 44 * 1024;
 
@@ -142,7 +139,7 @@ impl Client {
     /// The present revision, by a linearizable read of `key`. It fails immediately if no endpoint is one
     /// of the primary site.
     pub(super) async fn revision_at_primary(&self, key: &Bytes) -> Result<u64, CallError> {
-        let call = Call::read(key_path(key)?).without_awaiting_primary();
+        let call = Call::read(KEYS).for_key(key)?.without_awaiting_primary();
         let response = self.call(&call.clone().accepting(StatusCode::NOT_FOUND)).await?;
         let revision = ResponseMetadata::from_headers(&response.headers).revision;
         if response.status == StatusCode::NOT_FOUND {
@@ -156,10 +153,11 @@ impl Client {
         request: GetRequest,
         fallback: Option<Duration>,
     ) -> Result<Response<Option<KeyValue>>, CallError> {
-        let mut path = key_path(&request.key)?;
-        let mut query = QueryBuilder::new(&mut path);
-        query.read_options(request.revision, request.consistency);
-        let call = read(path, fallback).accepting(StatusCode::NOT_FOUND);
+        let call = Call::read(KEYS).for_key(&request.key)?.number("revision", request.revision);
+        let call = call
+            .consistency(request.consistency)
+            .or_stale(fallback)
+            .accepting(StatusCode::NOT_FOUND);
         let response = self.call(&call).await?;
         let header = ResponseMetadata::from_headers(&response.headers);
         if response.status == StatusCode::NOT_FOUND {
@@ -177,11 +175,9 @@ impl Client {
     /// # Errors
     /// [`CallError`]; if the condition does not hold, the code is `compare_failed` or `exists`.
     pub async fn put(&self, request: PutRequest) -> Result<Response<Written>, CallError> {
-        let mut path = key_path(&request.key)?;
-        if request.lease != 0 {
-            QueryBuilder::new(&mut path).number("lease", request.lease);
-        }
-        let mut call = self.guard(Call::write(Method::PUT, path)).body(request.value);
+        let call = Call::write(Method::PUT, KEYS).for_key(&request.key)?;
+        let call = call.number("lease", (request.lease != 0).then_some(request.lease));
+        let mut call = self.guard(call).body(request.value);
         call = match request.condition {
             Some(Condition::ModRevision(revision)) => call.header(IF_MATCH, entity_tag(revision)),
             Some(Condition::Absent) => call.header(IF_NONE_MATCH, HeaderValue::from_static("*")),
@@ -199,8 +195,7 @@ impl Client {
         request: impl Into<DeleteRequest>,
     ) -> Result<Response<Deleted>, CallError> {
         let request = request.into();
-        let path = key_path(&request.key)?;
-        let mut call = self.guard(Call::write(Method::DELETE, path));
+        let mut call = self.guard(Call::write(Method::DELETE, KEYS).for_key(&request.key)?);
         if let Some(revision) = request.if_mod_revision {
             call = call.header(IF_MATCH, entity_tag(revision));
         }
@@ -232,19 +227,15 @@ impl Client {
         request: &PageRequest,
         fallback: Option<Duration>,
     ) -> Result<Response<Page>, CallError> {
-        let mut path = String::from("/v1/kv");
-        let mut query = QueryBuilder::new(&mut path);
-        query.base64("prefix_base64", &request.prefix);
-        if let Some(limit) = request.limit {
-            query.number("limit", limit.into());
-        }
-        if let Some(cursor) = &request.cursor {
-            query.bytes("cursor", cursor.as_bytes());
-        }
-        query.flag("keys_only", request.keys_only);
-        query.flag("count_only", request.count_only);
-        query.read_options(request.revision, request.consistency);
-        self.call_json(&read(path, fallback)).await
+        let call = Call::read("/v1/kv")
+            .base64("prefix_base64", &request.prefix)
+            .number("limit", request.limit.map(u64::from))
+            .parameter("cursor", request.cursor.as_deref())
+            .flag("keys_only", request.keys_only)
+            .flag("count_only", request.count_only)
+            .number("revision", request.revision)
+            .consistency(request.consistency);
+        self.call_json(&call.or_stale(fallback)).await
     }
 
     /// Reads all pages of `request`, at the same revision.
@@ -252,13 +243,6 @@ impl Client {
     pub fn pages(&self, request: PageRequest) -> Pages {
         Pages { client: self.clone(), next: Some(request) }
     }
-}
-
-/// A read that may be as stale as `fallback` if no leader responds.
-fn read(path: String, fallback: Option<Duration>) -> Call {
-    let Some(staleness_max) = fallback else { return Call::read(path) };
-    let directive = format!("stale-if-error={}", staleness_max.as_secs());
-    Call::read(path).header(CACHE_CONTROL, directive.parse().expect("it is letters and digits"))
 }
 
 impl Pages {
@@ -319,71 +303,24 @@ impl From<&str> for DeleteRequest {
     }
 }
 
-/// The URL path of a key.
-pub(crate) fn key_path(key: &[u8]) -> Result<String, CallError> {
-    if key.len() > KEY_BYTES_MAX {
-        return Err(unsendable("the key is longer than the 45056 bytes that fit into a URL"));
-    }
-    let mut path = String::from("/v1/kv/");
-    match in_path(key) {
-        Some(encoded) => path.extend(encoded),
-        None => QueryBuilder::new(&mut path).base64("key_base64", key),
-    }
-    Ok(path)
-}
-
-/// A key or a name as the end of a path, if it is short and no proxy would change it. Proxies decode
-/// paths, merge slashes, resolve dots, and differ on most other signs; they leave a query alone.
-pub(crate) fn in_path(bytes: &[u8]) -> Option<PercentEncode<'_>> {
-    let is_plain = |segment: &[u8]| {
-        let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~:=@, ".contains(byte);
-        segment.last().is_some_and(|last| !b". ".contains(last)) && segment.iter().all(is_plain)
-    };
-    let is_safe = bytes.len() <= 4 * 1024 && bytes.split(|byte| *byte == b'/').all(is_plain);
-    is_safe.then(|| percent_encode(bytes, PATH))
-}
-
-/// Appends query parameters to a path.
-pub(crate) struct QueryBuilder<'a> {
-    path: &'a mut String,
-}
-
-impl<'a> QueryBuilder<'a> {
-    pub(crate) const fn new(path: &'a mut String) -> Self {
-        Self { path }
-    }
-
-    pub(crate) fn bytes(&mut self, name: &str, value: &[u8]) {
-        let separator = if self.path.contains('?') { '&' } else { '?' };
-        let value = percent_encode(value, QUERY);
-        write!(self.path, "{separator}{name}={value}").expect("a string takes all that is written");
-    }
-
-    pub(crate) fn base64(&mut self, name: &str, value: &[u8]) {
-        self.bytes(name, mainstay_api::encode_key(value).as_bytes());
-    }
-
-    pub(crate) fn number(&mut self, name: &str, value: u64) {
-        self.bytes(name, value.to_string().as_bytes());
-    }
-
-    pub(crate) fn flag(&mut self, name: &str, is_set: bool) {
-        if is_set {
-            self.bytes(name, b"true");
+impl Call {
+    /// Makes it a call for `key`.
+    fn for_key(self, key: &[u8]) -> Result<Self, CallError> {
+        if key.len() > KEY_BYTES_MAX {
+            return Err(unsendable("the key is longer than the 45056 bytes that fit into a URL"));
         }
+        Ok(self.subject("key_base64", key))
     }
 
-    fn read_options(&mut self, revision: Option<u64>, consistency: Consistency) {
-        if let Some(revision) = revision {
-            self.number("revision", revision);
-        }
-        self.consistency(consistency);
+    pub(crate) fn consistency(self, consistency: Consistency) -> Self {
+        self.parameter("consistency", (consistency == Consistency::Stale).then_some("stale"))
     }
 
-    pub(crate) fn consistency(&mut self, consistency: Consistency) {
-        if consistency == Consistency::Stale {
-            self.bytes("consistency", b"stale");
-        }
+    /// Lets a node without a quorum respond with data of at most this age.
+    fn or_stale(self, staleness_max: Option<Duration>) -> Self {
+        let Some(staleness_max) = staleness_max else { return self };
+        let directive = format!("stale-if-error={}", staleness_max.as_secs());
+        self.header(CACHE_CONTROL, directive.parse().expect("it is letters and digits"))
     }
 }
 
@@ -416,6 +353,10 @@ fn pair_of(key: Bytes, response: &RawResponse) -> Option<KeyValue> {
 mod tests {
     use super::*;
 
+    fn key_path(key: &[u8]) -> Result<String, CallError> {
+        Call::read(KEYS).for_key(key).map(|call| call.path)
+    }
+
     #[test]
     fn keys_become_paths_that_mean_the_same_bytes() {
         for (key, path) in [
@@ -443,15 +384,15 @@ mod tests {
 
     #[test]
     fn parameters_are_encoded_and_separated() {
-        let mut path = String::from("/v1/kv");
-        let mut query = QueryBuilder::new(&mut path);
-        query.base64("prefix_base64", b"\xff\xfe");
-        query.number("limit", 5);
-        query.flag("keys_only", false);
-        query.flag("count_only", true);
-        query.read_options(Some(7), Consistency::Stale);
+        let call = Call::read("/v1/kv")
+            .base64("prefix_base64", b"\xff\xfe")
+            .number("limit", 5)
+            .flag("keys_only", false)
+            .flag("count_only", true)
+            .number("revision", 7)
+            .consistency(Consistency::Stale);
         assert_eq!(
-            path,
+            call.path,
             "/v1/kv?prefix_base64=%2F%2F4%3D&limit=5&count_only=true&revision=7&consistency=stale"
         );
     }

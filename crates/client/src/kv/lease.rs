@@ -7,8 +7,7 @@ use http::Method;
 use mainstay_api::{Deleted, GrantRequest, Lease, LeaseGranted, Leases};
 
 use crate::{
-    client::Client, error::CallError, json::to_bytes, response::Response, retry::Call,
-    write_origin::fresh_key,
+    client::Client, error::CallError, response::Response, retry::Call, write_origin::fresh_key,
 };
 
 impl Client {
@@ -22,10 +21,8 @@ impl Client {
         ttl_ms: u64,
         id: u64,
     ) -> Result<Response<LeaseGranted>, CallError> {
-        let call = Call::write(Method::POST, "/v1/leases".to_owned())
-            .json(to_bytes(&GrantRequest { ttl_ms, id }))
-            .origin(&fresh_key())?;
-        self.call_json(&call).await
+        let call = Call::write(Method::POST, "/v1/leases").json(&GrantRequest { ttl_ms, id });
+        self.call_json(&call.origin(&fresh_key())?).await
     }
 
     /// Renews a lease to its full time to live.
@@ -43,8 +40,8 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `lease_not_found` if the lease has ended.
     pub async fn lease_revoke(&self, id: u64) -> Result<Response<Deleted>, CallError> {
-        let call = Call::write(Method::DELETE, format!("/v1/leases/{id}")).origin(&fresh_key())?;
-        self.call_json(&call).await
+        let call = Call::write(Method::DELETE, format!("/v1/leases/{id}"));
+        self.call_json(&call.origin(&fresh_key())?).await
     }
 
     /// Reads the state of a lease.
@@ -60,7 +57,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn leases(&self) -> Result<Response<Vec<u64>>, CallError> {
-        let response = self.call_json::<Leases>(&Call::read("/v1/leases".to_owned())).await?;
+        let response = self.call_json::<Leases>(&Call::read("/v1/leases")).await?;
         Ok(response.map(|response| response.leases))
     }
 }

@@ -9,15 +9,12 @@ use mainstay_api::{LockList, LockStatus};
 use mainstay_world::whole_ms;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
-use crate::{
-    client::Client,
-    error::CallError,
-    kv::keys::{QueryBuilder, in_path},
-    response::Response,
-    retry::Call,
-};
+use crate::{client::Client, error::CallError, response::Response, retry::Call};
 
 const IF_LOCK: HeaderName = HeaderName::from_static("mainstay-if-lock");
+
+/// The path below which single locks are.
+const LOCKS: &str = "/v1/locks/";
 
 impl Client {
     /// A clone whose puts, deletes and transactions take effect only while `token` holds the lock
@@ -40,7 +37,7 @@ impl Client {
     /// # Errors
     /// [`CallError`].
     pub async fn lock_status(&self, name: &[u8]) -> Result<Response<LockStatus>, CallError> {
-        self.read_lock(name, &[], Duration::ZERO).await
+        self.call_json(&Call::read(LOCKS).subject("name_base64", name)).await
     }
 
     /// The locks that have a holder or a waiter, and whose names begin with `prefix`.
@@ -48,9 +45,7 @@ impl Client {
     /// # Errors
     /// As [`Client::lock_status`].
     pub async fn locks(&self, prefix: impl Into<Bytes>) -> Result<Response<LockList>, CallError> {
-        let mut path = String::from("/v1/locks");
-        QueryBuilder::new(&mut path).base64("prefix_base64", &prefix.into());
-        self.call_json(&Call::read(path)).await
+        self.call_json(&Call::read("/v1/locks").base64("prefix_base64", &prefix.into())).await
     }
 
     /// As [`Client::lock_status`], once `token` holds or after `wait`. A `limit` has to be that of
@@ -62,26 +57,8 @@ impl Client {
         limit: Option<u32>,
         wait: Duration,
     ) -> Result<LockStatus, CallError> {
-        let mut parameters = vec![("token", token), ("wait_ms", whole_ms(wait))];
-        parameters.extend(limit.map(|limit| ("limit", limit.into())));
-        Ok(self.read_lock(name, &parameters, wait).await?.value)
-    }
-
-    /// Reads a lock, at a node that may hold the response back for `wait`.
-    async fn read_lock(
-        &self,
-        name: &[u8],
-        parameters: &[(&str, u64)],
-        wait: Duration,
-    ) -> Result<Response<LockStatus>, CallError> {
-        let deadline = self.deadline() + wait;
-        let mut path = String::from("/v1/locks/");
-        match in_path(name) {
-            Some(encoded) => path.extend(encoded),
-            None => QueryBuilder::new(&mut path).base64("name_base64", name),
-        }
-        let mut query = QueryBuilder::new(&mut path);
-        parameters.iter().for_each(|(parameter, value)| query.number(parameter, *value));
-        self.call_json_until(&Call::read(path).long_polling(wait), deadline).await
+        let call = Call::read(LOCKS).subject("name_base64", name).number("token", token);
+        let call = call.number("wait_ms", whole_ms(wait)).number("limit", limit.map(u64::from));
+        Ok(self.call_json_until(&call.long_polling(wait), self.deadline() + wait).await?.value)
     }
 }

@@ -51,7 +51,7 @@ impl Client {
 
     async fn open_session_until(&self, deadline: Instant) -> Result<Session, CallError> {
         // If the request is executed twice, the unused session ends by itself.
-        let call = Call::write(Method::POST, "/v1/sessions".to_owned()).repeatable();
+        let call = Call::write(Method::POST, "/v1/sessions").repeatable();
         let opened = self.call_json_until::<SessionOpened>(&call, deadline).await?.value;
         Ok(Session {
             client: self.clone(),

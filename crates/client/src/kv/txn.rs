@@ -2,16 +2,13 @@
 
 use http::Method;
 use mainstay_api::{CompactRequest, Compacted, TxnForm, TxnResponse};
-use mainstay_kv_types::{
-    Origin,
-    command::{Operation, Txn},
-};
+use mainstay_kv_types::{Origin, command::Txn};
 
 use crate::{
     client::Client,
     error::CallError,
     json::to_bytes,
-    kv::keys::{Consistency, QueryBuilder},
+    kv::keys::Consistency,
     response::Response,
     retry::{Call, unsendable},
     write_origin::fresh_key,
@@ -63,10 +60,9 @@ impl Client {
         request: TxnRequest,
         json: Vec<u8>,
     ) -> Result<Response<TxnResponse>, CallError> {
-        let mut path = self.with_force("/v1/txn".to_owned());
-        QueryBuilder::new(&mut path).consistency(request.consistency);
-        let call = self.guard(Call::write(Method::POST, path)).json(json);
-        if reads_only(&request.txn) {
+        let call = Call::write(Method::POST, "/v1/txn").flag("force", self.is_forced);
+        let call = self.guard(call).consistency(request.consistency).json_text(json);
+        if request.txn.is_read_only() {
             self.call_json(&call.reads_only()).await
         } else {
             self.write_json(call, &request.origin).await
@@ -78,18 +74,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `compacted` if the revision is compacted already.
     pub async fn compact(&self, revision: u64) -> Result<Response<Compacted>, CallError> {
-        let call = Call::write(Method::POST, "/v1/compact".to_owned())
-            .json(to_bytes(&CompactRequest { revision }))
-            .origin(&fresh_key())?;
-        self.call_json(&call).await
+        let call = Call::write(Method::POST, "/v1/compact").json(&CompactRequest { revision });
+        self.call_json(&call.origin(&fresh_key())?).await
     }
-}
-
-/// Whether neither branch of the transaction contains a write.
-fn reads_only(txn: &Txn) -> bool {
-    txn.success.iter().chain(&txn.failure).all(|operation| match operation {
-        Operation::Range(_) => true,
-        Operation::Put(_) | Operation::Delete(_) => false,
-        Operation::Txn(nested) => reads_only(nested),
-    })
 }

@@ -21,7 +21,7 @@ use crate::{
     client::Client,
     endpoint::Endpoint,
     error::{CallError, Failure},
-    kv::keys::{Consistency, GetRequest, QueryBuilder},
+    kv::keys::{Consistency, GetRequest},
     retry::{Call, refusal},
     transport::{
         Transport,
@@ -316,20 +316,17 @@ impl Watch {
     }
 
     fn call(&self) -> Call {
-        let mut path = String::from("/v1/watch");
-        let mut query = QueryBuilder::new(&mut path);
         let key_name = if self.request.is_prefix { "prefix_base64" } else { "key_base64" };
-        query.base64(key_name, &self.request.key);
-        query.flag("previous", self.request.previous);
         let progress = self.client.options().watch_silence_max / SILENT_INTERVALS;
-        query.number("progress_ms", whole_ms(progress));
-        query.consistency(self.consistency);
-        query.flag("initial", self.initial.is_some());
-        if !self.resumes && self.initial.is_none() {
-            query.number("from_revision", self.next_revision);
-        }
-        let mut call =
-            Call::read(path).header(ACCEPT, HeaderValue::from_static("text/event-stream"));
+        let names_start = !self.resumes && self.initial.is_none();
+        let mut call = Call::read("/v1/watch")
+            .base64(key_name, &self.request.key)
+            .flag("previous", self.request.previous)
+            .number("progress_ms", whole_ms(progress))
+            .consistency(self.consistency)
+            .flag("initial", self.initial.is_some())
+            .number("from_revision", names_start.then_some(self.next_revision))
+            .header(ACCEPT, HeaderValue::from_static("text/event-stream"));
         if let (Some(history_id), None) = (&self.history_id, &self.initial) {
             call = call.header(LAST_HISTORY_ID, history_id.clone());
         }

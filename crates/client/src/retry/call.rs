@@ -1,6 +1,6 @@
 //! The request of a call, and whether it is safe to send twice.
 
-use std::time::Duration;
+use std::{fmt::Write as _, time::Duration};
 
 use bytes::Bytes;
 use http::{
@@ -8,14 +8,19 @@ use http::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
-use mainstay_api::TookEffect;
+use mainstay_api::{TookEffect, encode_key};
 use mainstay_kv_types::Origin;
 use mainstay_world::whole_ms;
+use percent_encoding::{
+    AsciiSet, NON_ALPHANUMERIC, PercentEncode, percent_encode, utf8_percent_encode,
+};
+use serde::Serialize;
 
 use crate::{
     client::ClientState,
     endpoint::Endpoint,
     error::{CallError, Failure},
+    json::to_bytes,
 };
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -24,6 +29,12 @@ const SESSION_NUMBER: HeaderName = HeaderName::from_static("mainstay-session-num
 const SESSION_LOWEST_AWAITED: HeaderName =
     HeaderName::from_static("mainstay-session-lowest-awaited");
 const TIMEOUT_MS: HeaderName = HeaderName::from_static("mainstay-timeout-ms");
+
+/// The characters that are not percent-encoded in a path.
+const PATH: &AsciiSet =
+    &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/');
+/// The characters that are not percent-encoded in a query.
+const QUERY: &AsciiSet = &PATH.add(b'/');
 
 /// The longest timeout that a node accepts for a request.
 const NODE_TIMEOUT_MS_MAX: u64 = 60_000;
@@ -36,7 +47,7 @@ const BANDWIDTH_MIN: u64 = 128 * 1024;
 pub(crate) struct Call {
     method: Method,
     /// Path and query, percent-encoded.
-    path: String,
+    pub(crate) path: String,
     headers: Vec<(HeaderName, HeaderValue)>,
     body: Bytes,
     pub(super) idempotency: Idempotency,
@@ -60,12 +71,12 @@ pub(super) enum Idempotency {
 }
 
 impl Call {
-    pub(crate) fn read(path: String) -> Self {
-        Self::new(Method::GET, path, Idempotency::Read)
+    pub(crate) fn read(path: impl Into<String>) -> Self {
+        Self::new(Method::GET, path.into(), Idempotency::Read)
     }
 
-    pub(crate) fn write(method: Method, path: String) -> Self {
-        Self::new(method, path, Idempotency::NotIdempotent)
+    pub(crate) fn write(method: Method, path: impl Into<String>) -> Self {
+        Self::new(method, path.into(), Idempotency::NotIdempotent)
     }
 
     const fn new(method: Method, path: String, idempotency: Idempotency) -> Self {
@@ -110,6 +121,34 @@ impl Call {
         self
     }
 
+    /// Ends the path with a key or a name, or sends it as `parameter` if a path cannot carry it.
+    pub(crate) fn subject(mut self, parameter: &str, subject: &[u8]) -> Self {
+        let Some(encoded) = in_path(subject) else { return self.base64(parameter, subject) };
+        self.path.extend(encoded);
+        self
+    }
+
+    /// Appends a query parameter, if it has a value.
+    pub(crate) fn parameter(mut self, name: &str, value: Option<&str>) -> Self {
+        let Some(value) = value else { return self };
+        let separator = if self.path.contains('?') { '&' } else { '?' };
+        let value = utf8_percent_encode(value, QUERY);
+        write!(self.path, "{separator}{name}={value}").expect("a string takes all that is written");
+        self
+    }
+
+    pub(crate) fn base64(self, name: &str, value: &[u8]) -> Self {
+        self.parameter(name, Some(&encode_key(value)))
+    }
+
+    pub(crate) fn number(self, name: &str, value: impl Into<Option<u64>>) -> Self {
+        self.parameter(name, value.into().map(|number| number.to_string()).as_deref())
+    }
+
+    pub(crate) fn flag(self, name: &str, is_set: bool) -> Self {
+        self.parameter(name, is_set.then_some("true"))
+    }
+
     pub(crate) fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
         self.headers.push((name, value));
         self
@@ -120,7 +159,11 @@ impl Call {
         self
     }
 
-    pub(crate) fn json(self, body: Vec<u8>) -> Self {
+    pub(crate) fn json(self, body: &impl Serialize) -> Self {
+        self.json_text(to_bytes(body))
+    }
+
+    pub(crate) fn json_text(self, body: Vec<u8>) -> Self {
         let json = HeaderValue::from_static("application/json");
         self.header(CONTENT_TYPE, json).body(Bytes::from(body))
     }
@@ -193,4 +236,15 @@ fn node_timeout_ms(wait: Duration) -> u64 {
     let margin = (wait / 10).min(Duration::from_millis(100));
     let wait_ms = whole_ms(wait - margin);
     wait_ms.clamp(1, NODE_TIMEOUT_MS_MAX)
+}
+
+/// A key or a name as the end of a path, if it is short and no proxy would change it. Proxies decode
+/// paths, merge slashes, resolve dots, and differ on most other signs; they leave a query alone.
+fn in_path(bytes: &[u8]) -> Option<PercentEncode<'_>> {
+    let is_plain = |segment: &[u8]| {
+        let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~:=@, ".contains(byte);
+        segment.last().is_some_and(|last| !b". ".contains(last)) && segment.iter().all(is_plain)
+    };
+    let is_safe = bytes.len() <= 4 * 1024 && bytes.split(|byte| *byte == b'/').all(is_plain);
+    is_safe.then(|| percent_encode(bytes, PATH))
 }

@@ -124,18 +124,11 @@ impl EndpointPool {
         let known = self.known.lock();
         let untried =
             known.ring(known.preferred).filter(|node| !tried.contains(node.transport.endpoint()));
-        let (mut avoided, mut first) = (None, None);
         let admits = |node: &PooledEndpoint| node.transport.circuit.admits(now);
         let are_all_open = !known.nodes.iter().any(admits);
-        for node in untried.filter(|node| are_all_open || admits(node)) {
-            if node.is_avoided(now) {
-                avoided = avoided.or(Some(node));
-            } else {
-                first = Some(node);
-                break;
-            }
-        }
-        first.or(avoided).map(|node| Arc::clone(&node.transport))
+        let mut usable = untried.filter(|node| are_all_open || admits(node));
+        let node = usable.clone().find(|node| !node.is_avoided(now)).or_else(|| usable.next())?;
+        Some(Arc::clone(&node.transport))
     }
 
     /// The node for a new request.
@@ -267,7 +260,7 @@ impl EndpointPool {
 
 impl PoolState {
     /// All nodes in order, starting with the one at `first` and wrapping around.
-    fn ring(&self, first: usize) -> impl Iterator<Item = &PooledEndpoint> {
+    fn ring(&self, first: usize) -> impl Iterator<Item = &PooledEndpoint> + Clone {
         self.nodes[first..].iter().chain(&self.nodes[..first])
     }
 
