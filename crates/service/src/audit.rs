@@ -10,7 +10,7 @@
 
 pub(crate) mod refusals;
 
-use std::{fmt, net::SocketAddr};
+use std::fmt;
 
 use mainstay_kv::{Command, Import, KeyRange, Operation, RangeEnd, SiteCommand, Txn, text};
 use tracing::{debug, info};
@@ -77,19 +77,6 @@ pub(crate) fn bounded(text: &str, bytes_max: usize) -> String {
         }
     }
     line
-}
-
-/// Records that a request was refused. `skipped` refusals before it were not recorded.
-pub(crate) fn refused(
-    operation: &'static str,
-    user: &str,
-    client: SocketAddr,
-    trace_id: &[u8; 16],
-    skipped: u64,
-    why: &dyn fmt::Display,
-) {
-    let trace_id = TraceId(trace_id);
-    info!(target: AUDIT_TARGET, operation, user, %client, %trace_id, skipped, %why, "refused");
 }
 
 /// Whether a command belongs to the ordinary work of clients.

@@ -197,6 +197,11 @@ pub enum Priority {
     Scan,
 }
 
+/// Pauses between retries, for as long as the next one would end before `deadline`.
+pub fn pauses_before(deadline: Instant, pause: Duration) -> impl Iterator<Item = Duration> {
+    std::iter::from_fn(move || (Instant::now() + pause < deadline).then_some(pause))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -60,7 +60,7 @@ pub use auth::{
     rules::Access,
     tokens::{JwtKey, TokenPolicy},
 };
-pub use context::{CertificateUser, ClientApi, Identity, Priority, RequestContext};
+pub use context::{CertificateUser, ClientApi, Identity, Priority, RequestContext, pauses_before};
 pub use error::{Denied, ServiceError, limit::Limit};
 pub use leader_contact::LeaderContact;
 pub use operations::facts::ReadOnlyConditions;

@@ -15,8 +15,8 @@ use mainstay_peer::{
     member_record::peer_address_of,
     message::{MemberChange, MemberChangeKind, MemberOperation, MemberRequest, MembershipError},
 };
-use mainstay_service::{Access, Authorized, RequestContext, ServiceError};
-use mainstay_world::{Instant, sleep};
+use mainstay_service::{Access, Authorized, RequestContext, ServiceError, pauses_before};
+use mainstay_world::retry;
 use tonic::Status;
 
 use crate::{error, state::ApiState};
@@ -122,14 +122,9 @@ async fn change(
     // Even with force, a quorum must remain.
     let force = matches!(operation, MemberOperation::Remove { .. });
     let request = MemberRequest { operation, force, dry_run: false };
-    loop {
-        let changed = api.service.change_members(context, &request).await;
-        let is_busy = matches!(changed, Err(ServiceError::Membership(MembershipError::Busy)));
-        if !is_busy || Instant::now() + BUSY_PAUSE >= context.deadline {
-            return changed;
-        }
-        sleep(BUSY_PAUSE).await;
-    }
+    let is_busy = |error: &_| matches!(error, ServiceError::Membership(MembershipError::Busy));
+    let attempt = || api.service.change_members(context, &request);
+    retry(pauses_before(context.deadline, BUSY_PAUSE), is_busy, attempt).await
 }
 
 /// The header of a response about members; etcd sets no revision there.

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use crate::audit::{self, TEXT_BYTES_MAX, bounded};
+use crate::audit::{AUDIT_TARGET, TEXT_BYTES_MAX, TraceId, bounded};
 
 /// The kind of these records in the history.
 pub const REFUSED_KIND: &str = "refused";
@@ -102,7 +102,11 @@ impl RefusalLog {
         let principal = bounded(&principal(), NAME_LEN_MAX);
         let error = bounded(&error.to_string(), TEXT_BYTES_MAX);
         info!(operation, principal, %client, skipped, %error, "a request was refused");
-        audit::refused(operation, &principal, client, &trace_id, skipped, &error);
+        info!(
+            target: AUDIT_TARGET,
+            operation, user = principal, %client, trace_id = %TraceId(&trace_id), skipped, why = %error,
+            "refused"
+        );
         let record = RefusedRequest {
             wall_ms: mainstay_world::wall_clock_ms(),
             operation: operation.to_owned(),

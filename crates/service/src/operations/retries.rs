@@ -3,12 +3,16 @@
 use std::time::Duration;
 
 use mainstay_kv::{Store, Txn};
-use mainstay_world::{Instant, sleep};
+use mainstay_world::{Instant, retry};
 use serde::Serialize;
 
 use crate::{
-    auth::rules::Access, context::RequestContext, error::ServiceError, operations::Service,
-    pipeline::command, request_id::RequestId,
+    auth::rules::Access,
+    context::{RequestContext, pauses_before},
+    error::ServiceError,
+    operations::Service,
+    pipeline::command,
+    request_id::RequestId,
 };
 
 /// How long a command tries to write its mark, with fast links and disks.
@@ -45,17 +49,12 @@ impl Service {
     ) -> Result<(), ServiceError> {
         let deadline = Instant::now() + MARK_TIMEOUT + self.log().commit_time();
         let context = RequestContext { origin: id.origin(mark), deadline, ..context.clone() };
-        loop {
-            let nothing = Txn { compares: Vec::new(), success: Vec::new(), failure: Vec::new() };
-            match self.0.pipeline.write(&context, command::txn(nothing)).await {
-                Err(ServiceError::RequestRejection(_) | ServiceError::OutcomeUnknown { .. })
-                    if Instant::now() + MARK_RETRY_PAUSE < deadline =>
-                {
-                    sleep(MARK_RETRY_PAUSE).await;
-                }
-                written => return written.map(drop),
-            }
-        }
+        let nothing = Txn { compares: Vec::new(), success: Vec::new(), failure: Vec::new() };
+        let write = || self.0.pipeline.write(&context, command::txn(nothing.clone()));
+        let is_temporary = |error: &_| {
+            matches!(error, ServiceError::RequestRejection(_) | ServiceError::OutcomeUnknown { .. })
+        };
+        retry(pauses_before(deadline, MARK_RETRY_PAUSE), is_temporary, write).await.map(drop)
     }
 
     /// The highest mark of the command `id` that this node has applied.

@@ -13,13 +13,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_kv::{KeepAlive, Origin};
-use mainstay_world::Instant;
+use mainstay_world::{Instant, retry};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
     admission::limits::InFlightCounters,
     auth::{authorizer::Caller, rules::Access},
-    context::RequestContext,
+    context::{RequestContext, pauses_before},
     error::{Denied, ServiceError, limit::Limit},
     pipeline::{
         Pipeline, command,
@@ -224,14 +224,8 @@ pub(crate) async fn retry_if_unknown<T, W>(
 where
     W: Future<Output = Result<T, ServiceError>>,
 {
-    loop {
-        match write().await {
-            Err(ServiceError::OutcomeUnknown { .. }) if Instant::now() + PAUSE < deadline => {
-                mainstay_world::sleep(PAUSE).await;
-            }
-            written => return written,
-        }
-    }
+    let is_unknown = |error: &_| matches!(error, ServiceError::OutcomeUnknown { .. });
+    retry(pauses_before(deadline, PAUSE), is_unknown, write).await
 }
 
 #[cfg(test)]

@@ -201,14 +201,8 @@ pub enum LockError {
 }
 
 /// The name of a lock: any bytes, as in etcd.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, derive_more::From)]
 pub struct LockName(Bytes);
-
-impl From<Bytes> for LockName {
-    fn from(bytes: Bytes) -> Self {
-        Self(bytes)
-    }
-}
 
 /// The name followed by a zero byte. The idempotency keys in the store are derived from this form,
 /// so with any other, a node would not recognise the retry of a request that 0.1.4 has served.
