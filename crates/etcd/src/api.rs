@@ -18,9 +18,7 @@ use crate::{
     gateway::{self, refusal},
     grpc::{
         body_budget::BudgetedRequestBody,
-        fast_path::{
-            self, EtcdResponseBody, GRPC_ENCODING, has_fast_path, read_message, replay_request,
-        },
+        fast_path::{self, EtcdResponseBody, GRPC_ENCODING, has_fast_path, read_message, replayed},
     },
     router::{
         CallCounts, GrpcRouter,
@@ -139,8 +137,8 @@ impl EtcdApi {
                     fast_path::response(handling.await)
                 }
                 Err(read) => {
-                    self.handle_general(client, replay_request(head, read, body).map(Body::new))
-                        .await
+                    let body = Body::new(replayed(read, body));
+                    self.handle_general(client, Request::from_parts(head, body)).await
                 }
             }
         })

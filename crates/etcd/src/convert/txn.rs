@@ -8,7 +8,7 @@ use mainstay_etcd_protocol::{
     etcdserverpb::{
         self as proto, DeleteRangeResponse, PutResponse, RangeResponse, RequestOp, ResponseHeader,
         ResponseOp, TxnRequest, TxnResponse,
-        compare::{self, TargetUnion},
+        compare::{self, CompareTarget, TargetUnion},
         request_op::Request,
         response_op::Response,
     },
@@ -64,32 +64,23 @@ fn read_compare(request: proto::Compare) -> Result<Compare, Status> {
         Ok(compare::CompareResult::NotEqual) => Relation::NotEqual,
         Err(_unknown) => return Err(unknown_compare("result", request.result)),
     };
-    let Ok(target) = compare::CompareTarget::try_from(request.target) else {
+    let Ok(target) = CompareTarget::try_from(request.target) else {
         return Err(unknown_compare("target", request.target));
     };
     // A missing operand, or one of another kind than the target, counts as zero or empty.
-    let union = request.target_union;
-    let operand = match target {
-        compare::CompareTarget::Version => Operand::Version(match union {
-            Some(TargetUnion::Version(version)) => version,
-            _ => 0,
-        }),
-        compare::CompareTarget::Create => Operand::CreateRevision(match union {
-            Some(TargetUnion::CreateRevision(revision)) => revision,
-            _ => 0,
-        }),
-        compare::CompareTarget::Mod => Operand::ModRevision(match union {
-            Some(TargetUnion::ModRevision(revision)) => revision,
-            _ => 0,
-        }),
-        compare::CompareTarget::Value => Operand::Value(match union {
-            Some(TargetUnion::Value(value)) => value,
-            _ => bytes::Bytes::new(),
-        }),
-        compare::CompareTarget::Lease => Operand::Lease(match union {
-            Some(TargetUnion::Lease(lease)) => lease,
-            _ => 0,
-        }),
+    let operand = match (target, request.target_union) {
+        (CompareTarget::Version, Some(TargetUnion::Version(it))) => Operand::Version(it),
+        (CompareTarget::Version, _) => Operand::Version(0),
+        (CompareTarget::Create, Some(TargetUnion::CreateRevision(it))) => {
+            Operand::CreateRevision(it)
+        }
+        (CompareTarget::Create, _) => Operand::CreateRevision(0),
+        (CompareTarget::Mod, Some(TargetUnion::ModRevision(it))) => Operand::ModRevision(it),
+        (CompareTarget::Mod, _) => Operand::ModRevision(0),
+        (CompareTarget::Value, Some(TargetUnion::Value(it))) => Operand::Value(it),
+        (CompareTarget::Value, _) => Operand::Value(bytes::Bytes::new()),
+        (CompareTarget::Lease, Some(TargetUnion::Lease(it))) => Operand::Lease(it),
+        (CompareTarget::Lease, _) => Operand::Lease(0),
     };
     Ok(Compare { range: key_range(request.key, request.range_end), relation, operand })
 }

@@ -12,17 +12,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header::CONTENT_TYPE, request};
+use futures_util::{StreamExt as _, stream};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, header::CONTENT_TYPE};
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, BodyStream, StreamBody};
 use tonic::{Status, body::Body};
 
 use crate::{
     error,
     grpc::{frames::only_message, large_response::UnaryResponse},
 };
-
-const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
 /// The compression of the messages of a request, and the ones that the client accepts in the
 /// response.
@@ -77,50 +76,12 @@ where
     Ok(message)
 }
 
-/// The request as it arrived.
-pub(crate) fn replay_request<B: HttpBody>(
-    head: request::Parts,
+/// The body of a request as it arrived: the frames that were already read, then the rest.
+pub(crate) fn replayed<B: HttpBody<Data = Bytes>>(
     read: FirstFrames<B>,
     rest: B,
-) -> Request<ReplayedBody<B>> {
-    Request::from_parts(head, ReplayedBody { read, rest })
-}
-
-/// The body of a request with the frames that were already read.
-pub(crate) struct ReplayedBody<B: HttpBody> {
-    read: FirstFrames<B>,
-    rest: B,
-}
-
-impl<B> HttpBody for ReplayedBody<B>
-where
-    B: HttpBody<Data = Bytes> + Unpin,
-    B::Error: Unpin,
-{
-    type Data = Bytes;
-    type Error = B::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
-        match self.read.iter_mut().find_map(Option::take) {
-            Some(read) => Poll::Ready(Some(read)),
-            None => Pin::new(&mut self.rest).poll_frame(context),
-        }
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.read.iter().all(Option::is_none) && self.rest.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        if self.read.iter().all(Option::is_none) {
-            self.rest.size_hint()
-        } else {
-            SizeHint::default()
-        }
-    }
+) -> impl HttpBody<Data = Bytes, Error = B::Error> {
+    StreamBody::new(stream::iter((*read).into_iter().flatten()).chain(BodyStream::new(rest)))
 }
 
 /// The body of a response of the etcd API.
@@ -158,7 +119,7 @@ impl HttpBody for EtcdResponseBody {
                 None if *ended => None,
                 None => {
                     *ended = true;
-                    let ok = (GRPC_STATUS, HeaderValue::from_static("0"));
+                    let ok = (Status::GRPC_STATUS, HeaderValue::from_static("0"));
                     Some(Ok(Frame::trailers(HeaderMap::from_iter([ok]))))
                 }
             }),
@@ -226,7 +187,7 @@ mod tests {
         ] {
             let mut body = Frames(frames.iter().copied().collect());
             let read = read_message(&mut body).await.expect_err("is for tonic");
-            let body = ReplayedBody { read, rest: body };
+            let body = replayed(read, body);
             assert!(!body.is_end_stream());
             let whole = body.collect().await.expect("can be read").to_bytes();
             assert_eq!(whole, frames.concat(), "{frames:?}");

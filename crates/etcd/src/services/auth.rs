@@ -26,7 +26,7 @@ use mainstay_kv::{
     AuthCommand,
     auth::{ROOT, Secret},
 };
-use mainstay_service::{Access, RequestContext};
+use mainstay_service::{Access, RequestContext, ServiceError, WriteResult};
 use tonic::{Code, Status};
 
 use crate::{error, state::ApiState};
@@ -34,14 +34,12 @@ use crate::{error, state::ApiState};
 /// The length of a bcrypt hash as text.
 const BCRYPT_LEN: usize = 60;
 
-/// Runs a command; returns the header of its response.
-async fn change(
+/// The header of the response to a change, or its error.
+fn header_after(
     api: &ApiState,
-    context: &RequestContext,
-    command: AuthCommand,
+    changed: Result<WriteResult<u64>, ServiceError>,
 ) -> Result<Option<ResponseHeader>, Status> {
-    let changed = api.service.change_auth(context, command).await.map_err(error::from_service)?;
-    Ok(Some(api.header_at(changed.revision)))
+    Ok(Some(api.header_at(changed.map_err(error::from_service)?.revision)))
 }
 
 /// Declares the handlers of the calls that are one command and respond with only a header.
@@ -52,7 +50,8 @@ macro_rules! commands {
             context: &RequestContext,
             $request $fields: $request,
         ) -> Result<$response, Status> {
-            Ok($response { header: change(api, context, $command).await? })
+            let changed = api.service.change_auth(context, $command).await;
+            Ok($response { header: header_after(api, changed)? })
         }
     )*};
 }
@@ -84,9 +83,7 @@ pub(crate) async fn enable(
     context: &RequestContext,
     _request: AuthEnableRequest,
 ) -> Result<AuthEnableResponse, Status> {
-    let enabled = api.service.enable_auth(context).await.map_err(error::from_service)?;
-    let header = Some(api.header_at(enabled.revision));
-    Ok(AuthEnableResponse { header })
+    Ok(AuthEnableResponse { header: header_after(api, api.service.enable_auth(context).await)? })
 }
 
 pub(crate) async fn status(
@@ -118,15 +115,12 @@ pub(crate) async fn user_add(
     AuthUserAddRequest { name, password, options, hashed_password }: AuthUserAddRequest,
 ) -> Result<AuthUserAddResponse, Status> {
     let has_password = !options.is_some_and(|options| options.no_password);
-    if has_password && let Some(hash) = given_hash(&password, &hashed_password)? {
-        let header =
-            change(api, context, AuthCommand::AddUser { name, password: Some(hash) }).await?;
-        return Ok(AuthUserAddResponse { header });
-    }
-    let password = has_password.then(|| secret(password));
-    let added = api.service.add_user(context, name, password).await.map_err(error::from_service)?;
-    let header = Some(api.header_at(added.revision));
-    Ok(AuthUserAddResponse { header })
+    let added = if has_password && let Some(hash) = given_hash(&password, &hashed_password)? {
+        api.service.change_auth(context, AuthCommand::AddUser { name, password: Some(hash) }).await
+    } else {
+        api.service.add_user(context, name, has_password.then(|| secret(password))).await
+    };
+    Ok(AuthUserAddResponse { header: header_after(api, added)? })
 }
 
 pub(crate) async fn user_get(
@@ -156,13 +150,12 @@ pub(crate) async fn user_change_password(
     request: AuthUserChangePasswordRequest,
 ) -> Result<AuthUserChangePasswordResponse, Status> {
     let AuthUserChangePasswordRequest { name, password, hashed_password } = request;
-    if let Some(password) = given_hash(&password, &hashed_password)? {
-        let header = change(api, context, AuthCommand::ChangePassword { name, password }).await?;
-        return Ok(AuthUserChangePasswordResponse { header });
-    }
-    let changed = api.service.change_password(context, name, secret(password)).await;
-    let header = Some(api.header_at(changed.map_err(error::from_service)?.revision));
-    Ok(AuthUserChangePasswordResponse { header })
+    let changed = if let Some(password) = given_hash(&password, &hashed_password)? {
+        api.service.change_auth(context, AuthCommand::ChangePassword { name, password }).await
+    } else {
+        api.service.change_password(context, name, secret(password)).await
+    };
+    Ok(AuthUserChangePasswordResponse { header: header_after(api, changed)? })
 }
 
 pub(crate) async fn role_get(

@@ -78,7 +78,9 @@ struct WatchStream {
     /// the JSON gateway do that at once.
     requests: Option<NextRequest>,
     watches: WatchSet,
-    watchers: StreamWatchers,
+    watchers: BTreeMap<i64, WatcherOptions>,
+    /// The id that is tried first for a watcher that asks for none.
+    next_id: i64,
     responses: VecDeque<EncodedWatchResponse>,
     /// While a progress request is pending: until the next check whether all have caught up.
     progress_check: Option<Pin<Box<Sleep>>>,
@@ -128,7 +130,8 @@ impl WatchStream {
             api,
             context,
             requests: Some(PollWhenWoken::new(requests.into_future())),
-            watchers: StreamWatchers::default(),
+            watchers: BTreeMap::new(),
+            next_id: 0,
             responses: VecDeque::new(),
             progress_check: None,
             sent_revision: 0,
@@ -207,7 +210,7 @@ impl WatchStream {
     /// Cancels a watcher. As in etcd, there is no response for an unknown one.
     fn cancel(&mut self, watch_id: i64) {
         if self.watches.remove(watch_id) {
-            self.watchers.remove(watch_id);
+            self.watchers.remove(&watch_id);
             self.push(WatchResponse { watch_id, canceled: true, ..self.response() });
         }
     }
@@ -235,7 +238,7 @@ impl WatchStream {
             progress_interval: request.progress_notify.then_some(self.api.progress_interval),
             catch_up_when_slow: true,
         };
-        let Some(id) = self.watchers.id_for(request.watch_id) else {
+        let Some(id) = self.id_for(request.watch_id) else {
             return Err("mvcc: duplicate watch ID provided on the WatchStream".to_owned());
         };
         let added = self.api.service.add_watch(&self.context, &mut self.watches, id, wanted);
@@ -256,6 +259,19 @@ impl WatchStream {
         Ok(id)
     }
 
+    /// The id for a new watcher: the requested one, or the next free one if that is 0. `None` if
+    /// the requested id is in use.
+    fn id_for(&mut self, wanted: i64) -> Option<i64> {
+        if wanted != 0 {
+            return (!self.watchers.contains_key(&wanted)).then_some(wanted);
+        }
+        while self.watchers.contains_key(&self.next_id) {
+            self.next_id += 1;
+        }
+        self.next_id += 1;
+        Some(self.next_id - 1)
+    }
+
     /// Converts a message of a watch to responses.
     fn forward(&mut self, id: i64, message: WatchMessage) {
         match message {
@@ -264,7 +280,7 @@ impl WatchStream {
                 self.push(WatchResponse { watch_id: id, ..self.response_at(revision) });
             }
             WatchMessage::Compacted { compact_revision } => {
-                self.watchers.remove(id);
+                self.watchers.remove(&id);
                 // As in etcd, the header has no revision here.
                 self.push(WatchResponse {
                     watch_id: id,
@@ -278,36 +294,14 @@ impl WatchStream {
                 if self.api.is_stopping() =>
             {
                 self.send_last_progress(id, resume_revision);
-                self.watchers.remove(id);
+                self.watchers.remove(&id);
             }
             WatchMessage::Cancelled { reason, .. } => {
-                self.watchers.remove(id);
-                let reason = match reason {
-                    CancelReason::Slow => {
-                        "etcdserver: watch canceled: the client is too slow".to_owned()
-                    }
-                    CancelReason::ShuttingDown => "etcdserver: server stopped".to_owned(),
-                    CancelReason::StoreReplaced => {
-                        "etcdserver: watch canceled: the store was replaced by an older one"
-                            .to_owned()
-                    }
-                    CancelReason::ValueUnreadable => {
-                        "etcdserver: watch canceled: this member cannot read a value".to_owned()
-                    }
-                    CancelReason::TooLarge => "etcdserver: watch canceled: the previous values of \
-                        one revision exceed the memory for watches; watch without prev_kv"
-                        .to_owned(),
-                    CancelReason::NoMemory => {
-                        "etcdserver: watch canceled: other watches hold the memory".to_owned()
-                    }
-                    CancelReason::NotPermitted => {
-                        error::as_cancel_reason(&error::permission_denied())
-                    }
-                };
+                self.watchers.remove(&id);
                 self.push(WatchResponse {
                     watch_id: id,
                     canceled: true,
-                    cancel_reason: reason,
+                    cancel_reason: reason_text(reason),
                     ..self.response()
                 });
             }
@@ -316,7 +310,8 @@ impl WatchStream {
 
     fn send_changes(&mut self, id: i64, changes: &[WatchEventBatch]) {
         let Some(last) = changes.last() else { return };
-        let Some(WatcherOptions { previous, fragment, .. }) = self.watchers.options(id) else {
+        let Some(WatcherOptions { previous, fragment, .. }) = self.watchers.get(&id).copied()
+        else {
             return;
         };
         let encode = |event: &Event| encoded_event(event, previous);
@@ -371,7 +366,7 @@ impl WatchStream {
         let revision = self.api.service.watched_revision();
         let has_caught_up =
             resume_revision == revision + 1 && signed(revision) >= self.sent_revision;
-        if has_caught_up && self.watchers.options(id).is_some_and(|options| options.progress) {
+        if has_caught_up && self.watchers.get(&id).is_some_and(|options| options.progress) {
             self.push(WatchResponse { watch_id: id, ..self.response_at(revision) });
         }
     }
@@ -389,6 +384,22 @@ impl WatchStream {
     fn response_at(&self, revision: u64) -> WatchResponse {
         WatchResponse { header: Some(self.api.header_at(revision)), ..WatchResponse::default() }
     }
+}
+
+/// What the client is told about a watcher that was cancelled.
+fn reason_text(reason: CancelReason) -> String {
+    let why = match reason {
+        CancelReason::Slow => "the client is too slow",
+        CancelReason::StoreReplaced => "the store was replaced by an older one",
+        CancelReason::ValueUnreadable => "this member cannot read a value",
+        CancelReason::TooLarge => {
+            "the previous values of one revision exceed the memory for watches; watch without prev_kv"
+        }
+        CancelReason::NoMemory => "other watches hold the memory",
+        CancelReason::ShuttingDown => return error::server_stopped().message().to_owned(),
+        CancelReason::NotPermitted => return error::as_cancel_reason(&error::permission_denied()),
+    };
+    format!("etcdserver: watch canceled: {why}")
 }
 
 /// Whether a range contains no keys.
@@ -421,51 +432,15 @@ fn fragments(response: EncodedWatchResponse, bytes_max: usize) -> Vec<EncodedWat
 
 /// The options of a watcher for its messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct WatcherOptions {
+struct WatcherOptions {
     /// Events include the previous pair.
-    pub(crate) previous: bool,
+    previous: bool,
     /// Large revisions may be split.
-    pub(crate) fragment: bool,
+    fragment: bool,
     /// It takes progress events.
-    pub(crate) progress: bool,
+    progress: bool,
 }
 
-/// The watchers of one stream.
-#[derive(Default)]
-pub(crate) struct StreamWatchers {
-    by_id: BTreeMap<i64, WatcherOptions>,
-    next_id: i64,
-}
-
-impl StreamWatchers {
-    /// The id for a new watcher: the requested one, or the next free one if that is 0. `None` if
-    /// the requested id is in use.
-    pub(crate) fn id_for(&mut self, wanted: i64) -> Option<i64> {
-        if wanted != 0 {
-            return (!self.by_id.contains_key(&wanted)).then_some(wanted);
-        }
-        while self.by_id.contains_key(&self.next_id) {
-            self.next_id += 1;
-        }
-        self.next_id += 1;
-        Some(self.next_id - 1)
-    }
-
-    /// Adds a watcher with an unused id.
-    pub(crate) fn insert(&mut self, id: i64, options: WatcherOptions) {
-        self.by_id.insert(id, options);
-    }
-
-    /// Makes the id of a watcher free.
-    pub(crate) fn remove(&mut self, id: i64) {
-        self.by_id.remove(&id);
-    }
-
-    /// The options of a watcher.
-    pub(crate) fn options(&self, id: i64) -> Option<WatcherOptions> {
-        self.by_id.get(&id).copied()
-    }
-}
 #[cfg(test)]
 mod tests {
     use super::*;
