@@ -118,7 +118,7 @@ impl Dispatcher {
         let is_key = fast_path::matches(request.uri());
         let dry_run = self.check(&request, is_etcd, is_plain_loopback);
         let responding = if is_etcd && dry_run.is_ok() {
-            state.etcd.handle(client, request).map(|it| Ok(it.map(Body::etcd))).left_future()
+            state.etcd.handle(client, request).map(|it| Ok(it.map(Body::Etcd))).left_future()
         } else {
             let (is_stopping, is_dry_run) = (state.is_stopping(), matches!(dry_run, Ok(true)));
             let arrival = RequestInfo { client, started, is_stopping, dry_run: is_dry_run };
@@ -126,7 +126,7 @@ impl Dispatcher {
                 dry_run.as_ref().err().filter(|it| is_etcd && it.code() == ErrorCode::BadHeader);
             let of_grpc = of_grpc.and_then(|it| EtcdApi::invalid_call(&request, it.detail()));
             let mut native: BoxFuture<'_, _> = if let Some(refusal) = of_grpc {
-                Box::pin(ready(Ok(refusal.map(Body::etcd))))
+                Box::pin(ready(Ok(refusal.map(Body::Etcd))))
             } else if is_etcd || is_key {
                 let responding = dry_run.and_then(|_| fast_path::respond(state, &arrival, request));
                 responding.unwrap_or_else(|problem| Box::pin(ready(Err(problem))))
@@ -135,17 +135,16 @@ impl Dispatcher {
             };
             if is_dry_run {
                 native = Box::pin(async move {
-                    let response = native
-                        .await
-                        .unwrap_or_else(|it| problem::respond(it, state.port.headers.now()));
+                    let response =
+                        native.await.unwrap_or_else(|it| problem::respond(it, state.headers.now()));
                     Ok(dry_run::mark(response).await.map(Body::full))
                 });
             }
             native.right_future()
         };
         responding.map(move |result| {
-            let mut response = result
-                .unwrap_or_else(|problem| problem::respond(problem, state.port.headers.now()));
+            let mut response =
+                result.unwrap_or_else(|problem| problem::respond(problem, state.headers.now()));
             if is_etcd || is_key {
                 let counts = if is_etcd { &self.etcd_counts } else { &self.key_counts };
                 counts.count(&method, &response, started.elapsed());
@@ -157,7 +156,7 @@ impl Dispatcher {
             if version <= Version::HTTP_11 {
                 // As in etcd, gRPC responses have no date. The native API has set its own.
                 if is_etcd {
-                    response.headers_mut().insert(DATE, state.port.headers.date());
+                    response.headers_mut().insert(DATE, state.headers.date());
                 }
                 // HTTP/2 has a frame for this.
                 if state.is_stopping() {
@@ -215,8 +214,7 @@ impl Dispatcher {
             let counts = self.state.requests.route(label(response.extensions().get(), had_slash));
             counts.count(&method, &response, started.elapsed());
             let (mut head, body) = response.into_parts();
-            let (headers, at) =
-                (&self.state.port.headers, head.extensions.remove::<ResponseRevision>());
+            let (headers, at) = (&self.state.headers, head.extensions.remove::<ResponseRevision>());
             let common =
                 at.map_or_else(|| headers.now(), |at| headers.read(at.revision, at.freshness));
             head.headers.extend(common);
@@ -224,7 +222,7 @@ impl Dispatcher {
                 // axum adds it, against RFC 9110, section 8.6.
                 head.headers.remove(CONTENT_LENGTH);
             }
-            let response = Response::from_parts(head, Body::routed(body));
+            let response = Response::from_parts(head, Body::Routed(body));
             Ok(response::repeated(response, at.is_some_and(|at| at.repeated)))
         }))
     }

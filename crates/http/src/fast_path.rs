@@ -145,7 +145,7 @@ pub(crate) fn respond<'a>(
             let key = key(raw_key, key_base64)?;
             Box::pin(delete(state, context, key, Conditions::of(&head.headers, guard)?))
         }
-        Method::OPTIONS => Box::pin(ready(Ok(response::options(state.port.headers.now(), ALLOW)))),
+        Method::OPTIONS => Box::pin(ready(Ok(response::options(state.headers.now(), ALLOW)))),
         ref other => return Err(Problem::method_not_allowed(other, ALLOW)),
     };
     let Some((keys, context)) = ambiguous else { return Ok(responding) };
@@ -164,7 +164,7 @@ fn respond_despite_body(
 ) -> BoxFuture<'_, HandlerResult> {
     Box::pin(async move {
         let route = route_table::find(if head.method.is_safe() { "getKey" } else { "deleteKey" });
-        let body = state.port.bodies.read(body, SMALL_BODY_BYTES_MAX).await?;
+        let body = state.read_small_body(body).await?;
         misplaced_input::take_from_body(route, &mut head.uri, &head.headers, body)?;
         arrival.dry_run = query::dry_run(&head.method, &head.uri)?;
         let request = Request::from_parts(head, RequestBody::empty());
@@ -173,7 +173,7 @@ fn respond_despite_body(
             return result;
         }
         let response =
-            result.unwrap_or_else(|problem| problem::respond(problem, state.port.headers.now()));
+            result.unwrap_or_else(|problem| problem::respond(problem, state.headers.now()));
         Ok(dry_run::mark(response).await.map(Body::full))
     })
 }
@@ -191,7 +191,7 @@ async fn get(
     known: IfNoneMatchRevisions,
 ) -> HandlerResult {
     let read = state.service.get(&context, consistency, key, revision).await?;
-    let mut headers = state.port.headers.read(read.revision, read.freshness);
+    let mut headers = state.headers.read(read.revision, read.freshness);
     let Some(pair) = read.value else {
         let at = if revision == 0 { read.revision } else { revision };
         let detail = format!("the key does not exist at revision {at}");
@@ -243,7 +243,7 @@ async fn put(
         Box::pin(state.service.authorize(&context, "put", Access::Status)).await?;
     }
     let limit = state.service.settings().value_bytes_max;
-    let value = state.port.bodies.read(body, usize::try_from(limit).unwrap_or(usize::MAX));
+    let value = state.read_body(body, usize::try_from(limit).unwrap_or(usize::MAX));
     let value = value.await.map_err(|problem| problem.of_setting("value_bytes_max"))?;
     let put = Put { key, value: Some(value), lease: Some(lease), want_previous: false };
     let (revision, created, repeated) = match conditions {
@@ -258,7 +258,7 @@ async fn put(
         }
     };
     let content = Written { revision, created };
-    Ok(response::repeated(response::json(state.port.headers.at(revision), &content), repeated))
+    Ok(response::repeated(response::json(state.headers.at(revision), &content), repeated))
 }
 
 async fn delete(
@@ -282,7 +282,7 @@ async fn delete(
         }
     };
     let content = Deleted { deleted, revision };
-    Ok(response::repeated(response::json(state.port.headers.at(revision), &content), repeated))
+    Ok(response::repeated(response::json(state.headers.at(revision), &content), repeated))
 }
 
 /// What has to hold for a write; at least one of the two.

@@ -27,7 +27,6 @@ use mainstay_world::Instant;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    request_body::reader::SMALL_BODY_BYTES_MAX,
     response::{ResponseRevision, json_writer, problem::ErrorResponse},
     state::SharedState,
 };
@@ -145,7 +144,7 @@ impl<T: DeserializeOwned> FromRequest<SharedState> for Json<T> {
     type Rejection = ErrorResponse;
 
     async fn from_request(request: Request, state: &SharedState) -> Result<Self, ErrorResponse> {
-        let body = state.port.bodies.read(request.into_body(), SMALL_BODY_BYTES_MAX).await?;
+        let body = state.read_small_body(request.into_body()).await?;
         Ok(Self(json::parse(&body)?))
     }
 }

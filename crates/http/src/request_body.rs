@@ -31,9 +31,7 @@ const READ_OVER_BYTES_MAX: usize = 16 * 1024 * 1024;
 const READ_OVER_MAX: Duration = Duration::from_secs(30);
 
 /// The body of a request.
-pub(crate) struct RequestBody(RequestBodyKind);
-
-enum RequestBodyKind {
+pub(crate) enum RequestBody {
     Http1 {
         /// `None` once the rest is being discarded.
         incoming: Option<Incoming>,
@@ -50,21 +48,20 @@ enum RequestBodyKind {
 impl RequestBody {
     /// A body without any bytes.
     pub(crate) const fn empty() -> Self {
-        Self(RequestBodyKind::Http1 { incoming: None, sends_more: false })
+        Self::Http1 { incoming: None, sends_more: false }
     }
 
     /// Wraps the body of a request of HTTP/1.1.
     pub(crate) fn of_http1(request: Request<Incoming>) -> Request<Self> {
         let sends_more = !request.body().is_end_stream() && !request.headers().contains_key(EXPECT);
-        request
-            .map(|incoming| Self(RequestBodyKind::Http1 { incoming: Some(incoming), sends_more }))
+        request.map(|incoming| Self::Http1 { incoming: Some(incoming), sends_more })
     }
 
     /// Wraps the body of a request of HTTP/2.
     pub(crate) fn of_http2(request: Request<RecvStream>) -> Request<Self> {
         let length = request.headers().get(CONTENT_LENGTH);
         let left = length.and_then(|length| length.to_str().ok()?.parse().ok());
-        request.map(|stream| Self(RequestBodyKind::Http2 { stream, left }))
+        request.map(|stream| Self::Http2 { stream, left })
     }
 }
 
@@ -76,16 +73,16 @@ impl Body for RequestBody {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        match &mut self.0 {
-            RequestBodyKind::Http1 { incoming: None, .. } => Poll::Ready(None),
-            RequestBodyKind::Http1 { incoming: Some(incoming), sends_more } => {
+        match &mut *self {
+            Self::Http1 { incoming: None, .. } => Poll::Ready(None),
+            Self::Http1 { incoming: Some(incoming), sends_more } => {
                 let frame = Pin::new(incoming).poll_frame(context);
                 // Reading the body makes hyper send `100 Continue`.
                 *sends_more = !matches!(frame, Poll::Ready(None | Some(Err(_))));
                 frame.map_err(Into::into)
             }
             // No route reads trailers, so the body ends with its data.
-            RequestBodyKind::Http2 { stream, left } => {
+            Self::Http2 { stream, left } => {
                 let Some(data) = ready!(stream.poll_data(context)?) else {
                     return Poll::Ready(None);
                 };
@@ -97,18 +94,16 @@ impl Body for RequestBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.0 {
-            RequestBodyKind::Http1 { incoming, .. } => {
-                incoming.as_ref().is_none_or(Incoming::is_end_stream)
-            }
-            RequestBodyKind::Http2 { stream, .. } => stream.is_end_stream(),
+        match self {
+            Self::Http1 { incoming, .. } => incoming.as_ref().is_none_or(Incoming::is_end_stream),
+            Self::Http2 { stream, .. } => stream.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
-        let known = match &self.0 {
-            RequestBodyKind::Http1 { incoming, .. } => incoming.as_ref().map(Incoming::size_hint),
-            RequestBodyKind::Http2 { left, .. } => left.map(SizeHint::with_exact),
+        let known = match self {
+            Self::Http1 { incoming, .. } => incoming.as_ref().map(Incoming::size_hint),
+            Self::Http2 { left, .. } => left.map(SizeHint::with_exact),
         };
         known.unwrap_or_default()
     }
@@ -116,7 +111,7 @@ impl Body for RequestBody {
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if let RequestBodyKind::Http1 { incoming, sends_more: true } = &mut self.0
+        if let Self::Http1 { incoming, sends_more: true } = self
             && let Some(rest) = incoming.take_if(|rest| !rest.is_end_stream())
         {
             #[expect(clippy::disallowed_methods, reason = "a task for one request")]

@@ -12,6 +12,7 @@ pub(crate) mod listener_kind;
 mod metered_stream;
 pub(crate) mod probe_listener;
 mod reject;
+mod rejected_connection;
 mod responder;
 pub(crate) mod starting;
 
@@ -108,7 +109,7 @@ async fn run(
         biased;
         () = reached(stages.clone(), ShutdownStage::Closing) => {}
         () = connections.close_idle() => {}
-        () = dispatcher.state.port.site_drain.follow(&replica) => {}
+        () = dispatcher.state.site_drain.follow(&replica) => {}
         () = accept(&dispatcher, &connections, listener, stages) => {}
     }
 }

@@ -5,16 +5,14 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use mainstay_admin::{Node, Problem};
+use mainstay_admin::Node;
 use mainstay_consensus::{Cluster, Replica};
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::RequestCounters;
 use mainstay_service::Service;
 use tokio::sync::Notify;
 
-use crate::{
-    request_body::reader::BodyReader, response::headers::ResponseHeaders, site_drain::SiteDrain,
-};
+use crate::{response::headers::ResponseHeaders, site_drain::SiteDrain};
 
 /// The state that all routes share.
 pub struct AppState {
@@ -27,20 +25,14 @@ pub struct AppState {
     pub(crate) are_metrics_public: bool,
     /// Whether the node runs in etcd's place, where probes expect etcd's status of `/health`.
     pub(crate) replaces_etcd: bool,
-    pub(crate) port: ClientPortState,
-}
-
-/// The state as axum passes it to handlers.
-pub type SharedState = Arc<AppState>;
-
-/// What only the client port needs.
-pub(crate) struct ClientPortState {
     pub(crate) headers: ResponseHeaders,
-    pub(crate) bodies: BodyReader,
     pub(crate) site_drain: SiteDrain,
     all_done: Notify,
     stopping: AtomicBool,
 }
+
+/// The state as axum passes it to handlers.
+pub type SharedState = Arc<AppState>;
 
 impl AppState {
     /// The state before the first request.
@@ -52,13 +44,10 @@ impl AppState {
         replaces_etcd: bool,
     ) -> SharedState {
         Arc::new(Self {
-            port: ClientPortState {
-                headers: ResponseHeaders::new(replica, cluster),
-                bodies: BodyReader::new(node.service.body_budget().clone()),
-                site_drain: SiteDrain::default(),
-                all_done: Notify::new(),
-                stopping: AtomicBool::new(false),
-            },
+            headers: ResponseHeaders::new(replica, cluster),
+            site_drain: SiteDrain::default(),
+            all_done: Notify::new(),
+            stopping: AtomicBool::new(false),
             service: node.service.clone(),
             etcd: node.etcd.clone(),
             requests: Arc::clone(&node.requests),
@@ -68,21 +57,13 @@ impl AppState {
         })
     }
 
-    /// Reads the body of a form or another small request.
-    ///
-    /// # Errors
-    /// It is too large, or does not arrive.
-    pub async fn read_small_body(&self, body: axum::body::Body) -> Result<bytes::Bytes, Problem> {
-        self.port.bodies.read(body, crate::request_body::reader::SMALL_BODY_BYTES_MAX).await
-    }
-
     pub(crate) fn is_stopping(&self) -> bool {
-        self.port.stopping.load(Ordering::Acquire)
+        self.stopping.load(Ordering::Acquire)
     }
 
     /// Refuses new requests from now on and ends watches and jobs; the node is no longer ready.
     pub(crate) fn refuse_work(&self) {
-        self.port.stopping.store(true, Ordering::Release);
+        self.stopping.store(true, Ordering::Release);
         self.node.stop_jobs();
         self.etcd.stop();
         self.service.close_watches();
@@ -91,7 +72,7 @@ impl AppState {
     /// Waits until no request is running.
     pub(crate) async fn finished(&self) {
         loop {
-            let done = self.port.all_done.notified();
+            let done = self.all_done.notified();
             if self.running() == 0 {
                 return;
             }
@@ -118,7 +99,7 @@ impl<'a> RunningRequestGuard<'a> {
 impl Drop for RunningRequestGuard<'_> {
     fn drop(&mut self) {
         if self.0.requests.running.fetch_sub(1, Ordering::AcqRel) == 1 {
-            self.0.port.all_done.notify_waiters();
+            self.0.all_done.notify_waiters();
         }
     }
 }

@@ -21,6 +21,8 @@ use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_etcd::EtcdApi;
 
+use crate::response::problem::not_on_this_port;
+
 /// The probes, with those below them.
 pub(crate) const STATUS: [&str; 4] = ["/livez", "/readyz", "/health", "/version"];
 
@@ -95,12 +97,7 @@ impl PortPolicy {
             self.check_host(request)?;
         }
         if let Some(detail) = self.why_closed(api, arrival.is_http_listener) {
-            return Err(Problem::new(
-                StatusCode::NOT_FOUND,
-                ErrorCode::UnknownRoute,
-                "Not on this port",
-                detail,
-            ));
+            return Err(not_on_this_port(detail));
         }
         let origin = request.headers().get(ORIGIN).filter(|origin| {
             !matches!(api, Api::Grpc | Api::Native)

@@ -255,21 +255,6 @@ pub(crate) struct ForceQuery {
     pub(crate) force: bool,
 }
 
-/// The query of a route that lists the newest entries of a history.
-#[derive(Default, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct NewestEntriesQuery {
-    /// How many of the newest entries to list.
-    pub(crate) limit: BoundedNumber<0, 1_000, 20>,
-}
-
-impl From<NewestEntriesQuery> for usize {
-    fn from(query: NewestEntriesQuery) -> Self {
-        query.limit.0 as Self
-    }
-}
-
 /// What is wrong with a parameter.
 #[derive(Debug, thiserror::Error)]
 enum ParameterError {

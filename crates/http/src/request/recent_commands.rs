@@ -22,10 +22,7 @@ use mainstay_world::Instant;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::{
-    request::RequestInfo, request_body::reader::SMALL_BODY_BYTES_MAX, response::Repeated,
-    state::SharedState,
-};
+use crate::{request::RequestInfo, response::Repeated, state::SharedState};
 
 /// The most commands that are remembered; the oldest is forgotten first.
 const COMMANDS_MAX: usize = 1_000;
@@ -54,7 +51,7 @@ pub(crate) async fn run_once(request: Request, next: Next) -> Result<Response, P
     }
     let recent: Arc<RecentCommands> =
         head.extensions.get().cloned().expect("the dispatcher adds it to every request");
-    let body = recent.state.port.bodies.read(body, SMALL_BODY_BYTES_MAX).await?;
+    let body = recent.state.read_small_body(body).await?;
     let content = (head.uri.path(), head.uri.query().unwrap_or_default(), &body[..]);
     let id = recent.state.service.command_id(&context, &content).await;
     let running = next.run(Request::from_parts(head, Body::from(body)));

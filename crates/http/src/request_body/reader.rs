@@ -7,35 +7,37 @@ use http::StatusCode;
 use http_body::Body;
 use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
-use mainstay_service::request_limits::{
-    ArrivingBody, BodyBudget, BodyError, ListLimitError, ListLimits,
-};
+use mainstay_service::request_limits::{ArrivingBody, BodyError, ListLimitError, ListLimits};
+
+use crate::state::AppState;
 
 /// The limit for bodies that only have a few fields. A larger body is read only after its client is
 /// authenticated.
 pub(crate) const SMALL_BODY_BYTES_MAX: usize = 64 * 1024;
 
-/// Reads the bodies of all requests to the native API.
-pub(crate) struct BodyReader {
-    budget: BodyBudget,
-}
-
-impl BodyReader {
-    pub(crate) const fn new(budget: BodyBudget) -> Self {
-        Self { budget }
-    }
-
+impl AppState {
     /// Reads the body of a request. One larger than `limit` bytes is refused as early as possible.
-    pub(crate) async fn read(
+    pub(crate) async fn read_body(
         &self,
         body: impl Body<Data = Bytes> + Unpin,
         limit: usize,
     ) -> Result<Bytes, Problem> {
-        let read = ArrivingBody::new(body).whole(&self.budget, limit, None).await;
+        let read = ArrivingBody::new(body).whole(self.service.body_budget(), limit, None).await;
         read.map_err(|error| problem(error, limit))
     }
 
-    /// As [`Self::read`], for JSON with lists. The first item over their limits ends the
+    /// Reads the body of a form or another small request.
+    ///
+    /// # Errors
+    /// It is too large, or does not arrive.
+    pub async fn read_small_body(
+        &self,
+        body: impl Body<Data = Bytes> + Unpin,
+    ) -> Result<Bytes, Problem> {
+        self.read_body(body, SMALL_BODY_BYTES_MAX).await
+    }
+
+    /// As [`Self::read_body`], for JSON with lists. The first item over their limits ends the
     /// reading, with the error that `refusal` makes.
     pub(crate) async fn read_json(
         &self,
@@ -43,7 +45,8 @@ impl BodyReader {
         (limit, lists): (usize, ListLimits),
         refusal: fn(ListLimitError) -> Problem,
     ) -> Result<Bytes, Problem> {
-        let read = ArrivingBody::new(body).whole(&self.budget, limit, Some(lists)).await;
+        let read =
+            ArrivingBody::new(body).whole(self.service.body_budget(), limit, Some(lists)).await;
         read.map_err(|error| match error {
             BodyError::Lists(excess) => refusal(excess),
             other => problem(other, limit),

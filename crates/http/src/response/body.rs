@@ -15,9 +15,8 @@ use mainstay_etcd::EtcdResponseBody;
 pub(crate) type BodyError = <EtcdResponseBody as http_body::Body>::Error;
 
 /// The body of a response.
-pub(crate) struct Body(ResponseBodyKind);
-
-enum ResponseBodyKind {
+pub(crate) enum Body {
+    /// The bytes that are not sent yet; never empty.
     Full(Option<Bytes>),
     Routed(axum::body::Body),
     Etcd(EtcdResponseBody),
@@ -26,22 +25,12 @@ enum ResponseBodyKind {
 impl Body {
     /// An empty body.
     pub(crate) const fn empty() -> Self {
-        Self(ResponseBodyKind::Full(None))
+        Self::Full(None)
     }
 
     /// A body of bytes.
     pub(crate) fn full(bytes: Bytes) -> Self {
-        Self(ResponseBodyKind::Full((!bytes.is_empty()).then_some(bytes)))
-    }
-
-    /// A body from the router.
-    pub(crate) const fn routed(body: axum::body::Body) -> Self {
-        Self(ResponseBodyKind::Routed(body))
-    }
-
-    /// A body from the etcd API.
-    pub(crate) const fn etcd(body: EtcdResponseBody) -> Self {
-        Self(ResponseBodyKind::Etcd(body))
+        Self::Full((!bytes.is_empty()).then_some(bytes))
     }
 }
 
@@ -53,32 +42,30 @@ impl http_body::Body for Body {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        match &mut self.0 {
-            ResponseBodyKind::Full(bytes) => {
-                Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes))))
-            }
-            ResponseBodyKind::Routed(body) => Pin::new(body)
+        match &mut *self {
+            Self::Full(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
+            Self::Routed(body) => Pin::new(body)
                 .poll_frame(context)
                 .map_err(|error| BodyError::from_error(error.into())),
-            ResponseBodyKind::Etcd(body) => Pin::new(body).poll_frame(context),
+            Self::Etcd(body) => Pin::new(body).poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        match &self.0 {
-            ResponseBodyKind::Full(bytes) => bytes.is_none(),
-            ResponseBodyKind::Routed(body) => body.is_end_stream(),
-            ResponseBodyKind::Etcd(body) => body.is_end_stream(),
+        match self {
+            Self::Full(bytes) => bytes.is_none(),
+            Self::Routed(body) => body.is_end_stream(),
+            Self::Etcd(body) => body.is_end_stream(),
         }
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.0 {
-            ResponseBodyKind::Full(bytes) => {
+        match self {
+            Self::Full(bytes) => {
                 SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
             }
-            ResponseBodyKind::Routed(body) => body.size_hint(),
-            ResponseBodyKind::Etcd(body) => body.size_hint(),
+            Self::Routed(body) => body.size_hint(),
+            Self::Etcd(body) => body.size_hint(),
         }
     }
 }

@@ -96,3 +96,8 @@ pub(crate) fn respond(problem: Problem, mut headers: HeaderMap) -> Response<Body
     }
     response::repeated(response, repeated)
 }
+
+/// The problem for a route that only another port serves.
+pub(crate) fn not_on_this_port(detail: &'static str) -> Problem {
+    Problem::new(StatusCode::NOT_FOUND, ErrorCode::UnknownRoute, "Not on this port", detail)
+}

@@ -33,7 +33,6 @@ use crate::{
         query::{self, BoundedNumber, CommonParameters},
         recent_commands,
     },
-    request_body::reader::SMALL_BODY_BYTES_MAX,
     response::{
         dry_run, heartbeat,
         key_text::{self, ByteFields},
@@ -198,7 +197,7 @@ async fn read_small_body(
     let (mut head, body) = request.into_parts();
     let state: &SharedState =
         head.extensions.get().expect("the dispatcher adds it to every request");
-    let body = state.port.bodies.read(body, SMALL_BODY_BYTES_MAX).await?;
+    let body = state.read_small_body(body).await?;
     let rest = misplaced_input::take_from_body(route, &mut head.uri, &head.headers, body)?;
     keys.add_body(&rest);
     let dry_run = query::dry_run(&head.method, &head.uri)?;

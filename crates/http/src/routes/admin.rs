@@ -18,13 +18,10 @@ use mainstay_admin::{
 };
 use mainstay_service::Priority;
 
-use self::{auth::resources, node::ProtectionBody, recovery::DrillsQuery};
-use super::handlers::{plain, with_body, with_query};
+use self::node::ProtectionBody;
+use super::handlers::{newest, newest_drills, plain, with_body};
 use crate::{
-    request::{
-        conditions::Honours::{Repetition, RetryAtNode},
-        query::NewestEntriesQuery as Newest,
-    },
+    request::conditions::Honours::{Repetition, RetryAtNode},
     response::key_text::OF_KEYS,
     router::{ApiHandler, ApiRouter, RouteOperation, delete, get, post, put},
 };
@@ -33,11 +30,8 @@ use crate::{
 pub(super) fn status_routes() -> ApiRouter {
     let cluster =
         get(plain(parts::cluster), "cluster", "Describes the cluster as this node sees it");
-    let detector = get(
-        with_query::<Newest, _, _, _>(parts::detector),
-        "failureDetector",
-        "Reports on peers and the last elections",
-    );
+    let detector =
+        get(newest(parts::detector), "failureDetector", "Reports on peers and the last elections");
     let report =
         get(plain(parts::reliability), "reliability", "Reports alerts, budgets and breakers");
     let whole = get(plain(parts::whole), "report", "Reports all that this node knows about itself");
@@ -56,11 +50,8 @@ pub(super) fn routes() -> ApiRouter {
         get(plain(parts::node), "node", "Reports on the disk, store and connections of this node");
     let capacity =
         get(plain(parts::capacity), "capacity", "Reports what this node uses of its resources");
-    let repairs = get(
-        with_query::<Newest, _, _, _>(parts::repairs),
-        "listRepairs",
-        "Lists what this node did about its damage",
-    );
+    let repairs =
+        get(newest(parts::repairs), "listRepairs", "Lists what this node did about its damage");
     let warnings =
         get(plain(parts::warnings), "warnings", "Reports slow voters, and what runs out");
     let doctor =
@@ -85,7 +76,7 @@ pub(super) fn routes() -> ApiRouter {
     ];
     ApiRouter::default()
         .nest("/v1/cluster", cluster_routes())
-        .nest("/v1/auth", auth_routes())
+        .nest("/v1/auth", auth::routes())
         .nest("/v1/backup", backup_routes())
         .nest("/v1/dr", site_routes())
         .route("/v1/key-use", [key_use.with_text(OF_KEYS)])
@@ -138,16 +129,13 @@ fn cluster_routes() -> ApiRouter {
             .honours(RetryAtNode),
     ];
     let drills = get(
-        with_query::<DrillsQuery, _, _, _>(parts::cluster_drills),
+        newest_drills(parts::cluster_drills),
         "listClusterDrills",
         "Lists the restore drills of all members",
     );
     let scrub = job(jobs::scrub, "scrubCluster", "Starts a job that scrubs all members");
-    let autopilot = get(
-        with_query::<Newest, _, _, _>(parts::autopilot),
-        "getAutopilot",
-        "Describes automatic membership changes",
-    );
+    let autopilot =
+        get(newest(parts::autopilot), "getAutopilot", "Describes automatic membership changes");
     let members = [
         get(plain(parts::members), "listMembers", "Lists the members as this node knows them"),
         post(cluster::add, "addMember", "Adds a node as a learner").or(&[404, 409]),
@@ -169,55 +157,6 @@ fn cluster_routes() -> ApiRouter {
         .route("/members/{id}/promote", [promote.or(&[409])])
 }
 
-fn auth_routes() -> ApiRouter {
-    let auth = [
-        get(auth::status, "authStatus", "Says whether authentication is enabled"),
-        post(auth::change, "changeAuth", "Changes users, roles or permissions")
-            .with_force()
-            .honours(Repetition)
-            .or(&[404]),
-    ];
-    let log_in = post(auth::log_in, "logIn", "Exchanges a name and a password for a token");
-    let user = [
-        get(auth::get_user, "getUser", "Describes a user"),
-        put(resources::put_user, "putUser", "Adds a user, or changes its password")
-            .honours(RetryAtNode)
-            .or(&[409]),
-        delete(resources::delete_user, "deleteUser", "Deletes a user").honours(Repetition),
-    ];
-    let role_of_user = [
-        put(resources::grant_role, "grantRole", "Grants a role to a user"),
-        delete(resources::revoke_role, "revokeRole", "Revokes a role from a user"),
-    ];
-    let role = [
-        get(auth::get_role, "getRole", "Describes a role").with_text(OF_KEYS),
-        put(resources::add_role, "addRole", "Adds a role, unless it exists").honours(Repetition),
-        delete(resources::delete_role, "deleteRole", "Deletes a role").honours(Repetition),
-    ];
-    let permissions = [
-        post(resources::grant_permission, "grantPermission", "Adds a permission to a role"),
-        delete(
-            resources::revoke_permission,
-            "revokePermission",
-            "Removes a permission from a role",
-        ),
-    ];
-    let enable = post(resources::enable, "enableAuth", "Enables authentication");
-    let disable = post(resources::disable, "disableAuth", "Disables authentication");
-    let repeatable = |operation: RouteOperation| operation.honours(Repetition);
-    ApiRouter::default()
-        .route("/", auth)
-        .route("/enable", [repeatable(enable)])
-        .route("/disable", [repeatable(disable)])
-        .route("/login", [log_in.honours(Repetition).or(&[409, 429])])
-        .route("/users", [get(auth::users, "listUsers", "Lists all users")])
-        .route("/users/{name}", user)
-        .route("/users/{name}/roles/{role}", role_of_user.map(repeatable))
-        .route("/roles", [get(auth::roles, "listRoles", "Lists all roles").with_text(OF_KEYS)])
-        .route("/roles/{name}", role)
-        .route("/roles/{name}/permissions", permissions.map(|it| repeatable(it.with_force())))
-}
-
 fn backup_routes() -> ApiRouter {
     let base =
         post(plain(backup::archive_base), "archiveBase", "Archives the present state as a base");
@@ -231,7 +170,7 @@ fn backup_routes() -> ApiRouter {
     );
     let drills = [
         get(
-            with_query::<DrillsQuery, _, _, _>(parts::drills),
+            newest_drills(parts::drills),
             "listDrills",
             "Lists the latest restore drills of this node",
         ),

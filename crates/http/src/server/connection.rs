@@ -15,17 +15,16 @@
 
 use std::{
     collections::BTreeMap,
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
-    task::{Context, Poll},
     time::Duration,
 };
 
 use http::StatusCode;
-use http_body::{Body, Frame, SizeHint};
+use http_body::Body;
+use http_body_util::BodyExt as _;
 use mainstay_admin::{ConnectionCounts, Problem};
 use mainstay_api::ErrorCode;
 use parking_lot::Mutex;
@@ -282,6 +281,19 @@ impl ConnectionState {
 #[derive(Debug)]
 pub(crate) struct RequestGuard(Arc<ConnectionState>);
 
+impl RequestGuard {
+    /// Wraps the body of the response, so that the request stays recorded until that is sent or
+    /// dropped.
+    pub(crate) fn until_end_of<B: Body>(
+        self,
+        body: B,
+    ) -> impl Body<Data = B::Data, Error = B::Error> {
+        body.inspect_frame(move |_frame| {
+            let _owned_by_the_body = &self;
+        })
+    }
+}
+
 impl Drop for RequestGuard {
     fn drop(&mut self) {
         let before = self.0.in_flight.fetch_sub(1, Ordering::Relaxed);
@@ -289,40 +301,10 @@ impl Drop for RequestGuard {
     }
 }
 
-/// The body of a response, which keeps its request recorded until it is sent or dropped.
-pub(crate) struct InFlightResponseBody<B> {
-    body: B,
-    _guard: RequestGuard,
-}
-
-impl<B> InFlightResponseBody<B> {
-    pub(crate) const fn new(body: B, guard: RequestGuard) -> Self {
-        Self { body, _guard: guard }
-    }
-}
-
-impl<B: Body + Unpin> Body for InFlightResponseBody<B> {
-    type Data = B::Data;
-    type Error = B::Error;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
-        Pin::new(&mut self.body).poll_frame(context)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use std::task::Context;
+
     use super::*;
 
     /// Whether a connection is closed within `seconds` after `what`, with a limit of `max`.
@@ -370,10 +352,7 @@ mod tests {
             state.read();
             let guard = Arc::clone(state).begin_request();
             // Like a watch without changes.
-            std::mem::forget(InFlightResponseBody::new(
-                http_body_util::Empty::<&[u8]>::new(),
-                guard,
-            ));
+            std::mem::forget(guard.until_end_of(http_body_util::Empty::<&[u8]>::new()));
         }));
     }
 

@@ -7,10 +7,7 @@ use hyper::{server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay_world::PollWhenWoken;
 
-use super::{
-    connection::InFlightResponseBody,
-    responder::{ClientConnection, HEAD_BYTES_MAX},
-};
+use super::responder::{ClientConnection, HEAD_BYTES_MAX};
 use crate::{
     request_body::RequestBody,
     server::{coalescing_stream::CoalescingStream, metered_stream::MeteredStream},
@@ -27,7 +24,7 @@ pub(super) async fn serve(
         let guard = Arc::clone(&client.open.state).begin_request();
         client
             .respond(RequestBody::of_http1(request))
-            .map(|response| Ok::<_, !>(response.map(|body| InFlightResponseBody::new(body, guard))))
+            .map(|response| Ok::<_, !>(response.map(|body| guard.until_end_of(body))))
     });
     let stream = CoalescingStream::new(stream);
     // `response_headers` writes the date, since hyper would read the clock of the OS instead of the

@@ -74,10 +74,12 @@ const DRAIN_AGE_MIN: Duration = Duration::from_secs(1);
 /// resume their watches on another one.
 const DRAIN_MAX: Duration = Duration::from_secs(5);
 
-type ClientStream = CoalescingStream<AuthorityStream<MeteredStream>>;
+type ClientStream = CoalescingStream<MeteredStream>;
 
-type Connection<'a> =
-    h2::server::Connection<Join<PacedStream<'a, ClientStream>, ClientStream>, Bytes>;
+type Connection<'a> = h2::server::Connection<
+    Join<PacedStream<'a, AuthorityStream<ClientStream>>, ClientStream>,
+    Bytes,
+>;
 
 /// Serves the requests of `client` until the connection ends or the client has vanished. After
 /// `shutdown`, or when it belongs at another site, the client is told to send no new ones.
@@ -86,7 +88,7 @@ pub(super) async fn serve(
     client: &ClientConnection,
     shutdown: impl Future<Output = ()> + Send,
 ) -> Result<(), h2::Error> {
-    let stream = CoalescingStream::new(AuthorityStream::new(stream));
+    let stream = CoalescingStream::new(stream);
     let budget = ReadBudget::default();
     // This never waits: the preface has arrived, and the settings go into the stream's buffer.
     let mut connection: Connection<'_> = Builder::new()
@@ -100,7 +102,10 @@ pub(super) async fn serve(
         .initial_connection_window_size(WINDOW_BYTES)
         .initial_window_size(WINDOW_BYTES)
         .max_send_buffer_size(UNSENT_BYTES_MAX)
-        .handshake(join(PacedStream::new(stream.clone(), &budget), stream.clone()))
+        .handshake(join(
+            PacedStream::new(AuthorityStream::new(stream.clone()), &budget),
+            stream.clone(),
+        ))
         .await?;
     let pings = connection.ping_pong().expect("they are taken only here");
     let mut ping_timeout = PollWhenWoken::new(ping_timeout(pings, &client.open));

@@ -14,11 +14,10 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response};
 use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::TokioIo;
 use mainstay_admin::Problem;
-use mainstay_api::ErrorCode;
 use mainstay_world::{BoxFuture, Listener, Stream, restarted, sleep, timeout};
 use tokio::sync::{Mutex, watch};
 
@@ -144,14 +143,7 @@ impl ProbeListener {
     }
 
     fn admit(&self, method: &Method, path: &str) -> Result<(), Problem> {
-        let refused = |detail| {
-            Err(Problem::new(
-                StatusCode::NOT_FOUND,
-                ErrorCode::UnknownRoute,
-                "Not on this port",
-                detail,
-            ))
-        };
+        let refused = |detail| Err(problem::not_on_this_port(detail));
         let is_metrics = is_below(path, &METRICS);
         if is_metrics && !self.serves_metrics {
             refused("metrics_access is users, and this port accepts none; ask the client port")

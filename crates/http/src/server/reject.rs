@@ -7,34 +7,18 @@
 //!
 //! A request on an accepted connection always gets a response, even if the reason has ended by then:
 //! closing it would leave the client in doubt whether its write took effect. gRPC clients are kept
-//! from sending one, see `handshake`.
+//! from sending one, see `rejected_connection`.
 
-mod handshake;
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
-
-use bytes::Bytes;
-use http::{
-    HeaderMap, HeaderValue, Request, Response, Version,
-    header::{CONNECTION, DATE},
-};
 use mainstay_admin::Problem;
-use mainstay_etcd::EtcdApi;
 use mainstay_world::Stream;
 use tokio::sync::{Semaphore, watch};
 
-use crate::{
-    request_body::RequestBody,
-    response::{self, body::Body, headers, problem},
-    server::{
-        ShutdownStage, connection::Connections, metered_stream::MeteredStream,
-        responder::Responder, serve,
-    },
+use crate::server::{
+    ShutdownStage, connection::Connections, rejected_connection::RejectedConnection,
+    responder::Responder, serve,
 };
-
-/// The time for a client of HTTP/2 to begin a request while too many others wait for a handshake.
-/// One that does not wait for the handshake sends the request right after its preface.
-const FIRST_REQUEST_MAX: Duration = Duration::from_millis(100);
 
 /// Refuses clients, until it is dropped.
 pub(crate) struct ConnectionRejector {
@@ -83,49 +67,5 @@ impl ConnectionRejector {
             let _in_time = mainstay_world::timeout(within, serving).await;
             drop(permit);
         });
-    }
-}
-
-/// Refuses the requests of one connection, and closes it after the first.
-pub(super) struct RejectedConnection {
-    problem: Problem,
-    stage: watch::Sender<ShutdownStage>,
-    waiting: Arc<Semaphore>,
-    active: watch::Receiver<()>,
-}
-
-impl RejectedConnection {
-    /// Holds back the handshake of HTTP/2. Returns whether the client has begun a request without
-    /// it; otherwise the connection is to be closed.
-    pub(super) async fn delay_handshake(&self, stream: &mut MeteredStream) -> io::Result<bool> {
-        let Ok(_waiting) = self.waiting.try_acquire() else {
-            let request = handshake::first_request(stream);
-            let request = mainstay_world::timeout(FIRST_REQUEST_MAX, request).await;
-            return request.map_or(Ok(false), |request| request.map(|()| true));
-        };
-        let mut active = self.active.clone();
-        tokio::select! {
-            biased;
-            request = handshake::first_request(stream) => return request.map(|()| true),
-            _ended = active.changed() => {}
-        }
-        handshake::ask_to_reconnect(stream).await.map(|()| false)
-    }
-
-    pub(super) fn respond(&self, request: &Request<RequestBody>) -> Response<Body> {
-        self.stage.send_replace(ShutdownStage::Closing);
-        let mut response = if EtcdApi::matches(request) {
-            EtcdApi::unavailable(request).map(Body::etcd)
-        } else if matches!(request.uri().path().trim_end_matches('/'), "/livez" | "/health/live") {
-            response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))
-        } else {
-            problem::respond(self.problem.clone(), HeaderMap::new())
-        };
-        response.headers_mut().insert(DATE, headers::date(mainstay_world::wall_clock_ms()));
-        // Makes clients with persistent connections reconnect; over HTTP/2, the shutdown does.
-        if request.version() <= Version::HTTP_11 {
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        }
-        response
     }
 }

@@ -22,7 +22,7 @@ use crate::{
     request::event_source::{ask_to_reconnect, is_watch_of_event_source},
     request_body::RequestBody,
     response::{self, body::Body, problem},
-    server::reject::RejectedConnection,
+    server::rejected_connection::RejectedConnection,
     site_drain::DrainRule,
 };
 
@@ -58,7 +58,7 @@ impl ClientConnection {
             && is_watch_of_event_source(request.method(), request.uri(), request.headers());
         let drains = match &self.responder {
             Responder::Dispatcher(dispatcher) => {
-                dispatcher.state.port.site_drain.of_request(request.uri().path())
+                dispatcher.state.site_drain.of_request(request.uri().path())
             }
             Responder::Rejection(_) => DrainRule::Never,
         };
@@ -115,7 +115,7 @@ impl ClientConnection {
     pub(super) fn drain_requested(&self) -> impl Future<Output = ()> {
         // Subscribes now, so that no change of role is missed before the first poll.
         let drain_all = match &self.responder {
-            Responder::Dispatcher(dispatcher) => Some(dispatcher.state.port.site_drain.subscribe()),
+            Responder::Dispatcher(dispatcher) => Some(dispatcher.state.site_drain.subscribe()),
             Responder::Rejection(_) => None,
         };
         async move {

@@ -2,20 +2,16 @@
 //!
 //! The response names other users and their addresses, so it needs the role `root`.
 
-use axum::extract::State;
 use bytes::Bytes;
-use mainstay_admin::Problem;
+use mainstay_admin::{Call, Problem};
 use mainstay_api::{KeyAuthor, KeyUse, KeyWatcher};
 use mainstay_kv::KeyRange;
 use mainstay_service::{Access, Authorized, Consistency, ServiceError, Watcher};
 use serde::Deserialize;
 
-use crate::{
-    request::{
-        Context, Json, JsonResult, Query,
-        query::{Base64Bytes, BoundedNumber, RawBytes},
-    },
-    state::SharedState,
+use crate::request::{
+    Admin, Json, JsonResult, Query,
+    query::{Base64Bytes, BoundedNumber, RawBytes},
 };
 
 #[derive(Default, Deserialize)]
@@ -32,14 +28,13 @@ pub(super) struct KeyUseQuery {
 
 /// `GET /v1/key-use`.
 pub(super) async fn get(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(Call { node, context }): Admin,
     Query(query): Query<KeyUseQuery>,
 ) -> JsonResult<KeyUse> {
-    let authorized = state.service.authorize(&context, "key_use", Access::Administer).await?;
+    let authorized = node.service.authorize(&context, "key_use", Access::Administer).await?;
     authorized.replica().check_local_read().map_err(ServiceError::from)?;
     if let Some(plus) = query.key.plus("key", KeyRange::key) {
-        plus.check(&state.service, &context, Consistency::Stale, 0).await?;
+        plus.check(&node.service, &context, Consistency::Stale, 0).await?;
     }
     let key = query.key.or(query.key_base64, "key")?;
     let key = key.ok_or_else(|| Problem::bad_parameter("key", "or key_base64 is required"))?;

@@ -17,24 +17,10 @@ use serde::Deserialize;
 use crate::{
     request::{
         Admin, Json, JsonResult, Query,
-        query::{BoundedNumber, ForceQuery, ReadQuery},
+        query::{ForceQuery, ReadQuery},
     },
     response::{Repeated, ResponseRevision, problem::ErrorResponse},
 };
-
-#[derive(Default, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct DrillsQuery {
-    /// How many of the newest drills to list.
-    limit: BoundedNumber<1, 1_000, 20>,
-}
-
-impl From<DrillsQuery> for usize {
-    fn from(query: DrillsQuery) -> Self {
-        query.limit.0 as Self
-    }
-}
 
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

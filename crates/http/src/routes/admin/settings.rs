@@ -2,7 +2,6 @@
 
 use std::fmt;
 
-use axum::extract::State;
 use mainstay_admin::operations::store;
 use mainstay_api::{AllSettings, As, Decimal, SettingsChange};
 use mainstay_service::Unit;
@@ -16,18 +15,16 @@ use serde::{
 use serde_json::Value;
 
 use crate::{
-    request::{Admin, Context, Json, NoQuery, Query, StoreResult, query::ReadQuery},
+    request::{Admin, Json, NoQuery, Query, StoreResult, query::ReadQuery},
     response::ResponseRevision,
-    state::SharedState,
 };
 
 /// `GET /v1/cluster/settings`.
 pub(super) async fn get(
-    State(state): State<SharedState>,
-    Context(context): Context,
+    Admin(call): Admin,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
 ) -> StoreResult<AllSettings> {
-    let read = state.service.read_settings(&context, consistency.into()).await?;
+    let read = call.node.service.read_settings(&call.context, consistency.into()).await?;
     Ok((ResponseRevision::of_read(&read), Json(AllSettings(read.value))))
 }
 

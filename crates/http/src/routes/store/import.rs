@@ -14,7 +14,7 @@ use mainstay_service::{
 };
 
 use crate::{
-    request::{Context, Json, NoQuery, StoreResult, large_json::LargeJson},
+    request::{Admin, Context, Json, NoQuery, StoreResult, large_json::LargeJson},
     response::ResponseRevision,
     state::SharedState,
 };
@@ -26,18 +26,10 @@ const BODY_BYTES_MAX: usize = ENVELOPE_BYTES_MAX / 3 * 4 + 4 * 1024 * 1024;
 const LISTS: ListLimits = ListLimits::flat(256 * 1024);
 
 /// `GET /v1/cluster/import`.
-pub(super) async fn get(
-    State(state): State<SharedState>,
-    Context(context): Context,
-    _: NoQuery,
-) -> StoreResult<ImportState> {
-    let read = state.service.import_state(&context).await?;
-    let content = ImportState {
-        source: read.value.source,
-        revision: read.revision,
-        keys: read.value.keys,
-        leases: read.value.leases,
-    };
+pub(super) async fn get(Admin(call): Admin, _: NoQuery) -> StoreResult<ImportState> {
+    let read = call.node.service.import_state(&call.context).await?;
+    let mainstay_service::ImportState { source, keys, leases } = read.value;
+    let content = ImportState { source, revision: read.revision, keys, leases };
     Ok((ResponseRevision::of_read(&read), Json(content)))
 }
 

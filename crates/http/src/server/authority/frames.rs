@@ -8,9 +8,6 @@ use tokio::io::ReadBuf;
 
 use super::hpack::HpackRewriter;
 
-/// The largest header block that is encoded again; requests with larger heads are refused anyway.
-pub(crate) const BLOCK_BYTES_MAX: usize = 64 * 1024;
-
 /// The most frames of a header block. h2 closes the connection if there are more.
 const BLOCK_FRAMES_MAX: usize = 82;
 

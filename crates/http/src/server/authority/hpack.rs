@@ -9,7 +9,10 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use http::uri::Authority;
 
-use super::{frames::BLOCK_BYTES_MAX, huffman};
+use super::huffman;
+
+/// The largest header block that is encoded again; requests with larger heads are refused anyway.
+pub(crate) const BLOCK_BYTES_MAX: usize = 64 * 1024;
 
 /// The size limit of the table: the initial value of the standard, which h2 does not change.
 const TABLE_BYTES_MAX: usize = 4096;

@@ -16,7 +16,7 @@ use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use proptest::prelude::*;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncReadExt as _, ReadBuf, join, sink},
     sync::mpsc,
 };
 
@@ -253,25 +253,6 @@ impl AsyncRead for Pieces {
     }
 }
 
-/// Discards everything that is written.
-impl AsyncWrite for Pieces {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        _context: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Poll::Ready(Ok(bytes.len()))
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-}
-
 fn run<T>(future: impl Future<Output = T>) -> T {
     // When all tasks are idle, the paused clock advances automatically.
     let mut runtime = tokio::runtime::Builder::new_current_thread();
@@ -293,7 +274,7 @@ fn seen(bytes: Vec<u8>, lens: &[usize], requests: usize) -> Vec<Seen> {
             async { Ok::<_, !>(Response::new(Empty::<Bytes>::new())) }
         });
         let pieces = Pieces { bytes: bytes.into(), lens: lens.to_vec(), nth: 0, ends: false };
-        let stream = TokioIo::new(AuthorityStream::new(pieces));
+        let stream = TokioIo::new(join(AuthorityStream::new(pieces), sink()));
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         builder.max_header_list_size(64 * 1024);
         let serving = mainstay_world::spawn(builder.serve_connection(stream, service));

@@ -127,7 +127,7 @@ mod tests {
     }
 
     fn streamed(parts: impl futures_util::Stream<Item = Bytes> + Send + 'static) -> Body {
-        Body::routed(axum::body::Body::from_stream(parts.map(Ok::<_, std::io::Error>)))
+        Body::Routed(axum::body::Body::from_stream(parts.map(Ok::<_, std::io::Error>)))
     }
 
     /// Returns when all other tasks wait: paused time advances only then.
