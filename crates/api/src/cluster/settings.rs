@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use mainstay_kv_types::Settings;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::encoding::{As, Decimal};
+use crate::encoding::{As, Decimal, Encoding as _};
 
 /// All settings.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,27 +122,14 @@ impl SettingsChange {
     /// The given settings by name; a switch is 0 or 1.
     #[must_use]
     pub fn values(&self) -> BTreeMap<String, u64> {
-        let values = [
-            ("quota_bytes", self.quota_bytes),
-            ("quota_warning_percent", self.quota_warning_percent),
-            ("key_bytes_max", self.key_bytes_max),
-            ("value_bytes_max", self.value_bytes_max),
-            ("txn_operations_max", self.txn_operations_max),
-            ("lease_ttl_ms_min", self.lease_ttl_ms_min),
-            ("session_ttl_ms", self.session_ttl_ms),
-            ("idempotency_ttl_ms", self.idempotency_ttl_ms),
-            ("idempotency_share_percent", self.idempotency_share_percent),
-            ("heartbeat_ms", self.heartbeat_ms),
-            ("election_timeout_ms_min", self.election_timeout_ms_min),
-            ("election_timeout_ms_max", self.election_timeout_ms_max),
-            ("compaction_revisions", self.compaction_revisions),
-            ("compaction_age_ms", self.compaction_age_ms),
-            ("autopilot", self.autopilot.map(u64::from)),
-            ("learner_stable_ms", self.learner_stable_ms),
-            ("dead_after_ms", self.dead_after_ms),
-            ("read_only", self.read_only.map(u64::from)),
-        ];
-        values.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+        let Ok(Value::Object(given)) = serde_json::to_value(self) else {
+            unreachable!("a change is an object")
+        };
+        let number = |value: Value| match value {
+            Value::Bool(is_on) => is_on.into(),
+            other => Decimal::decode(other).expect("a setting is a switch or a number"),
+        };
+        given.into_iter().map(|(name, value)| (name, number(value))).collect()
     }
 }
 

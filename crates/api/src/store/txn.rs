@@ -179,13 +179,13 @@ struct PutJson {
     /// The value as plain text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     value_text: Option<String>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keep_value: bool,
     #[serde(default, with = "As::<Option<Decimal>>", skip_serializing_if = "Option::is_none")]
     lease: Option<u64>,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keep_lease: bool,
-    #[serde(default, skip_serializing_if = "is_false")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     want_previous: bool,
 }
 
@@ -194,7 +194,7 @@ object_with_range! {
     #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
     #[cfg_attr(feature = "schema", schemars(rename = "DeleteOperation"))]
     struct DeleteJson {
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         want_previous: bool,
     }
 }
@@ -208,16 +208,11 @@ object_with_range! {
         limit: u64,
         #[serde(default, with = "As::<Decimal>", skip_serializing_if = "is_zero")]
         revision: u64,
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         keys_only: bool,
-        #[serde(default, skip_serializing_if = "is_false")]
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         count_only: bool,
     }
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
-const fn is_false(flag: &bool) -> bool {
-    !*flag
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
