@@ -10,7 +10,7 @@ use mainstay_resilience::{
     breaker::{BreakerSettings, Permit, State},
     bulkhead::BulkheadPermit,
 };
-use mainstay_world::Instant;
+use mainstay_world::{Instant, whole_ms};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
@@ -166,11 +166,11 @@ impl Dependency {
             State::ForcedOpen => BreakerState::ForcedOpen,
             State::ForcedClosed => BreakerState::ForcedClosed,
         };
-        let open_for = record.open_since.map(|since| since.elapsed().as_millis());
+
         CircuitBreaker {
             name: self.name.clone(),
             state: state.to_string(),
-            open_for_ms: open_for.map(|ms| u64::try_from(ms).unwrap_or(u64::MAX)),
+            open_for_ms: record.open_since.map(|since| whole_ms(since.elapsed())),
             running: self.bulkhead.used(),
             ..record.report.clone()
         }

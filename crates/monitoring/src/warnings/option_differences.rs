@@ -117,11 +117,13 @@ fn difference(
     in_force: Option<String>,
     remedy: &str,
 ) -> Option<OptionDifference> {
-    (own != in_force).then(|| {
-        let mut difference = OptionDifference::default();
-        (difference.option, difference.remedy) = (option.to_owned(), remedy.to_owned());
-        (difference.own, difference.in_force) = (own, in_force);
-        difference
+    let (option, remedy) = (option.to_owned(), remedy.to_owned());
+    (own != in_force).then_some(OptionDifference {
+        option,
+        own,
+        in_force,
+        prevents_leading: false,
+        remedy,
     })
 }
 
