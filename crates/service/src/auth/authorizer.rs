@@ -123,11 +123,6 @@ impl Caller {
         }
     }
 
-    /// Principal and auth revision for a proposal.
-    pub(crate) fn signature(&self) -> (String, u64) {
-        (self.user().to_owned(), self.auth_revision())
-    }
-
     /// A user without permissions.
     #[cfg(test)]
     pub(crate) fn for_tests(user: &str, auth_revision: u64) -> Self {
@@ -160,7 +155,7 @@ impl Authorizer {
     /// Principal and auth revision for a proposal of `caller`. The revision is never 0: `apply`
     /// would take the proposal for one of the cluster, and not verify it.
     pub(crate) fn signature(&self, caller: &Caller) -> (String, u64) {
-        let (principal, auth_revision) = caller.signature();
+        let (principal, auth_revision) = (caller.user().to_owned(), caller.auth_revision());
         assert_ne!(auth_revision, 0, "a client's write carries the auth revision of its check");
         planted!(self.buggify, SkipAuthRevision, return (principal, 0));
         planted!(self.buggify, AnyRevocationCounts, {

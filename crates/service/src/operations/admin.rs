@@ -87,11 +87,9 @@ impl Service {
         context: &RequestContext,
         consistency: Consistency,
     ) -> Result<ReadResult<Settings>, ServiceError> {
+        let operation = ("settings", Access::Status);
         let settings = |store: &Store| Ok(store.settings().clone());
-        self.0
-            .pipeline
-            .read_store(context, ("settings", Access::Status), consistency, settings)
-            .await
+        self.0.pipeline.read_store(context, operation, consistency, settings).await
     }
 
     /// Runs one step of an import; returns the number of keys and leases in the store.

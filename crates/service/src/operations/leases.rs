@@ -1,6 +1,6 @@
 //! The operations on leases and sessions.
 
-use mainstay_kv::{KeepAlive, LeaseView, Refusal};
+use mainstay_kv::{KeepAlive, LeaseView, Refusal, Store};
 
 use crate::{
     auth::rules::Access,
@@ -88,11 +88,8 @@ impl Service {
         with_keys: bool,
     ) -> Result<ReadResult<Option<LeaseView>>, ServiceError> {
         let operation = ("lease", Access::Lease { id, with_keys });
-        let mut read = self
-            .0
-            .pipeline
-            .read_store(context, operation, consistency, |store| Ok(store.lease(id)))
-            .await?;
+        let lease = |store: &Store| Ok(store.lease(id));
+        let mut read = self.0.pipeline.read_store(context, operation, consistency, lease).await?;
         if let Some(lease) = read.value.as_mut().filter(|_lease| !with_keys) {
             lease.keys.clear();
         }
@@ -108,11 +105,8 @@ impl Service {
         context: &RequestContext,
         consistency: Consistency,
     ) -> Result<ReadResult<Vec<u64>>, ServiceError> {
-        let operation = ("leases", Access::Leases);
-        self.0
-            .pipeline
-            .read_store(context, operation, consistency, |store| Ok(store.lease_ids()))
-            .await
+        let ids = |store: &Store| Ok(store.lease_ids());
+        self.0.pipeline.read_store(context, ("leases", Access::Leases), consistency, ids).await
     }
 
     /// Opens a session of numbered writes; returns its id.

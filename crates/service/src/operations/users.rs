@@ -24,12 +24,8 @@ impl Service {
     /// # Panics
     /// If it was set before.
     pub fn set_token_policy(&self, policy: TokenPolicy) {
-        self.0
-            .pipeline
-            .authorizer
-            .policy
-            .set(policy)
-            .expect("the policy is set once, at the start");
+        let authorizer = &self.0.pipeline.authorizer;
+        authorizer.policy.set(policy).expect("the policy is set once, at the start");
     }
 
     /// Sets whether clients without a user may call etcd's `MemberList`; by default they may not.
@@ -109,14 +105,10 @@ impl Service {
         context: &RequestContext,
         access: Access<'_>,
     ) -> Result<Arc<Auth>, ServiceError> {
-        let operation = ("auth", access);
-        let read = |store: &Store| Ok(Arc::clone(store.auth()));
-        Ok(self
-            .0
-            .pipeline
-            .read_store(context, operation, Consistency::Linearizable, read)
-            .await?
-            .value)
+        let auth = |store: &Store| Ok(Arc::clone(store.auth()));
+        let read =
+            self.0.pipeline.read_store(context, ("auth", access), Consistency::Linearizable, auth);
+        Ok(read.await?.value)
     }
 
     /// Enables authentication.

@@ -147,7 +147,7 @@ impl WatchSet {
         self.hub.in_flight().reserve_watch_bytes(watch_bytes(&progress))?;
         self.remove(id);
         self.progress.start(id, &mut progress);
-        let client = WatchClient { user: caller.signature().0, address };
+        let client = WatchClient { user: caller.user().to_owned(), address };
         self.client.take_if(|last| **last != client);
         let client = Arc::clone(self.client.get_or_insert_with(|| Arc::new(client)));
         let member = Member {
