@@ -96,10 +96,9 @@ pub use states::{
 pub use store::{
     import::{ImportProgress, ImportRequest, ImportState},
     key_restore::{KeyChange, KeyRestoreRequest, KeyRestoreResult},
-    keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, Written},
+    keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, Pair, Written},
     lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened},
     lock::{LockGranted, LockHolder, LockList, LockStatus},
-    pair::Pair,
     text_fields::MalformedTxn,
     txn::TxnForm,
     txn_result::{TxnResponse, TxnResult},

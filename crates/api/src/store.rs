@@ -5,7 +5,6 @@ pub(crate) mod key_restore;
 pub(crate) mod keys;
 pub(crate) mod lease;
 pub(crate) mod lock;
-pub(crate) mod pair;
 pub(crate) mod text_fields;
 pub(crate) mod txn;
 pub(crate) mod txn_result;

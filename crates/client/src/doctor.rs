@@ -4,19 +4,18 @@
 //! Every member is asked directly, because only a node knows the state of its own disk, clock and
 //! links. Start at [`examine`], whose result the commands and the console show. Nothing is changed.
 
-mod probing;
+use std::{collections::BTreeSet, time::Duration};
 
-use std::time::Duration;
+use mainstay_diagnosis::{
+    Deployment, Diagnosis, NodeView, Unanswered,
+    doctor::{Judgement, Observation, judge},
+};
+use mainstay_world::{BoxFuture, Instant, spawn, wall_clock_ms, whole_ms};
+
+use crate::{Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, NodeReport};
 
 pub use mainstay_api::{DoctorReport, Finding, Verdict};
 pub use mainstay_diagnosis::doctor::ClockOffset;
-use mainstay_diagnosis::{
-    Deployment, Diagnosis,
-    doctor::{Judgement, judge},
-};
-use mainstay_world::{BoxFuture, whole_ms};
-
-use crate::{Backup, CallError, Client, Cluster, Endpoint, Failure, FailureDetector, NodeReport};
 
 /// The state of a deployment, from the responses to the diagnosis.
 #[derive(Debug)]
@@ -39,7 +38,7 @@ pub struct Examination {
 /// its report at the witness, which has an endpoint for the next examination.
 pub fn examine(client: &Client, endpoints: Vec<Endpoint>) -> BoxFuture<'_, Examination> {
     Box::pin(async move {
-        let (probe, responses) = probing::ask_members(client, endpoints).await;
+        let (probe, responses) = ask_members(client, endpoints).await;
         let Judgement { deployment, diagnosis, findings, .. } = judge(&responses, probe.now_ms);
         Examination { probe, deployment, diagnosis, findings }
     })
@@ -108,6 +107,76 @@ fn reason(error: &CallError) -> String {
         Failure::Unreachable { source, .. } => source.to_string(),
         failure => failure.to_string(),
     }
+}
+
+/// Asks these endpoints, and every member that any of them knows.
+async fn ask_members(
+    client: &Client,
+    endpoints: Vec<Endpoint>,
+) -> (ClusterProbe, Vec<Result<Observation, Unanswered>>) {
+    let (mut probes, mut responses) = ask_all(client, endpoints).await;
+    let members = probes.iter().filter_map(EndpointProbe::cluster).flat_map(|it| &it.members);
+    let silent = members.filter(|member| probes.iter().all(|it| it.id() != Some(member.id)));
+    let more: BTreeSet<Endpoint> = silent
+        .filter_map(|member| client.endpoint_of(member.client_urls.first()?))
+        .filter(|endpoint| probes.iter().all(|it| it.endpoint != endpoint.to_string()))
+        .collect();
+    let (more_probes, more_responses) = ask_all(client, more.into_iter().collect()).await;
+    probes.extend(more_probes);
+    responses.extend(more_responses);
+    (ClusterProbe { probes, now_ms: wall_clock_ms() }, responses)
+}
+
+/// Asks all at once, so that the timeouts of silent ones do not add up.
+async fn ask_all(
+    client: &Client,
+    endpoints: Vec<Endpoint>,
+) -> (Vec<EndpointProbe>, Vec<Result<Observation, Unanswered>>) {
+    let start = |endpoint: Endpoint| {
+        let (name, client) = (endpoint.to_string(), client.only(endpoint));
+        (name.clone(), spawn(async move { ask(&client, name).await }))
+    };
+    let calls: Vec<_> = endpoints.into_iter().map(start).collect();
+    let (mut probes, mut responses) = (Vec::new(), Vec::new());
+    for (endpoint, call) in calls {
+        let response = match call.await {
+            Ok(response) => response.map_err(|error| reason(&error)),
+            Err(error) => Err(error.to_string()),
+        };
+        let observation = match response {
+            Ok((observation, view)) => {
+                responses.push(Ok(Observation::new(
+                    view,
+                    observation.node.clone(),
+                    observation.clock,
+                )));
+                Ok(observation)
+            }
+            Err(error) => {
+                responses
+                    .push(Err(Unanswered { endpoint: endpoint.clone(), error: error.clone() }));
+                Err(error)
+            }
+        };
+        probes.push(EndpointProbe { endpoint, observation });
+    }
+    (probes, responses)
+}
+
+/// What one node says, in the forms that programs and the diagnosis take.
+async fn ask(client: &Client, endpoint: String) -> Result<(NodeObservation, NodeView), CallError> {
+    let (before_ms, started) = (wall_clock_ms(), Instant::now());
+    let report = client.report().await?.value;
+    let clock = clock_offset(report.node.wall_clock_ms, before_ms, started.elapsed());
+    let view = NodeView::of(endpoint, &report);
+    let observation = NodeObservation {
+        cluster: report.cluster,
+        node: report.node,
+        clock,
+        detector: report.detector,
+        backup: report.backup,
+    };
+    Ok((observation, view))
 }
 
 #[cfg(test)]

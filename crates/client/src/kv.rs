@@ -1,7 +1,6 @@
 //! Calls on the data: keys, transactions, leases and watches, and the sessions that make writes
 //! safe to retry.
 
-pub(crate) mod key_usage;
 pub(crate) mod keys;
 pub(crate) mod lease;
 pub(crate) mod lock;

@@ -68,7 +68,7 @@ mod transport;
 mod write_origin;
 
 pub use admin::{
-    read_only::ReadOnlyChange, reliability::ForcedBreakerState, sites::SiteCommand,
+    node::ForcedBreakerState, read_only::ReadOnlyChange, sites::SiteCommand,
     snapshot::SnapshotStream,
 };
 pub use client::Client;

@@ -40,7 +40,7 @@ pub use member_names::MemberNames;
 pub use outbound::{BreakerCommand, Dependency, HttpUrl, ReceiverError};
 pub use reliability_state::{MonitoredNode, Reliability};
 pub use request_counters::{
-    PlannedRefusal, RequestCounters, RequestTotals, RouteCounts, traffic::ClientTraffic,
+    ClientTraffic, PlannedRefusal, RequestCounters, RequestTotals, RouteCounts,
 };
 pub use slo::{ledger::record_last_run, percent::Percent};
 pub use warnings::{RESOURCES, option_differences::of as option_differences};

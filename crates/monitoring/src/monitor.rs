@@ -1,15 +1,16 @@
 //! The loops by which a node observes itself. They share one future, and end when it is dropped;
 //! each is restarted by itself.
 
-mod headroom;
-
 use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join_all};
 use mainstay_api::{Alert, AllSettings, Report};
 use mainstay_diagnosis::{FactKind, NodeView, alert_conditions};
+use mainstay_kv::Store;
+use mainstay_service::MEMORY_SHED_PERCENT;
 use mainstay_world::{
-    Attachment, Instant, NodeEvent, restarted, sleep_aligned, sleep_until, wall_clock_ms,
+    Attachment, Instant, NodeEvent, memory_bytes_used, restarted, sleep_aligned, sleep_until,
+    wall_clock_ms,
 };
 use tracing::{info, warn};
 
@@ -20,9 +21,13 @@ use crate::{
         availability::RequestOutcomes,
         ledger::{RequestCounts, SloEvent},
     },
+    warnings::{Forecaster, Headroom},
 };
 
 const COLLECT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The time between two samples of what is left of quota, disk and memory.
+const HEADROOM_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The time limit of a health check: that of a request.
 const CHECK_MAX: Duration = Duration::from_secs(5);
@@ -127,8 +132,8 @@ async fn collect(node: MonitoredNode<'_>, report: PresentState<'_>) -> ! {
         }
         announce(node, &report());
         if Instant::now() >= sample_at {
-            sample_at = Instant::now() + headroom::SAMPLE_INTERVAL;
-            headroom::sample(node).await;
+            sample_at = Instant::now() + HEADROOM_INTERVAL;
+            sample_headroom(node).await;
         }
     }
 }
@@ -158,4 +163,23 @@ fn announce(node: MonitoredNode<'_>, report: &Report<AllSettings>) {
 fn notification(node: MonitoredNode<'_>, alert: Alert, fires: bool) -> Notification {
     let cluster_id = node.cluster.status().cluster_id;
     Notification::new(alert, fires, cluster_id, &node.reliability.node)
+}
+
+/// Samples how much is left of quota, disk and memory.
+async fn sample_headroom(node: MonitoredNode<'_>) {
+    if node.service.write_conditions().is_importing {
+        // An import ends by itself, so its growth is no trend.
+        node.reliability.state().forecaster = Forecaster::new();
+        return;
+    }
+    let free_bytes = node.log.free_bytes().await;
+    let space = node.replica.read(Store::space);
+    let below = |limit: u64, used: u64| Headroom { left: limit as f64 - used as f64, limit };
+    let disk = node.log.space_held_and_needed().zip(free_bytes).map(|((held, needed), free)| {
+        Headroom { left: free as f64 + held as f64 - needed as f64, limit: 0 }
+    });
+    let memory = node.service.load().memory_bytes_max.zip(memory_bytes_used());
+    let memory = memory.map(|(limit, used)| below(limit / 100 * MEMORY_SHED_PERCENT, used));
+    let quota = Some(below(space.quota_bytes, space.bytes));
+    node.reliability.state().forecaster.record([quota, disk, memory]);
 }

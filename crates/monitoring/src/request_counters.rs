@@ -1,7 +1,5 @@
 //! Request counters. They are plain atomics, because every request updates them.
 
-pub(crate) mod traffic;
-
 use std::{
     array,
     collections::BTreeMap,
@@ -14,8 +12,6 @@ use std::{
 
 use http::{Method, Response};
 use parking_lot::Mutex;
-
-use self::traffic::ClientTraffic;
 
 /// Upper bounds of the duration buckets in milliseconds. One more bucket has no upper bound.
 const BOUNDS_MS: [f64; 13] =
@@ -169,6 +165,30 @@ impl RequestCounters {
             let occurred = buckets.iter().any(|(_bound, count)| *count > 0);
             occurred.then_some((route, sum, buckets))
         })
+    }
+}
+
+/// The bytes on all client connections since the start.
+#[derive(Debug, Default)]
+pub struct ClientTraffic {
+    received: AtomicU64,
+    sent: AtomicU64,
+}
+
+impl ClientTraffic {
+    /// Counts bytes from a client.
+    pub fn count_received(&self, bytes: usize) {
+        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Counts bytes to a client.
+    pub fn count_sent(&self, bytes: usize) {
+        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    /// Received and sent bytes.
+    pub fn totals(&self) -> (u64, u64) {
+        (self.received.load(Ordering::Relaxed), self.sent.load(Ordering::Relaxed))
     }
 }
 

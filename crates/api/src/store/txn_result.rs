@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     encoding::{As, Decimal, encoding_of_remote},
-    store::pair::Pair,
+    store::keys::Pair,
 };
 
 /// Which list of operations ran, and their results.

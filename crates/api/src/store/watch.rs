@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     encoding::{As, Base64, Decimal},
-    store::pair::Pair,
+    store::keys::Pair,
 };
 
 /// All events of one revision.

@@ -1,7 +1,7 @@
-//! Adding, promoting and removing members.
+//! Adding, promoting and removing members, and the changes that the autopilot makes by itself.
 
 use http::Method;
-use mainstay_api::{MemberChange, NewMember};
+use mainstay_api::{Autopilot, MemberChange, NewMember};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
 use crate::{client::Client, error::CallError, response::Response, retry::Call};
@@ -48,6 +48,14 @@ impl Client {
     ) -> Result<Response<MemberChange>, CallError> {
         let call = Call::write(Method::DELETE, path_of(member));
         self.call_json(&call.flag("force", force).flag("dry_run", dry_run)).await
+    }
+
+    /// The state of the autopilot, with its newest `limit` decisions (at most 1,000).
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn autopilot(&self, limit: usize) -> Result<Response<Autopilot>, CallError> {
+        self.call_json(&Call::read(format!("/v1/cluster/autopilot?limit={limit}"))).await
     }
 }
 

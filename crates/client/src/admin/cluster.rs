@@ -1,7 +1,7 @@
-//! Asks a node for the state of the cluster, on request and to discover the members.
+//! The state of the cluster, on request and to discover the members, and its leadership.
 
-use http::StatusCode;
-use mainstay_api::{Cluster, Health, Version};
+use http::{Method, StatusCode};
+use mainstay_api::{Cluster, FailureDetector, Health, LeaderChange, LeaderRequest, Version};
 use mainstay_world::{Instant, spawn};
 
 use crate::{client::Client, error::CallError, response::Response, retry::Call};
@@ -69,5 +69,36 @@ impl Client {
     /// [`CallError`].
     pub async fn version(&self) -> Result<Response<Version>, CallError> {
         self.call_json(&Call::read("/version")).await
+    }
+
+    /// Transfers the leadership to the member with this name or id, or by default to the healthiest
+    /// voter that is caught up.
+    ///
+    /// A transfer that may have started is not retried: if the response is lost, the error's
+    /// [`took_effect`](CallError::took_effect) is unknown, and [`Client::cluster`] returns the
+    /// present leader.
+    ///
+    /// # Errors
+    /// [`CallError`]; if the leader refuses and stays, the [`code`](CallError::code) states the
+    /// reason.
+    pub async fn transfer_leadership(
+        &self,
+        to: Option<&str>,
+    ) -> Result<Response<LeaderChange>, CallError> {
+        let call = Call::write(Method::POST, "/v1/cluster/leader");
+        let request = LeaderRequest { to: to.map(str::to_owned) };
+        self.call_json(&call.json(&request)).await
+    }
+
+    /// The failure detector of the responding node, with its latest elections: at most
+    /// `elections_max`, up to 1,000.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn failure_detector(
+        &self,
+        elections_max: u32,
+    ) -> Result<Response<FailureDetector>, CallError> {
+        self.call_json(&Call::read(format!("/v1/failure-detector?limit={elections_max}"))).await
     }
 }
