@@ -36,7 +36,7 @@ impl Default for Metrics {
             registry.register(name, help, metric.clone());
             metric
         }
-        let mut registry = Registry::with_prefix("crate::canary");
+        let mut registry = Registry::with_prefix("mainstay_canary");
         let to = &mut registry;
         // From 0.5 ms to 8 s.
         let histogram: fn() -> Histogram = || Histogram::new(exponential_buckets(0.000_5, 2.0, 15));
