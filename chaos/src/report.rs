@@ -24,7 +24,7 @@ use std::{
 
 use maud::{Html, html};
 
-pub(crate) use self::overview::counted;
+pub(crate) use self::html::counted;
 pub use self::{
     answer::Answer,
     summary::{RunJson, RunSummary, Wanted},

@@ -14,6 +14,7 @@ mod crash_points;
 mod damaged_files;
 mod damaged_start;
 mod distances;
+mod disturbances;
 mod divergence;
 mod etcd;
 mod falling_behind;

@@ -4,7 +4,7 @@
 //! The replay here is independent of the product's restore, which is compared with it at random
 //! revisions.
 
-use std::{collections::BTreeMap, error::Error, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use mainstay_client::Backup;
 use mainstay_consensus::OfflineState;
@@ -13,13 +13,13 @@ use mainstay_disaster_recovery::{
 };
 use mainstay_kv::{Envelope, KeyRange, KeyValue, RangeQuery, Store, StoreRestorer};
 use mainstay_storage::OfflineReader;
-use mainstay_world::{MemoryObjectStore, ObjectStore, Rng, with_causes};
+use mainstay_world::{MemoryObjectStore, ObjectStore, Rng};
 
 use crate::{
     checkers::Rule,
     driver::{
         ScenarioDriver,
-        offline_commands::{OfflineCommand, with_a_disk},
+        offline_commands::{OfflineCommand, block_on, describe, with_a_disk},
     },
 };
 
@@ -76,14 +76,6 @@ pub(crate) fn require_true_status(driver: &ScenarioDriver, archive: &Archive, st
             format!("the status calls revision {revision} restorable; a restore gives {restored:?}")
         });
     }
-}
-
-/// Reads an archive between two steps of a simulation.
-pub(crate) fn block_on<T>(reading: impl Future<Output = T>) -> T {
-    // The objects are in memory, so nothing blocks; the runtime only provides timers for timeouts.
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
-    runtime.expect("a runtime without I/O needs nothing that could fail").block_on(reading)
 }
 
 async fn only_archive(objects: Arc<dyn ObjectStore>) -> Result<Archive, String> {
@@ -226,8 +218,4 @@ fn check(
         }
         _ => Ok(()),
     }
-}
-
-pub(super) fn describe(error: impl Error) -> String {
-    with_causes(&error)
 }

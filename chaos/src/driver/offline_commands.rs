@@ -1,7 +1,7 @@
 //! Runs `mainstay restore` and `mainstay recover` between two steps of a simulation, with the product's own
 //! sequence.
 
-use std::sync::Arc;
+use std::{error::Error, sync::Arc};
 
 use mainstay_consensus::{ClusterSeed, NewCluster};
 use mainstay_disaster_recovery::{
@@ -10,14 +10,11 @@ use mainstay_disaster_recovery::{
 };
 use mainstay_kv::{KeyRange, RangeQuery};
 use mainstay_storage::OfflineReader;
-use mainstay_world::{NodeClock, Scope};
+use mainstay_world::{NodeClock, Scope, with_causes};
 
 use crate::{
     cluster::{storage_options, task_ids},
-    driver::{
-        ScenarioDriver,
-        archive_check::{block_on, describe},
-    },
+    driver::ScenarioDriver,
     simulated::{
         addresses::host_name,
         buggify_hook::buggify_with_bug,
@@ -158,4 +155,16 @@ impl ProgressReporter for NoProgress {
     fn advance(&self, _bytes: u64) {}
 
     fn end(&self) {}
+}
+
+/// Reads an archive between two steps of a simulation.
+pub(crate) fn block_on<T>(reading: impl Future<Output = T>) -> T {
+    // The objects are in memory, so nothing blocks; the runtime only provides timers for timeouts.
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
+    runtime.expect("a runtime without I/O needs nothing that could fail").block_on(reading)
+}
+
+pub(super) fn describe(error: impl Error) -> String {
+    with_causes(&error)
 }

@@ -10,7 +10,7 @@ use mainstay_tools::scenario::{Measure, ScenarioFile, unmet_bounds};
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 
-use super::counted;
+use super::html::counted;
 use crate::{
     checkers::{Rule, Violation},
     cluster::{ClusterSpec, SitesSpec},

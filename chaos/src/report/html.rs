@@ -85,6 +85,11 @@ pub(super) fn duration(us: u64) -> String {
     }
 }
 
+/// A number with its noun, in the plural unless the number is 1.
+pub(crate) fn counted(number: u64, noun: &str) -> String {
+    if number == 1 { format!("1 {noun}") } else { format!("{} {noun}s", grouped(number)) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,7 +4,7 @@ use maud::{Html, html};
 
 use super::{
     BuildInfo, RunSummary,
-    html::{duration, grouped},
+    html::{counted, duration, grouped},
 };
 use crate::checkers::recovery_time::RecoveryTimeDistribution;
 
@@ -87,8 +87,4 @@ fn tiles(runs: &[RunSummary]) -> Vec<(&'static str, String, String)> {
             format!("{} found needless", grouped(total("false-elections"))),
         ),
     ]
-}
-
-pub(crate) fn counted(number: u64, noun: &str) -> String {
-    if number == 1 { format!("1 {noun}") } else { format!("{} {noun}s", grouped(number)) }
 }

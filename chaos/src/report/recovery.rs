@@ -6,8 +6,7 @@ use maud::{Html, html};
 
 use super::{
     RunSummary,
-    html::{details, duration, grid_line, grouped, px, table},
-    overview::counted,
+    html::{counted, details, duration, grid_line, grouped, px, table},
 };
 use crate::checkers::recovery_time::{FaultClass, RecoveryTimeDistribution, distributions};
 

@@ -15,7 +15,7 @@ use super::{Scenario, frequent_snapshots, three_nodes};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
-    driver::{ScenarioDriver, WaitTimeout, archive_check::block_on},
+    driver::{ScenarioDriver, WaitTimeout, offline_commands::block_on},
     simulated::disk::{DiskDamage, FilePlace},
     workload::Workload,
 };

@@ -2,7 +2,7 @@
 
 use mainstay_tools::scenario::Fault;
 
-use super::{Scenario, maintenance};
+use super::{Scenario, disturbances};
 use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
@@ -91,7 +91,7 @@ fn stop_and_start(driver: &mut ScenarioDriver, node: u32, rate: &str) {
     driver.alter_options(node, |config| {
         config.protection.set("node_rate", rate).expect("is a valid setting");
     });
-    maintenance::stop(driver, node, false);
+    disturbances::stop(driver, node, false);
     driver.restart(node);
 }
 

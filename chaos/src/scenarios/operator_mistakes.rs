@@ -24,8 +24,8 @@ use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{
-        ScenarioDriver, WAIT_MS_MAX, WaitTimeout, archive_check::block_on,
-        offline_commands::OfflineCommand,
+        ScenarioDriver, WAIT_MS_MAX, WaitTimeout,
+        offline_commands::{OfflineCommand, block_on},
     },
     simulated::{addresses::client_url, bucket::BucketFaults},
     workload::Workload,

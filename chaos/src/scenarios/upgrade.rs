@@ -12,7 +12,7 @@ use mainstay_world::Rng;
 
 use super::{
     Scenario, default_workload,
-    maintenance::{compact, inject_random_fault, stop, transfer},
+    disturbances::{compact, inject_random_fault, stop, transfer},
 };
 use crate::{
     checkers::Rule,

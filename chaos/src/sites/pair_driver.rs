@@ -22,7 +22,7 @@ use crate::{
         sites::{NOTICE_US, PromotionKind, RoleRecord, SitePromotion},
     },
     cluster::{FaultId, PendingCall, SitesSpec, WITNESS, archive_keys},
-    driver::{ScenarioDriver, archive_check::block_on},
+    driver::{ScenarioDriver, offline_commands::block_on},
     history::{Call, WriteIdentity},
     timeline::FaultKind,
 };

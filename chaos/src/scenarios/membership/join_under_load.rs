@@ -7,7 +7,7 @@ use super::{other_running_node, settle, wait_for_vote};
 use crate::{
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
-    scenarios::{Scenario, default_workload, maintenance::inject_random_fault},
+    scenarios::{Scenario, default_workload, disturbances::inject_random_fault},
     workload::{AdminOp, Workload},
 };
 

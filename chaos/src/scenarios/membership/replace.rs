@@ -4,7 +4,7 @@ use super::{other_running_node, require_change_to_end, voters, wait_for_vote};
 use crate::{
     checkers::Rule,
     driver::{ScenarioDriver, WaitTimeout},
-    scenarios::{Scenario, default_workload, maintenance::inject_random_fault, three_nodes},
+    scenarios::{Scenario, default_workload, disturbances::inject_random_fault, three_nodes},
 };
 
 pub(in crate::scenarios) const REPLACE_A_LOST_DISK: Scenario = Scenario {

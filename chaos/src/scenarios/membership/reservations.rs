@@ -9,7 +9,7 @@ use crate::{
     checkers::Rule,
     cluster::ClusterSpec,
     driver::{ScenarioDriver, WaitTimeout},
-    scenarios::{Scenario, default_workload, maintenance::inject_random_fault},
+    scenarios::{Scenario, default_workload, disturbances::inject_random_fault},
     simulated::addresses::peer_address,
     workload::{AdminOp, EtcdMemberCall},
 };

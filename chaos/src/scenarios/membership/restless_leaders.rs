@@ -17,7 +17,7 @@ use crate::{
     driver::{ScenarioDriver, WaitTimeout},
     scenarios::{
         Scenario,
-        maintenance::{stop, transfer},
+        disturbances::{stop, transfer},
     },
 };
 
