@@ -7,6 +7,9 @@
 mod admin_client;
 mod bulk;
 mod etcd;
+mod etcd_compactor;
+mod etcd_past_reader;
+mod etcd_watcher;
 mod key_value_client;
 mod lock_holder;
 mod lock_remover;
@@ -162,17 +165,17 @@ impl Clients {
         for _watcher in 0..workload.watchers {
             let (caller, pause_ms) = (self.next(api), workload.watcher_pause_ms.clone());
             if caller.is_over_etcd() {
-                world::spawn(etcd::watcher::run(caller, pause_ms, control.clone()));
+                world::spawn(etcd_watcher::run(caller, pause_ms, control.clone()));
             } else {
                 world::spawn(watcher::run(caller, control.clone()));
             }
         }
         for _compactor in 0..workload.compactors {
-            world::spawn(etcd::compactor::run(self.next(Api::Etcd), control.clone()));
+            world::spawn(etcd_compactor::run(self.next(Api::Etcd), control.clone()));
         }
         for _reader in 0..workload.history_readers {
             let caller = self.next(Api::Etcd);
-            world::spawn(etcd::past_reader::run(caller, workload.clone(), control.clone()));
+            world::spawn(etcd_past_reader::run(caller, workload.clone(), control.clone()));
         }
         let bootstrap_nodes = self.record.lock().in_use.clone();
         for node in bootstrap_nodes {
@@ -253,4 +256,10 @@ impl ClientControl {
     fn one_checked(&self) {
         self.inner.checked.fetch_add(1, Ordering::Relaxed);
     }
+}
+
+/// The simulated time in microseconds.
+fn now_us() -> u64 {
+    turmoil::sim_elapsed()
+        .map_or(0, |elapsed| u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX))
 }

@@ -9,9 +9,7 @@ use mainstay_world as world;
 use crate::{
     history::{Call, LockRemoval, Outcome},
     workload::{
-        ClientControl,
-        queue_lock_holder::PREFIX,
-        recording_client::{RecordingClient, now_us},
+        ClientControl, now_us, queue_lock_holder::PREFIX, recording_client::RecordingClient,
     },
 };
 

@@ -17,10 +17,7 @@ use crate::{
     checkers::{Rule, Violation},
     record::SharedRunRecord,
     simulated::addresses::client_url,
-    workload::{
-        ClientControl,
-        recording_client::{now_us, wait_while_quiet},
-    },
+    workload::{ClientControl, now_us, recording_client::wait_while_quiet},
 };
 
 /// Both the user name and the password with which all other clients log in.

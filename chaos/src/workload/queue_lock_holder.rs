@@ -20,7 +20,8 @@ use crate::{
     workload::{
         ClientControl, Workload,
         etcd::channel::Channel,
-        recording_client::{QUIET_POLL_INTERVAL, RecordingClient, now_us},
+        now_us,
+        recording_client::{QUIET_POLL_INTERVAL, RecordingClient},
     },
 };
 

@@ -12,7 +12,7 @@ use crate::{
     history::{Call, OperationId, Outcome, WriteIdentity},
     record::SharedRunRecord,
     simulated::addresses::client_url,
-    workload::etcd::EtcdCalls,
+    workload::{etcd::calls::EtcdCalls, now_us},
 };
 
 /// The timeout of a call, including retries.
@@ -246,10 +246,4 @@ pub(super) fn client(
         ..ClientOptions::new(endpoints)
     };
     Client::new(net, options).with_credentials(record.lock().credentials.clone())
-}
-
-/// The simulated time in microseconds.
-pub(super) fn now_us() -> u64 {
-    turmoil::sim_elapsed()
-        .map_or(0, |elapsed| u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX))
 }

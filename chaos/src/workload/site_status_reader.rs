@@ -7,10 +7,7 @@ use mainstay_world as world;
 
 use crate::{
     checkers::sites::StatedBound,
-    workload::{
-        ClientControl,
-        recording_client::{RecordingClient, now_us},
-    },
+    workload::{ClientControl, now_us, recording_client::RecordingClient},
 };
 
 /// The pause between two calls, and the time limit of each.

@@ -10,7 +10,10 @@ use mainstay_world as world;
 use super::ClientControl;
 use crate::{
     history::{ReceivedWatchMessage, WatchMessage},
-    workload::recording_client::{QUIET_POLL_INTERVAL, RecordingClient, now_us},
+    workload::{
+        now_us,
+        recording_client::{QUIET_POLL_INTERVAL, RecordingClient},
+    },
 };
 
 /// The watched prefix: the keys of the workers and the lock.

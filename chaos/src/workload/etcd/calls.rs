@@ -17,7 +17,7 @@ use super::channel::{Channel, NoResponse};
 use crate::{
     history::{self, Call, CasExpectation, Consistency, Outcome, Response, Staleness, ValueRead},
     record::SharedRunRecord,
-    workload::recording_client::now_us,
+    workload::now_us,
 };
 
 /// The timeout of a call, as sent to the node.
@@ -204,7 +204,7 @@ async fn lease(channel: &Channel, call: &Call, timeout: Duration) -> CallResult 
 }
 
 /// Records an error returned by a node. Connection errors are not recorded.
-pub(super) fn note_status(record: &SharedRunRecord, node: u32, status: &Status) {
+pub(in crate::workload) fn note_status(record: &SharedRunRecord, node: u32, status: &Status) {
     if std::error::Error::source(status).is_some() {
         return;
     }

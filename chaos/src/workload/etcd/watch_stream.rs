@@ -26,17 +26,17 @@ use crate::{
             calls::{signed, unsigned},
             channel::Channel,
         },
-        recording_client::now_us,
+        now_us,
     },
 };
 
 /// The options of a watcher.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct WatchOptions {
+pub(in crate::workload) struct WatchOptions {
     /// Whether events contain the previous value (`prev_kv`).
-    pub(super) previous: bool,
+    pub(in crate::workload) previous: bool,
     /// Whether large messages may be fragmented.
-    pub(super) fragment: bool,
+    pub(in crate::workload) fragment: bool,
 }
 
 /// A watcher of the stream.
@@ -54,7 +54,7 @@ struct StreamWatcher {
 
 /// The effect of a message on the main watcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum MainWatchUpdate {
+pub(in crate::workload) enum MainWatchUpdate {
     /// No effect.
     Nothing,
     /// The main watcher has received all events below this revision.
@@ -66,7 +66,7 @@ pub(super) enum MainWatchUpdate {
 }
 
 /// An open watch stream.
-pub(super) struct WatchStream {
+pub(in crate::workload) struct WatchStream {
     number: u32,
     node: u32,
     record: SharedRunRecord,
@@ -78,7 +78,7 @@ pub(super) struct WatchStream {
 
 impl WatchStream {
     /// Opens a watch stream to a node.
-    pub(super) async fn open(
+    pub(in crate::workload) async fn open(
         channel: Channel,
         number: u32,
         node: u32,
@@ -99,7 +99,7 @@ impl WatchStream {
     }
 
     /// Resumes the watch `watcher` from a revision.
-    pub(super) fn resume(
+    pub(in crate::workload) fn resume(
         &mut self,
         watcher: u32,
         prefix: &[u8],
@@ -110,7 +110,7 @@ impl WatchStream {
     }
 
     /// Creates an additional watcher that starts at revision `from`, or at the next one if it is 0.
-    pub(super) fn add_watcher(
+    pub(in crate::workload) fn add_watcher(
         &mut self,
         prefix: &'static [u8],
         from: u64,
@@ -151,12 +151,12 @@ impl WatchStream {
     }
 
     /// Requests a progress notification for all watchers.
-    pub(super) fn request_progress(&self) {
+    pub(in crate::workload) fn request_progress(&self) {
         self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
     }
 
     /// Cancels a watcher other than the main one, if there is any.
-    pub(super) fn cancel_one(&self) {
+    pub(in crate::workload) fn cancel_one(&self) {
         let other = self.by_id.iter().find(|(_id, followed)| !followed.is_main);
         if let Some((watch_id, _followed)) = other {
             self.send(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: *watch_id }));
@@ -164,7 +164,7 @@ impl WatchStream {
     }
 
     /// The number of watchers, including requested ones.
-    pub(super) fn count(&self) -> usize {
+    pub(in crate::workload) fn count(&self) -> usize {
         self.awaiting.len() + self.by_id.len()
     }
 
@@ -174,7 +174,7 @@ impl WatchStream {
     }
 
     /// Receives and records the next message.
-    pub(super) async fn next(&mut self) -> Result<MainWatchUpdate, Status> {
+    pub(in crate::workload) async fn next(&mut self) -> Result<MainWatchUpdate, Status> {
         let response =
             self.responses.message().await?.ok_or_else(|| Status::unavailable("ended"))?;
         Ok(self.take(response))

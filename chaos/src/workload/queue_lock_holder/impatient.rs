@@ -17,11 +17,7 @@ use super::{
 use crate::{
     history::{AbandonedLock, KeyedLockOutcome, KeyedLockResponse, LockHold},
     record::SharedRunRecord,
-    workload::{
-        ClientControl,
-        etcd::channel::Channel,
-        recording_client::{RecordingClient, now_us},
-    },
+    workload::{ClientControl, etcd::channel::Channel, now_us, recording_client::RecordingClient},
 };
 
 /// The time to live with an idempotency key; short, so that a repetition often finds it spent.

@@ -14,11 +14,7 @@ use super::{
 };
 use crate::{
     history::{Call, LockHold, Outcome, Response},
-    workload::{
-        ClientControl,
-        etcd::channel::Channel,
-        recording_client::{RecordingClient, now_us},
-    },
+    workload::{ClientControl, etcd::channel::Channel, now_us, recording_client::RecordingClient},
 };
 
 pub(super) struct Session<'a> {

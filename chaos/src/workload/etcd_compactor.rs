@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Compacts until the clients are stopped.
-pub(in crate::workload) async fn run(mut caller: RecordingClient, control: ClientControl) {
+pub(super) async fn run(mut caller: RecordingClient, control: ClientControl) {
     while !control.is_stopped() {
         let ms = caller.rng.between(200..=1_500);
         world::sleep(Duration::from_millis(ms)).await;

@@ -7,10 +7,12 @@ use bytes::Bytes;
 use mainstay_world::{self as world, Instant};
 use tonic::Status;
 
-use super::calls::note_status;
 use crate::workload::{
     ClientControl,
-    etcd::watch_stream::{MainWatchUpdate, WatchOptions, WatchStream},
+    etcd::{
+        calls::note_status,
+        watch_stream::{MainWatchUpdate, WatchOptions, WatchStream},
+    },
     recording_client::{QUIET_POLL_INTERVAL, RecordingClient},
 };
 
@@ -35,7 +37,7 @@ struct WatchPosition {
 }
 
 /// Watches until the clients are stopped.
-pub(in crate::workload) async fn run(
+pub(super) async fn run(
     mut caller: RecordingClient,
     watcher_pause_ms: RangeInclusive<u64>,
     control: ClientControl,

@@ -11,11 +11,7 @@ use crate::{
 };
 
 /// Reads until the clients are stopped.
-pub(in crate::workload) async fn run(
-    mut caller: RecordingClient,
-    workload: Workload,
-    control: ClientControl,
-) {
+pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control: ClientControl) {
     while !control.is_stopped() {
         let ms = caller.rng.between(workload.history_pause_ms.clone());
         world::sleep(Duration::from_millis(ms)).await;
