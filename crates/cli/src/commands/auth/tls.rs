@@ -1,7 +1,5 @@
 //! `mainstay tls`: a small certificate authority in a directory, and the certificates that it signs.
 
-mod node_hosts;
-
 use std::{fmt::Write as _, io::Write as _, path::PathBuf};
 
 use anyhow::{bail, ensure};
@@ -11,10 +9,10 @@ use mainstay_tls::authority::{Authority, RecordedCertificate, ValidityDays};
 use mainstay_world::whole_ms;
 use serde_json::json;
 
-pub(crate) use self::node_hosts::NodeHosts;
 use crate::{
     commands::config::refresh_deployment_of,
     exit::{Exit, UsageError},
+    flags::node_hosts::{CLIENT_FILE, NodeHosts, ROOT},
     output::{
         Output,
         format::show_time,
@@ -22,12 +20,6 @@ use crate::{
         table::Table,
     },
 };
-
-/// The files of a client that is issued alone, unless they are somebody else's.
-pub(crate) const CLIENT_FILE: &str = "client";
-
-/// The administrator.
-pub(crate) const ROOT: &str = "root";
 
 #[derive(Debug, Args)]
 pub(crate) struct TlsArguments {

@@ -4,7 +4,7 @@ use std::{net::IpAddr, str::FromStr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{commands::auth::tls::NodeHosts, exit::UsageError};
+use crate::{exit::UsageError, flags::node_hosts::NodeHosts};
 
 /// The administrator's folder, beside those of the nodes.
 pub(super) const ADMIN: &str = "admin";

@@ -21,7 +21,7 @@ use super::{
     deployment::{ADMIN, Cluster, Deployment, Node},
     node_options::{self, ARCHIVE_KEYS, TlsFiles, WITNESS_USER},
 };
-use crate::commands::auth::tls::{CLIENT_FILE, ROOT};
+use crate::flags::node_hosts::{CLIENT_FILE, ROOT};
 
 /// In the administrator's folder: the deployment, the variables for commands, and the clients' authority.
 const RECORD: &str = "deployment.toml";

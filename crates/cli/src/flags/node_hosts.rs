@@ -2,7 +2,11 @@
 
 use std::{net::IpAddr, str::FromStr};
 
-use super::{CLIENT_FILE, ROOT};
+/// The files of a client that is issued alone, unless they are somebody else's.
+pub(crate) const CLIENT_FILE: &str = "client";
+
+/// The administrator.
+pub(crate) const ROOT: &str = "root";
 
 /// The names under which every node can be dialled on its own machine.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
@@ -16,7 +20,7 @@ pub(crate) struct NodeHosts {
 }
 
 impl NodeHosts {
-    pub(super) fn local(name: &str) -> Self {
+    pub(crate) fn local(name: &str) -> Self {
         Self { name: name.to_owned(), hosts: LOCAL.map(str::to_owned).into() }
     }
 }
