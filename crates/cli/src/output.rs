@@ -1,5 +1,6 @@
 //! What commands print: the output formats, tables, error reports, and the standard streams.
 
+pub(crate) mod confirmation;
 pub(crate) mod error_report;
 pub(crate) mod format;
 pub(crate) mod stdio;

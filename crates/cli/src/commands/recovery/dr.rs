@@ -19,10 +19,10 @@ use serde_json::json;
 
 use self::router::{Recipient, SiteRouter};
 use crate::{
-    commands::recovery::recover::is_confirmed,
     exit::{CommandRefused, Exit, SiteOrderOutcomeUnknown},
     output::{
         Output,
+        confirmation::is_confirmed,
         format::{legible_line, parse_duration, show_ms},
         stdio::{line, note},
         table::Table,

@@ -17,10 +17,11 @@ use serde_json::{Value, json};
 
 use self::archive_comparison::ArchiveComparison;
 use crate::{
-    commands::recovery::{original_node::OriginalNode, recover::confirm},
-    exit::{CommandRefused, Exit, UsageError},
+    commands::recovery::original_node::OriginalNode,
+    exit::{CommandRefused, Exit},
     output::{
         Output,
+        confirmation::confirm,
         format::legible_line,
         stdio::{line, show_json},
     },
@@ -48,15 +49,6 @@ pub(super) struct Request {
 pub(super) struct PlannedCluster {
     pub(super) plan: NewClusterPlan,
     archive: ArchiveComparison,
-}
-
-/// Fails if the command would have to ask, and its output is for a program.
-pub(super) fn check_can_ask(output: Output, yes: bool, dry_run: bool) -> Result<(), UsageError> {
-    if output == Output::Json && !yes && !dry_run {
-        let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
-        return Err(UsageError(why.to_owned()));
-    }
-    Ok(())
 }
 
 impl Request {

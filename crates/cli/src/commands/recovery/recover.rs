@@ -9,7 +9,6 @@ mod directories;
 mod new_addresses;
 
 use std::{
-    io::{self, BufRead as _, Write as _},
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -27,13 +26,13 @@ use mainstay_world::Net;
 use crate::{
     commands::recovery::{
         backup::KeyFileArgument,
-        new_cluster::{self, FINISHED_BEFORE, Request},
+        new_cluster::{FINISHED_BEFORE, Request},
         original_node::{OriginalNode, OriginalNodeArguments},
         progress_bar::RecoveryProgressBar,
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::cluster::ClusterArguments,
-    output::{Output, error_report, stdio::note},
+    output::{Output, confirmation::check_can_ask, error_report, stdio::note},
 };
 
 #[derive(Debug, Args)]
@@ -85,7 +84,7 @@ pub(crate) async fn run(
     cluster: &ClusterArguments,
 ) -> anyhow::Result<Exit> {
     let output = cluster.output;
-    new_cluster::check_can_ask(output, arguments.yes, arguments.dry_run)?;
+    check_can_ask(output, arguments.yes, arguments.dry_run)?;
     let relocates = !arguments.new_addresses.is_empty();
     if relocates && arguments.data_dirs.len() > 1 {
         let why = "--new-addresses takes one --data-dir: run the command for each directory";
@@ -254,24 +253,6 @@ async fn answering_clients(findings: &RecoveryReport, net: &Arc<dyn Net>) -> Vec
         calls.extend(member.record.client_urls.iter().map(|url| ask(&member.record.name, url)));
     }
     join_all(calls).await.into_iter().flatten().collect()
-}
-
-/// Asks for confirmation unless `--yes` was given, and refuses to go on without it.
-pub(super) fn confirm(question: &str, has_yes: bool) -> anyhow::Result<()> {
-    if !has_yes && !is_confirmed(question)? {
-        return Err(CommandRefused("the answer was not yes: nothing was done".to_owned()).into());
-    }
-    Ok(())
-}
-
-/// Asks for confirmation. Every response except `yes` declines.
-pub(crate) fn is_confirmed(what: &str) -> anyhow::Result<bool> {
-    let mut error = io::stderr().lock();
-    write!(error, "{what}? Type yes to go on: ")?;
-    error.flush()?;
-    let mut answer = String::new();
-    io::stdin().lock().read_line(&mut answer)?;
-    Ok(answer.trim() == "yes")
 }
 
 #[cfg(test)]

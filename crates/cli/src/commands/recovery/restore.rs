@@ -21,14 +21,14 @@ use mainstay_world::{DataDirError, with_causes};
 use crate::{
     commands::recovery::{
         backup::KeyFileArgument,
-        new_cluster::{self, Request, source},
+        new_cluster::{Request, source},
         original_node::{OriginalNode, OriginalNodeArguments},
         progress_bar::RecoveryProgressBar,
         recover::read_directories,
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
-    output::{Output, error_report},
+    output::{Output, confirmation::check_can_ask, error_report},
 };
 
 #[derive(Debug, Args)]
@@ -132,7 +132,7 @@ pub(super) const fn target(revision: Option<u64>, time: Option<u64>) -> RestoreT
 }
 
 pub(crate) async fn run(arguments: RestoreArguments, output: Output) -> anyhow::Result<Exit> {
-    new_cluster::check_can_ask(output, arguments.yes, arguments.dry_run)?;
+    check_can_ask(output, arguments.yes, arguments.dry_run)?;
     if arguments.low_priority {
         mainstay_world::lower_priority();
     }

@@ -32,12 +32,17 @@ use crate::{
         backup::KeyFileArgument,
         node_job,
         progress_bar::RecoveryProgressBar,
-        recover::is_confirmed,
         restore::{self, WantedState},
     },
-    exit::{CommandRefused, Exit, UsageError},
+    exit::{Exit, UsageError},
     flags::point_in_time::parse_point_in_time,
-    output::{Output, error_report::note, format::count_irregular, stdio::line},
+    output::{
+        Output,
+        confirmation::{check_can_ask, confirm},
+        error_report::note,
+        format::count_irregular,
+        stdio::line,
+    },
 };
 
 #[derive(Debug, Args)]
@@ -124,21 +129,14 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     arguments.check()?;
-    if output == Output::Json && !arguments.yes && !arguments.dry_run {
-        let why = "with --output json nobody is asked: give --dry-run to look, or --yes to do it";
-        return Err(UsageError(why.to_owned()).into());
-    }
+    check_can_ask(output, arguments.yes, arguments.dry_run)?;
     let mut plan = Box::pin(plan(&arguments, client, output)).await?;
     if output != Output::Json {
         line(report::plan(&plan.found, &arguments).trim_end())?;
     }
     let has_changes = plan.found.to_write + plan.found.to_delete > 0;
     if has_changes && !arguments.dry_run {
-        if !arguments.yes && !is_confirmed("Write this difference")? {
-            return Err(
-                CommandRefused("the answer was not yes: nothing was done".to_owned()).into()
-            );
-        }
+        confirm("Write this difference", arguments.yes)?;
         match &plan.difference {
             Some(difference) => {
                 put_back(difference, client, output).await?.add_to(&mut plan.found, usize::MAX);

@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 
 use super::{DryRunArguments, label, numbered, router::SiteRouter};
 use crate::{
-    commands::{node_timeout::ask_each_endpoint, recovery::recover::is_confirmed},
+    commands::node_timeout::ask_each_endpoint,
     exit::{CommandRefused, Exit},
     output::{
         Output,
+        confirmation::is_confirmed,
         format::{legible_line, show_ms},
         stdio::{line, note},
         table::Table,

@@ -6,12 +6,13 @@ use mainstay_disaster_recovery::quorum_loss::{
 };
 use serde_json::json;
 
-use super::{RecoverArguments, confirm, note_unreachable};
+use super::{RecoverArguments, note_unreachable};
 use crate::{
     exit::Exit,
     flags::cluster::ClusterArguments,
     output::{
         Output,
+        confirmation::confirm,
         stdio::{line, show_json},
     },
 };
