@@ -58,14 +58,15 @@ pub use choices::{
     UnknownChoice,
 };
 pub use error::ConfigError;
-pub use listen::{ListenConfig, ListenOptions, ListenUrl};
-pub use options::Options;
-pub use reliability::ReliabilityOptions;
+pub use listen::{ListenConfig, ListenUrl};
+pub use options::{
+    ListenOptions, Options, ReliabilityOptions, StoreOptions,
+    security::{SecurityOptions, TlsOptions},
+};
 pub(crate) use security::FirstUsers;
-pub use security::{Security, SecurityOptions, TlsOptions};
+pub use security::Security;
 pub use sites::SitesConfig;
 pub use sources::OptionFlags;
-pub use store::StoreOptions;
 pub(crate) use user_file::read_user;
 
 /// The default address for clients.

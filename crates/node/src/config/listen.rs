@@ -1,4 +1,4 @@
-//! The options with etcd's lists of URLs to listen on: several sockets, each with TLS or without.
+//! Validates etcd's lists of URLs to listen on: several sockets, each with TLS or without.
 //!
 //! A list takes the place of `client_addr`, `peer_addr` or `metrics_addr`. Nothing is bound here.
 
@@ -7,11 +7,12 @@ mod url;
 use mainstay_http::{OriginPolicy, PortPolicy};
 use mainstay_tls::Mode;
 
-pub use self::url::ListenUrl;
 use super::{
     CLIENT_ADDR_DEFAULT, Config, ConfigError, Options, PEER_ADDR_DEFAULT, TlsMode, TlsOptions,
-    addresses::host_and_port, option_group::option_group, security::demands_certificates,
+    addresses::host_and_port, security::demands_certificates,
 };
+
+pub use self::url::ListenUrl;
 
 /// The most URLs in one option.
 const URLS_MAX: usize = 32;
@@ -23,37 +24,6 @@ const CLIENT: &str = "listen_client_urls";
 const CLIENT_HTTP: &str = "listen_client_http_urls";
 const PEER: &str = "listen_peer_urls";
 const METRICS: &str = "listen_metrics_urls";
-
-option_group! {
-    /// The options from one source. `None` means that the source does not set the option.
-    #[command(next_help_heading = "Several listeners")]
-    pub struct ListenOptions {
-        /// In place of `client_addr`: `http://` and `https://HOST:PORT`, `unix://` and `unixs://PATH`
-        ///
-        /// See docs/reference/configuration.md#listeners.
-        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
-        pub listen_client_urls: Option<Vec<String>>,
-        /// URLs for clients without gRPC, which take over the JSON gateway and `/metrics`
-        ///
-        /// See docs/reference/configuration.md#what-a-listener-serves.
-        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
-        pub listen_client_http_urls: Option<Vec<String>>,
-        /// Whether etcd's JSON gateway is served [default: true]
-        ///
-        /// Without it, `listen_client_http_urls` serve only probes and metrics.
-        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
-        pub grpc_gateway: Option<bool>,
-        /// In place of `peer_addr`: `http://` and `https://HOST:PORT`
-        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
-        pub listen_peer_urls: Option<Vec<String>>,
-        /// In place of `metrics_addr`: URLs as for clients, with the same certificates
-        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
-        pub listen_metrics_urls: Option<Vec<String>>,
-        /// The permissions of Unix sockets, in octal; `660` admits the group [default: 600]
-        #[arg(long, value_name = "MODE")]
-        pub unix_socket_mode: Option<String>,
-    }
-}
 
 /// The validated lists. Where one is empty, the option with a single address counts.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -282,33 +252,6 @@ impl Config {
             Some(_secured) => ListenUrl::written(bound, true),
             None => format!("{}://{bound}", self.security.client_scheme()),
         }
-    }
-}
-
-impl ListenOptions {
-    /// A list and the option that it replaces belong together: setting one of them in `own`
-    /// overrides both in `lower`.
-    pub(super) fn override_in(own: &Options, lower: &mut Options) {
-        fn pair(
-            (urls, address): (&Option<Vec<String>>, &Option<String>),
-            lower: (&mut Option<Vec<String>>, &mut Option<String>),
-        ) {
-            if urls.iter().flatten().chain(address).any(|text| !text.trim().is_empty()) {
-                (*lower.0, *lower.1) = (None, None);
-            }
-        }
-        pair(
-            (&own.listen.listen_client_urls, &own.client_addr),
-            (&mut lower.listen.listen_client_urls, &mut lower.client_addr),
-        );
-        pair(
-            (&own.listen.listen_peer_urls, &own.peer_addr),
-            (&mut lower.listen.listen_peer_urls, &mut lower.peer_addr),
-        );
-        pair(
-            (&own.listen.listen_metrics_urls, &own.security.metrics_addr),
-            (&mut lower.listen.listen_metrics_urls, &mut lower.security.metrics_addr),
-        );
     }
 }
 

@@ -5,11 +5,16 @@
 //! default, then details in a second paragraph. To add an option, add the field, use it in
 //! `Config::resolve`, and run the tests of this crate with `UPDATE_DOCS=1`.
 
+pub(super) mod security;
+
 use std::path::{Path, PathBuf};
 
+use mainstay_monitoring::WebhookFormat;
+
+use self::security::SecurityOptions;
 use super::{
-    AuditDetail, EtcdData, ListenOptions, LogFormat, Profile, ReliabilityOptions, RuntimeKind,
-    SecurityOptions, StoreOptions, amount,
+    AuditDetail, EtcdData, LogFormat, Percent, Profile, RuntimeKind, UnknownChoice, amount,
+    choices::normalize,
 };
 use crate::config::option_group::{MergeOptions as _, option_group};
 
@@ -280,6 +285,124 @@ option_group! {
     }
 }
 
+option_group! {
+    /// The options from one source. `None` means that the source does not set the option.
+    #[command(next_help_heading = "Several listeners")]
+    pub struct ListenOptions {
+        /// In place of `client_addr`: `http://` and `https://HOST:PORT`, `unix://` and `unixs://PATH`
+        ///
+        /// See docs/reference/configuration.md#listeners.
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub listen_client_urls: Option<Vec<String>>,
+        /// URLs for clients without gRPC, which take over the JSON gateway and `/metrics`
+        ///
+        /// See docs/reference/configuration.md#what-a-listener-serves.
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub listen_client_http_urls: Option<Vec<String>>,
+        /// Whether etcd's JSON gateway is served [default: true]
+        ///
+        /// Without it, `listen_client_http_urls` serve only probes and metrics.
+        #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
+        pub grpc_gateway: Option<bool>,
+        /// In place of `peer_addr`: `http://` and `https://HOST:PORT`
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub listen_peer_urls: Option<Vec<String>>,
+        /// In place of `metrics_addr`: URLs as for clients, with the same certificates
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub listen_metrics_urls: Option<Vec<String>>,
+        /// The permissions of Unix sockets, in octal; `660` admits the group [default: 600]
+        #[arg(long, value_name = "MODE")]
+        pub unix_socket_mode: Option<String>,
+    }
+}
+
+option_group! {
+    /// The options from one source. `None` means that the source does not set the option.
+    #[command(next_help_heading = "Cluster settings, which change when all voters agree")]
+    pub struct StoreOptions {
+        /// Whether `auto_compaction_retention` is a time or a count: `periodic` or `revision`
+        /// [default: periodic]
+        #[arg(long, value_name = "MODE")]
+        pub auto_compaction_mode: Option<String>,
+        /// The history to keep: a duration (`30m`) or a number of hours or revisions; `0` for all
+        ///
+        /// See docs/reference/configuration.md#options-and-cluster-settings.
+        #[arg(long, value_name = "AMOUNT")]
+        pub auto_compaction_retention: Option<String>,
+        /// The size of a write, as etcd's `--max-request-bytes`; a value has at most 2 MiB
+        ///
+        /// See docs/reference/configuration.md#limits-of-a-request.
+        #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
+        pub request_bytes_max: Option<u64>,
+        /// The operations of a transaction, as etcd's `--max-txn-ops`; at most 4096 take effect
+        #[arg(long, value_name = "COUNT")]
+        pub txn_operations_max: Option<u64>,
+    }
+}
+
+option_group! {
+    /// The options from one source. `None` means that the source does not set the option.
+    #[command(next_help_heading = "Reliability")]
+    pub struct ReliabilityOptions {
+        /// The time between two health checks, 500 to 240000 [default: 30000]
+        ///
+        /// See docs/guides/reliability.md#health-checks-and-uptime.
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
+        pub health_check_interval_ms: Option<u64>,
+        /// The share of requests that should not fail, at least 95 and below 100 [default: 99.9]
+        #[arg(long, value_name = "PERCENT")]
+        pub availability_objective: Option<Percent>,
+        /// The time that a write may take, 1 to 60000 [default: the measured commit time plus 100,
+        /// or plus 500 with the profile wan]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
+        pub latency_budget_ms: Option<u64>,
+        /// The share of writes that should keep that budget, at least 95 and below 100
+        /// [default: 99]
+        #[arg(long, value_name = "PERCENT")]
+        pub latency_objective: Option<Percent>,
+        /// The failed calls in a row that open a circuit breaker [default: 5]
+        #[arg(long, value_name = "CALLS")]
+        pub breaker_failures: Option<u32>,
+        /// How long the breaker of a webhook or of the trace collector stays open, 500 to 240000
+        /// [default: 60000]
+        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
+        pub breaker_open_ms: Option<u64>,
+        /// Where to post alerts: up to 8 `http` or `https` URLs
+        ///
+        /// See docs/guides/reliability.md#webhooks.
+        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
+        pub webhook_urls: Option<Vec<String>>,
+        /// What webhooks get: `standard`, or `alertmanager` [default: standard]
+        ///
+        /// See docs/guides/reliability.md#alertmanager.
+        #[arg(long, value_name = "FORMAT", value_parser = webhook_format)]
+        pub webhook_format: Option<WebhookFormat>,
+        /// A file with the secret that signs alerts, 24 to 64 bytes in base64
+        ///
+        /// Required with `webhook_urls` in the format `standard`; read at start.
+        #[arg(long, value_name = "FILE")]
+        pub webhook_secret_file: Option<PathBuf>,
+        /// A file with the `Authorization` header for all webhooks, such as `Bearer TOKEN`
+        ///
+        /// Read at start.
+        #[arg(long, value_name = "FILE")]
+        pub webhook_authorization_file: Option<PathBuf>,
+        /// The OpenTelemetry collector for traces (OTLP/HTTP)
+        ///
+        /// See docs/guides/tracing.md.
+        #[arg(long, value_name = "URL")]
+        pub trace_url: Option<String>,
+        /// A file with the `Authorization` header for that collector
+        ///
+        /// Read at start.
+        #[arg(long, value_name = "FILE")]
+        pub trace_authorization_file: Option<PathBuf>,
+        /// The share of writes without a `traceparent` that is traced [default: 1]
+        #[arg(long, value_name = "PERCENT")]
+        pub trace_percent: Option<Percent>,
+    }
+}
+
 impl Options {
     /// Merges two sources: options that `self` does not set are taken from `lower`.
     #[must_use]
@@ -334,5 +457,40 @@ impl Options {
             );
         }
         Ok(())
+    }
+}
+
+impl ListenOptions {
+    /// A list and the option that it replaces belong together: setting one of them in `own`
+    /// overrides both in `lower`.
+    fn override_in(own: &Options, lower: &mut Options) {
+        fn pair(
+            (urls, address): (&Option<Vec<String>>, &Option<String>),
+            lower: (&mut Option<Vec<String>>, &mut Option<String>),
+        ) {
+            if urls.iter().flatten().chain(address).any(|text| !text.trim().is_empty()) {
+                (*lower.0, *lower.1) = (None, None);
+            }
+        }
+        pair(
+            (&own.listen.listen_client_urls, &own.client_addr),
+            (&mut lower.listen.listen_client_urls, &mut lower.client_addr),
+        );
+        pair(
+            (&own.listen.listen_peer_urls, &own.peer_addr),
+            (&mut lower.listen.listen_peer_urls, &mut lower.peer_addr),
+        );
+        pair(
+            (&own.listen.listen_metrics_urls, &own.security.metrics_addr),
+            (&mut lower.listen.listen_metrics_urls, &mut lower.security.metrics_addr),
+        );
+    }
+}
+
+fn webhook_format(text: &str) -> Result<WebhookFormat, UnknownChoice> {
+    match normalize(text).as_str() {
+        "standard" => Ok(WebhookFormat::Standard),
+        "alertmanager" => Ok(WebhookFormat::Alertmanager),
+        _ => Err(UnknownChoice { choices: &["standard", "alertmanager"] }),
     }
 }

@@ -1,81 +1,18 @@
-//! The options for health checks, objectives, circuit breakers, webhooks and traces.
+//! Validates the options for health checks, objectives, circuit breakers, webhooks and traces.
 
 use std::{path::PathBuf, time::Duration};
 
 use mainstay_monitoring::{HttpUrl, ReliabilityConfig, WebhookFormat};
 use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 
-use super::{ConfigError, Percent, Profile, UnknownChoice, amount, choices::normalize};
+use super::{ConfigError, Percent, Profile, ReliabilityOptions};
 use crate::config::{
-    option_group::{list, option_group},
+    option_group::list,
     validation::{optional_path, within},
 };
 
 /// The most webhooks of a node.
 const WEBHOOKS_MAX: usize = 8;
-
-option_group! {
-    /// The options from one source. `None` means that the source does not set the option.
-    #[command(next_help_heading = "Reliability")]
-    pub struct ReliabilityOptions {
-        /// The time between two health checks, 500 to 240000 [default: 30000]
-        ///
-        /// See docs/guides/reliability.md#health-checks-and-uptime.
-        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
-        pub health_check_interval_ms: Option<u64>,
-        /// The share of requests that should not fail, at least 95 and below 100 [default: 99.9]
-        #[arg(long, value_name = "PERCENT")]
-        pub availability_objective: Option<Percent>,
-        /// The time that a write may take, 1 to 60000 [default: the measured commit time plus 100,
-        /// or plus 500 with the profile wan]
-        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
-        pub latency_budget_ms: Option<u64>,
-        /// The share of writes that should keep that budget, at least 95 and below 100
-        /// [default: 99]
-        #[arg(long, value_name = "PERCENT")]
-        pub latency_objective: Option<Percent>,
-        /// The failed calls in a row that open a circuit breaker [default: 5]
-        #[arg(long, value_name = "CALLS")]
-        pub breaker_failures: Option<u32>,
-        /// How long the breaker of a webhook or of the trace collector stays open, 500 to 240000
-        /// [default: 60000]
-        #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
-        pub breaker_open_ms: Option<u64>,
-        /// Where to post alerts: up to 8 `http` or `https` URLs
-        ///
-        /// See docs/guides/reliability.md#webhooks.
-        #[arg(long, value_name = "URL,...", value_delimiter = ',')]
-        pub webhook_urls: Option<Vec<String>>,
-        /// What webhooks get: `standard`, or `alertmanager` [default: standard]
-        ///
-        /// See docs/guides/reliability.md#alertmanager.
-        #[arg(long, value_name = "FORMAT", value_parser = webhook_format)]
-        pub webhook_format: Option<WebhookFormat>,
-        /// A file with the secret that signs alerts, 24 to 64 bytes in base64
-        ///
-        /// Required with `webhook_urls` in the format `standard`; read at start.
-        #[arg(long, value_name = "FILE")]
-        pub webhook_secret_file: Option<PathBuf>,
-        /// A file with the `Authorization` header for all webhooks, such as `Bearer TOKEN`
-        ///
-        /// Read at start.
-        #[arg(long, value_name = "FILE")]
-        pub webhook_authorization_file: Option<PathBuf>,
-        /// The OpenTelemetry collector for traces (OTLP/HTTP)
-        ///
-        /// See docs/guides/tracing.md.
-        #[arg(long, value_name = "URL")]
-        pub trace_url: Option<String>,
-        /// A file with the `Authorization` header for that collector
-        ///
-        /// Read at start.
-        #[arg(long, value_name = "FILE")]
-        pub trace_authorization_file: Option<PathBuf>,
-        /// The share of writes without a `traceparent` that is traced [default: 1]
-        #[arg(long, value_name = "PERCENT")]
-        pub trace_percent: Option<Percent>,
-    }
-}
 
 /// Validates the options.
 pub(super) fn resolve(
@@ -160,14 +97,6 @@ fn objective(option: &'static str, given: Option<Percent>) -> Result<Option<Perc
 
 fn url(option: &'static str, text: &str) -> Result<HttpUrl, ConfigError> {
     text.parse().map_err(|why| ConfigError::Unusable { option, why })
-}
-
-fn webhook_format(text: &str) -> Result<WebhookFormat, UnknownChoice> {
-    match normalize(text).as_str() {
-        "standard" => Ok(WebhookFormat::Standard),
-        "alertmanager" => Ok(WebhookFormat::Alertmanager),
-        _ => Err(UnknownChoice { choices: &["standard", "alertmanager"] }),
-    }
 }
 
 fn webhook_urls(texts: &[String], format: WebhookFormat) -> Result<Vec<HttpUrl>, ConfigError> {

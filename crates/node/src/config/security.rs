@@ -2,7 +2,6 @@
 
 mod auth_token;
 mod first_users;
-mod options;
 mod tls_policy;
 
 use std::path::{Path, PathBuf};
@@ -10,13 +9,12 @@ use std::path::{Path, PathBuf};
 use mainstay_tls::{AllowedNames, Certificates, Files, Mode, ServerOptions, TlsPolicy};
 
 use self::auth_token::AuthToken;
-pub(crate) use self::first_users::FirstUsers;
-pub(super) use self::options::PeerTlsFlags;
-pub use self::options::{SecurityOptions, TlsOptions};
 use super::{
-    CertAuth, ConfigError, MetricsAccess, TlsMode, addresses::host_and_port, choices::normalize,
-    validation::check_path,
+    CertAuth, ConfigError, MetricsAccess, SecurityOptions, TlsMode, TlsOptions,
+    addresses::host_and_port, choices::normalize, validation::check_path,
 };
+
+pub(crate) use self::first_users::FirstUsers;
 
 /// The validated options for TLS and browsers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use clap::{
     builder::{OsStringValueParser, TypedValueParser as _},
 };
 
-use super::{ConfigError, Options, security::PeerTlsFlags};
+use super::{ConfigError, Options, options::security::PeerTlsFlags};
 use crate::config::option_group::MergeOptions as _;
 
 /// The prefix of all environment variables.

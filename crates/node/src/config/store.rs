@@ -1,40 +1,16 @@
-//! The options that etcd has on each node and that are replicated settings here: automatic
+//! Validates the options that etcd has on each node and that are replicated settings here: automatic
 //! compaction and the size of requests.
 
 use mainstay_api::SettingsChange;
 use mainstay_kv::Settings;
 use mainstay_world::whole_ms;
 
-use super::{ConfigError, amount, choices::normalize, option_group::option_group, parse_duration};
+use super::{ConfigError, StoreOptions, choices::normalize, parse_duration};
 
 const HOUR_MS: u64 = 60 * 60 * 1_000;
 
 /// The highest `txn_operations_max` that the store accepts.
 const TXN_OPERATIONS_MAX: u64 = 4_096;
-
-option_group! {
-    /// The options from one source. `None` means that the source does not set the option.
-    #[command(next_help_heading = "Cluster settings, which change when all voters agree")]
-    pub struct StoreOptions {
-        /// Whether `auto_compaction_retention` is a time or a count: `periodic` or `revision`
-        /// [default: periodic]
-        #[arg(long, value_name = "MODE")]
-        pub auto_compaction_mode: Option<String>,
-        /// The history to keep: a duration (`30m`) or a number of hours or revisions; `0` for all
-        ///
-        /// See docs/reference/configuration.md#options-and-cluster-settings.
-        #[arg(long, value_name = "AMOUNT")]
-        pub auto_compaction_retention: Option<String>,
-        /// The size of a write, as etcd's `--max-request-bytes`; a value has at most 2 MiB
-        ///
-        /// See docs/reference/configuration.md#limits-of-a-request.
-        #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
-        pub request_bytes_max: Option<u64>,
-        /// The operations of a transaction, as etcd's `--max-txn-ops`; at most 4096 take effect
-        #[arg(long, value_name = "COUNT")]
-        pub txn_operations_max: Option<u64>,
-    }
-}
 
 /// The settings that `options` ask for. A limit above the store's ceiling is lowered with a warning:
 /// etcd's users set generous ones that they rarely reach.
