@@ -30,10 +30,38 @@ pub(crate) struct Table {
     has_whole_last_column: bool,
 }
 
+/// A table with a row for each of its items, which gets one column after the other.
+pub(crate) struct Columns<T> {
+    items: Vec<T>,
+    table: Table,
+}
+
+impl<T: Copy> Columns<T> {
+    /// Adds a column that shows the `cell` of each item.
+    pub(crate) fn column<C: Display>(mut self, title: &str, cell: impl Fn(T) -> C) -> Self {
+        self.table.head.push(title.to_owned());
+        for (row, item) in self.table.rows.iter_mut().zip(&self.items) {
+            row.push(legible_line(&cell(*item).to_string()));
+        }
+        self
+    }
+
+    pub(crate) fn table(self) -> Table {
+        self.table
+    }
+}
+
 impl Table {
     pub(crate) fn new(head: &[&str]) -> Self {
         let head = head.iter().map(|&name| name.to_owned()).collect();
         Self { head, rows: Vec::new(), has_whole_last_column: false }
+    }
+
+    /// Begins a table with a row for each item.
+    pub(crate) fn of<T>(items: impl IntoIterator<Item = T>) -> Columns<T> {
+        let items: Vec<T> = items.into_iter().collect();
+        let table = Self { rows: vec![Vec::new(); items.len()], ..Self::new(&[]) };
+        Columns { items, table }
     }
 
     /// A table of one row, from its titles and cells.
@@ -126,6 +154,11 @@ pub(crate) const fn yes_or_no(is_set: bool) -> &'static str {
     if is_set { "yes" } else { "no" }
 }
 
+/// A value that may be missing as a cell.
+pub(crate) fn or_dash(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
 fn one_line(cells: impl Into<Row>) -> Row {
     let mut row = cells.into();
     row.max_height(1);
@@ -171,6 +204,18 @@ mod tests {
         let mut table = Table::new(&["NAME", "WHY"]).with_whole_last_column();
         table.row(["n1".to_owned(), "w".repeat(200)]);
         assert_eq!(table.render(), format!("NAME  WHY\nn1    {}\n", "w".repeat(200)));
+    }
+
+    #[test]
+    fn a_table_of_items_has_its_head_without_items_and_escapes_its_cells() {
+        let table = |items: &[(&str, Option<u8>)]| {
+            Table::of(items).column("NAME", |it| it.0).column("LAG", |it| or_dash(it.1)).table()
+        };
+        assert_eq!(table(&[]).render(), Table::new(&["NAME", "LAG"]).render());
+        assert_eq!(
+            table(&[("a\tb", Some(7)), ("c", None)]).show(Output::Simple),
+            "a\\tb\t7\nc\t-\n"
+        );
     }
 
     #[test]

@@ -11,7 +11,8 @@ use clap::Args;
 use mainstay_client::Client;
 use mainstay_tools::{
     canary::{
-        Canary, Metrics, Prefix, RoundReport, RoundResult, Summary, save_history, serve_metrics,
+        Canary, Check, Metrics, Prefix, RoundReport, RoundResult, Summary, save_history,
+        serve_metrics,
     },
     process::Signal,
 };
@@ -157,20 +158,14 @@ fn show_summary(summary: &Summary, output: Output) -> anyhow::Result<()> {
     if output == Output::Json {
         return json_line(&json!({"summary": summary.json()}));
     }
-    let mut table =
-        Table::new(&["NODE", "LINEARIZABILITY", "WATCHES", "LEASES", "ERRORS", "LOCKS"]);
-    for (name, totals) in summary.nodes() {
-        let [linearizability, watches, leases, locks] =
-            totals.passed.map(|rounds| rounds.to_string());
-        table.row([
-            name.clone(),
-            linearizability,
-            watches,
-            leases,
-            totals.errors.to_string(),
-            locks,
-        ]);
-    }
+    let table = Table::of(summary.nodes())
+        .column("NODE", |(name, _totals)| name)
+        .column("LINEARIZABILITY", |(_name, totals)| totals.passed[Check::Linearizability as usize])
+        .column("WATCHES", |(_name, totals)| totals.passed[Check::Watches as usize])
+        .column("LEASES", |(_name, totals)| totals.passed[Check::Leases as usize])
+        .column("ERRORS", |(_name, totals)| totals.errors)
+        .column("LOCKS", |(_name, totals)| totals.passed[Check::Locks as usize])
+        .table();
     if !summary.nodes().is_empty() {
         line(table.show_as("node", output).trim_end())?;
     }

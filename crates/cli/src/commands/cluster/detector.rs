@@ -5,13 +5,17 @@ use std::fmt::Write as _;
 
 use clap::Args;
 use mainstay_client::{
-    Client, Election, ElectionCause, ElectionPhases, FailureDetector, OwnReading, PeerReading,
-    ScoreReason, Times,
+    Client, Election, ElectionCause, FailureDetector, OwnReading, PeerReading, ScoreReason, Times,
 };
 
 use crate::{
     exit::Exit,
-    output::{Output, format::show_time, stdio, table::Table},
+    output::{
+        Output,
+        format::show_time,
+        stdio,
+        table::{Table, or_dash},
+    },
 };
 
 /// What the columns of the tables mean.
@@ -19,12 +23,6 @@ const LEGEND: &str = "
 PHI grows while a peer is silent; at its LIMITS the peer is suspected, then counts as failed.
 Times are in ms. SILENCE, PRE-VOTE, VOTE and READY are the phases of an election; - is not measured.
 ";
-
-const ELECTION_COLUMNS: [&str; 9] =
-    ["TERM", "LEADER", "BEFORE", "TIME", "WHY", "SILENCE", "PRE-VOTE", "VOTE", "READY"];
-
-/// The number of columns before the phases.
-const BRIEF_COLUMNS: usize = 5;
 
 #[derive(Debug, Args)]
 pub(crate) struct DetectorArguments {
@@ -49,13 +47,13 @@ pub(crate) async fn run(
     let text = match output {
         Output::Simple | Output::Json => lines(&detector),
         Output::Table if output.is_brief(arguments.verbose) => {
-            elections_table(&detector.elections, BRIEF_COLUMNS)
+            elections_table(&detector.elections, false)
         }
         Output::Table => {
             let times =
                 detector.times.as_ref().map(|it| measured(&detector, it)).unwrap_or_default();
             let (own, peers) = (headline(&detector.node), peers_table(&detector));
-            let elections = elections_table(&detector.elections, ELECTION_COLUMNS.len());
+            let elections = elections_table(&detector.elections, true);
             format!("{own}{times}\n{peers}\n{elections}{LEGEND}")
         }
     };
@@ -74,23 +72,20 @@ fn lines(detector: &FailureDetector) -> String {
     line(&[
         "node".to_owned(),
         name(node.name.as_deref(), node.id),
-        format!(
-            "leader={}",
-            node.leader.map_or_else(dash, |id| name(node.leader_name.as_deref(), id))
-        ),
+        format!("leader={}", or_dash(node.leader.map(|id| name(node.leader_name.as_deref(), id)))),
         format!("score={}", node.score),
         format!("reason={}", node.reason),
         format!("lag_ms={}", tenths(node.scheduling_lag_ms)),
         format!("oldest_sync_ms={}", tenths(node.oldest_sync_ms)),
         format!("stall_budget_ms={}", tenths(node.stall_budget_ms)),
-        format!("lease_ms={}", times.map_or_else(dash, |times| whole(times.lease_ms))),
+        format!("lease_ms={}", or_dash(times.map(|times| whole(times.lease_ms)))),
     ]);
     for peer in &detector.peers {
         line(&[
             "peer".to_owned(),
             name(peer.name.as_deref(), peer.id),
             peer.level.clone(),
-            format!("phi={}", peer.phi.map_or_else(dash, tenths)),
+            format!("phi={}", or_dash(peer.phi.map(tenths))),
             format!("suspect={}", tenths(peer.suspect_threshold)),
             format!("failed={}", tenths(peer.failed_threshold)),
             format!("mean_ms={}", tenths(peer.mean_ms)),
@@ -107,7 +102,6 @@ fn lines(detector: &FailureDetector) -> String {
         ]);
     }
     for election in &detector.elections {
-        let [silence, pre_vote, vote, ready] = phases(&election.phases);
         line(&[
             "election".to_owned(),
             format!("term={}", election.term),
@@ -115,10 +109,10 @@ fn lines(detector: &FailureDetector) -> String {
             format!("previous={}", previous(election)),
             format!("at={}", show_time(election.at_ms)),
             format!("cause={}", election.cause),
-            format!("silence_ms={silence}"),
-            format!("pre_vote_ms={pre_vote}"),
-            format!("vote_ms={vote}"),
-            format!("ready_ms={ready}"),
+            format!("silence_ms={}", or_dash(election.phases.silence_ms)),
+            format!("pre_vote_ms={}", or_dash(election.phases.pre_vote_ms)),
+            format!("vote_ms={}", or_dash(election.phases.vote_ms)),
+            format!("ready_ms={}", or_dash(election.phases.ready_ms)),
             election.why.clone(),
         ]);
     }
@@ -166,67 +160,55 @@ fn measured(detector: &FailureDetector, times: &Times) -> String {
 }
 
 fn round_trip(times: Option<&Times>, peer: &PeerReading) -> String {
-    times.and_then(|times| times.round_trip_ms(peer.id)).map_or_else(dash, tenths)
+    or_dash(times.and_then(|times| times.round_trip_ms(peer.id)).map(tenths))
 }
 
 /// LIMITS are the phi thresholds for suspect and failed; times are in milliseconds.
 fn peers_table(detector: &FailureDetector) -> String {
-    let head = [
-        "PEER", "LEVEL", "PHI", "LIMITS", "MEAN", "DEV", "PAUSE", "SILENCE", "MISSED", "MISTAKES",
-        "IGNORED", "SYNC", "LAG",
-    ];
-    let mut table = Table::new(&head);
-    for peer in &detector.peers {
-        let PeerReading { level, phi, missed, mistakes, ignored, .. } = peer;
-        table.row([
-            name(peer.name.as_deref(), peer.id),
-            level.clone(),
-            phi.map_or_else(dash, tenths),
-            format!("{}/{}", tenths(peer.suspect_threshold), tenths(peer.failed_threshold)),
-            whole(peer.mean_ms),
-            whole(peer.deviation_ms),
-            whole(peer.acceptable_pause_ms),
-            whole(peer.silence_ms),
-            missed.to_string(),
-            mistakes.to_string(),
-            ignored.total().to_string(),
-            whole(peer.oldest_sync_ms),
-            whole(peer.scheduling_lag_ms),
-        ]);
-    }
-    table.render()
+    let limits = |peer: &PeerReading| {
+        format!("{}/{}", tenths(peer.suspect_threshold), tenths(peer.failed_threshold))
+    };
+    let columns = Table::of(&detector.peers)
+        .column("PEER", |peer| name(peer.name.as_deref(), peer.id))
+        .column("LEVEL", |peer| &peer.level)
+        .column("PHI", |peer| or_dash(peer.phi.map(tenths)))
+        .column("LIMITS", limits)
+        .column("MEAN", |peer| whole(peer.mean_ms))
+        .column("DEV", |peer| whole(peer.deviation_ms))
+        .column("PAUSE", |peer| whole(peer.acceptable_pause_ms))
+        .column("SILENCE", |peer| whole(peer.silence_ms))
+        .column("MISSED", |peer| peer.missed)
+        .column("MISTAKES", |peer| peer.mistakes)
+        .column("IGNORED", |peer| peer.ignored.total())
+        .column("SYNC", |peer| whole(peer.oldest_sync_ms))
+        .column("LAG", |peer| whole(peer.scheduling_lag_ms));
+    columns.table().render()
 }
 
-/// The first `columns` columns. Times of the phases are in milliseconds.
-fn elections_table(elections: &[Election], columns: usize) -> String {
+/// The times of the phases are in milliseconds.
+fn elections_table(elections: &[Election], shows_phases: bool) -> String {
     if elections.is_empty() {
         return "no elections are known\n".to_owned();
     }
-    let mut table = Table::new(&ELECTION_COLUMNS[..columns]);
-    for election in elections {
-        let [silence, pre_vote, vote, ready] = phases(&election.phases);
-        table.row(
-            [
-                election.term.to_string(),
-                name(election.leader_name.as_deref(), election.leader),
-                previous(election),
-                show_time(election.at_ms),
-                reason(election),
-                silence,
-                pre_vote,
-                vote,
-                ready,
-            ]
-            .into_iter()
-            .take(columns),
-        );
+    let mut columns = Table::of(elections)
+        .column("TERM", |election| election.term)
+        .column("LEADER", |election| name(election.leader_name.as_deref(), election.leader))
+        .column("BEFORE", previous)
+        .column("TIME", |election| show_time(election.at_ms))
+        .column("WHY", reason);
+    if shows_phases {
+        columns = columns
+            .column("SILENCE", |election| or_dash(election.phases.silence_ms))
+            .column("PRE-VOTE", |election| or_dash(election.phases.pre_vote_ms))
+            .column("VOTE", |election| or_dash(election.phases.vote_ms))
+            .column("READY", |election| or_dash(election.phases.ready_ms));
     }
-    table.render()
+    columns.table().render()
 }
 
 /// The cause with its measured values, short enough for a column.
 fn reason(election: &Election) -> String {
-    let number = |of: &str| election.numbers.get(of).copied().map_or_else(dash, tenths);
+    let number = |of: &str| or_dash(election.numbers.get(of).copied().map(tenths));
     match election.cause() {
         ElectionCause::Silence => {
             format!("silence: phi {} > {}", number("phi"), number("threshold"))
@@ -239,23 +221,13 @@ fn reason(election: &Election) -> String {
     }
 }
 
-fn phases(phases: &ElectionPhases) -> [String; 4] {
-    let ElectionPhases { silence_ms, pre_vote_ms, vote_ms, ready_ms } = phases;
-    [silence_ms, pre_vote_ms, vote_ms, ready_ms]
-        .map(|phase_ms| phase_ms.map_or_else(dash, |phase_ms| phase_ms.to_string()))
-}
-
 fn previous(election: &Election) -> String {
-    election.previous.map_or_else(dash, |id| name(election.previous_name.as_deref(), id))
+    or_dash(election.previous.map(|id| name(election.previous_name.as_deref(), id)))
 }
 
 /// The name of a node, or its id in parentheses if it is no longer a member.
 fn name(known: Option<&str>, id: u64) -> String {
     known.map_or_else(|| format!("({id})"), str::to_owned)
-}
-
-fn dash() -> String {
-    "-".to_owned()
 }
 
 /// Formats with one decimal, which is omitted if it is zero.
@@ -271,6 +243,7 @@ fn whole(number: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use mainstay_client::ElectionPhases;
 
     use std::collections::BTreeMap;
 
@@ -361,7 +334,7 @@ mod tests {
         (node.scheduling_lag_ms, node.oldest_sync_ms) = (12_345.6, 123_456.7);
         let text = headline(&detector.node)
             + &peers_table(&detector)
-            + &elections_table(&detector.elections, ELECTION_COLUMNS.len());
+            + &elections_table(&detector.elections, true);
         assert!(text.lines().all(|line| line.chars().count() <= 100), "{text}");
         assert!(!text.contains('…'), "{text}");
         for part in
@@ -409,7 +382,7 @@ mod tests {
 
     #[test]
     fn a_cluster_without_elections_says_so() {
-        assert_eq!(elections_table(&[], BRIEF_COLUMNS), "no elections are known\n");
+        assert_eq!(elections_table(&[], false), "no elections are known\n");
         let unknown = Election { numbers: BTreeMap::new(), ..election("lag", &[]) };
         assert_eq!(reason(&unknown), "lag: - ms");
         assert_eq!(reason(&election("no_leader", &[])), "no leader");

@@ -12,7 +12,12 @@ use mainstay_world::{Instant, spawn, whole_ms};
 use crate::{
     commands::cluster::diagnosis,
     exit::Exit,
-    output::{Output, error_report::note, stdio, table::Table},
+    output::{
+        Output,
+        error_report::note,
+        stdio,
+        table::{Table, yes_or_no},
+    },
 };
 
 /// The timeout, on a fast network, for one call that looks for the cause of a failure.
@@ -123,20 +128,12 @@ async fn query(client: Client, endpoint: Endpoint) -> EndpointHealth {
     EndpointHealth { endpoint, took, result }
 }
 
-fn row(finding: &EndpointHealth) -> [String; 5] {
-    [
-        finding.endpoint.to_string(),
-        finding.status().to_owned(),
-        if finding.takes_writes() { "yes" } else { "no" }.to_owned(),
-        finding.took.as_millis().to_string(),
-        finding.reason(),
-    ]
-}
-
 fn table(findings: &[EndpointHealth]) -> Table {
-    let mut table = Table::new(&["ENDPOINT", "STATUS", "WRITES", "TOOK MS", "REASON"]);
-    for finding in findings {
-        table.row(row(finding));
-    }
-    table
+    Table::of(findings)
+        .column("ENDPOINT", |finding| &finding.endpoint)
+        .column("STATUS", EndpointHealth::status)
+        .column("WRITES", |finding| yes_or_no(finding.takes_writes()))
+        .column("TOOK MS", |finding| finding.took.as_millis())
+        .column("REASON", EndpointHealth::reason)
+        .table()
 }

@@ -16,7 +16,7 @@ use crate::{
         Output,
         format::legible_line,
         stdio,
-        table::{Table, yes_or_no},
+        table::{Table, or_dash, yes_or_no},
     },
 };
 
@@ -185,7 +185,7 @@ fn table(change: &MemberChange) -> Table {
         ("CHANGE", &change.change),
         ("NAME", &change.name),
         ("ID", &change.id),
-        ("REPLACES", &change.replaces.map_or_else(|| "-".to_owned(), |id| id.to_string())),
+        ("REPLACES", &or_dash(change.replaces)),
         ("DRY RUN", &yes_or_no(change.dry_run)),
         ("TOLERATED BEFORE", &change.failures_tolerated_before),
         ("AFTER", &change.failures_tolerated_after),
@@ -200,21 +200,16 @@ fn line(member: &Member) -> String {
 }
 
 fn members_table(cluster: &Cluster) -> Table {
-    let mut table =
-        Table::new(&["NAME", "ID", "ROLE", "VOTE", "HEALTHY", "ZONE", "PEERS", "CLIENTS"]);
-    for member in &cluster.members {
-        table.row([
-            member.name.clone(),
-            member.id.to_string(),
-            member.role.clone(),
-            yes_or_no(member.voter).to_owned(),
-            yes_or_no(member.healthy).to_owned(),
-            member.zone.clone(),
-            member.peer_address.clone(),
-            member.client_urls.join(","),
-        ]);
-    }
-    table
+    Table::of(&cluster.members)
+        .column("NAME", |member| &member.name)
+        .column("ID", |member| member.id)
+        .column("ROLE", |member| &member.role)
+        .column("VOTE", |member| yes_or_no(member.voter))
+        .column("HEALTHY", |member| yes_or_no(member.healthy))
+        .column("ZONE", |member| &member.zone)
+        .column("PEERS", |member| &member.peer_address)
+        .column("CLIENTS", |member| member.client_urls.join(","))
+        .table()
 }
 
 fn json(cluster: &Cluster) -> serde_json::Value {

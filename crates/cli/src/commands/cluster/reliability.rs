@@ -7,7 +7,11 @@ use mainstay_client::{Client, ForcedBreakerState, MemberResults, Reliability};
 use crate::{
     commands::cluster::each_member,
     exit::Exit,
-    output::{Output, format::show_time, table::Table},
+    output::{
+        Output,
+        format::show_time,
+        table::{Table, or_dash},
+    },
 };
 
 #[derive(Debug, Args)]
@@ -84,10 +88,6 @@ fn overview(members: &MemberResults<Reliability>, output: Output) -> String {
     text + &alerts(reports).show_as("alert", output)
 }
 
-fn or_dash(text: Option<String>) -> String {
-    text.unwrap_or_else(|| "-".to_owned())
-}
-
 fn uptime(reports: &[&Reliability]) -> Table {
     let mut table = Table::new(&["NODE", "UPTIME 1H", "24H", "30D", "LAST FAILED CHECK"]);
     for Reliability { node, monitor, .. } in reports {
@@ -121,7 +121,7 @@ fn error_budgets(reports: &[&Reliability]) -> Table {
                 over("1h"),
                 over("6h"),
                 over("3d"),
-                or_dash(budget.alert.clone()),
+                or_dash(budget.alert.as_ref()),
             ]);
         }
     }

@@ -28,7 +28,7 @@ use crate::{
         Output,
         format::{legible, legible_line},
         stdio,
-        table::Table,
+        table::{Table, or_dash, yes_or_no},
     },
 };
 
@@ -127,7 +127,7 @@ fn brief(examination: &Examination, notes: &str) -> String {
                 member.name.clone(),
                 member.role.as_str().to_owned(),
                 member.state.as_str().to_owned(),
-                member.lag.map_or_else(|| "-".to_owned(), |lag| lag.to_string()),
+                or_dash(member.lag),
                 addresses(&member.client_urls),
             ];
             table.row(cells.into_iter().skip(first_column));
@@ -230,35 +230,23 @@ fn summary(cluster: &Cluster, is_leader_stalled: bool) -> String {
     )
 }
 
-fn row(member: &Member, states: &BTreeMap<u64, NodeState>) -> [String; 8] {
-    let state = states.get(&member.id);
-    let column = |number: fn(&NodeState) -> u64| {
-        state.map_or_else(|| "-".to_owned(), |state| number(state).to_string())
-    };
-    [
-        member.name.clone(),
-        member.id.to_string(),
-        member.role.clone(),
-        if member.healthy { "yes" } else { "no" }.to_owned(),
-        column(|state| state.revision),
-        column(|state| state.applied_index),
-        state.map_or_else(|| "-".to_owned(), |state| lag(state, states).to_string()),
-        addresses(&member.client_urls),
-    ]
-}
-
 /// The URLs without `http://`, for one cell of a table.
 fn addresses(urls: &[String]) -> String {
-    urls.iter().map(|url| bare(url)).collect::<Vec<_>>().join(",")
+    urls.iter().map(|url| url.strip_prefix("http://").unwrap_or(url)).collect::<Vec<_>>().join(",")
 }
 
 fn members_table(members: &[Member], states: &BTreeMap<u64, NodeState>) -> Table {
-    let head = ["NAME", "ID", "ROLE", "HEALTHY", "REVISION", "APPLIED", "LAG", "CLIENTS"];
-    let mut table = Table::new(&head);
-    for member in members {
-        table.row(row(member, states));
-    }
-    table
+    let state = |member: &Member| states.get(&member.id);
+    Table::of(members)
+        .column("NAME", |member| &member.name)
+        .column("ID", |member| member.id)
+        .column("ROLE", |member| &member.role)
+        .column("HEALTHY", |member| yes_or_no(member.healthy))
+        .column("REVISION", |member| or_dash(state(member).map(|state| state.revision)))
+        .column("APPLIED", |member| or_dash(state(member).map(|state| state.applied_index)))
+        .column("LAG", |member| or_dash(state(member).map(|state| lag(state, states))))
+        .column("CLIENTS", |member| addresses(&member.client_urls))
+        .table()
 }
 
 /// What each member has verified since its start.
@@ -310,11 +298,6 @@ fn advice(autopilot: &Autopilot) -> String {
             .expect("a string takes all that is written");
     }
     text
-}
-
-/// The client URL, without the scheme if that is `http`.
-fn bare(url: &str) -> &str {
-    url.strip_prefix("http://").unwrap_or(url)
 }
 
 /// The response of `GET /v1/cluster`, extended by the state that each member reports about itself.

@@ -1,6 +1,9 @@
 //! `mainstay get`: reads one key, or the keys of a prefix page by page.
 
-use std::io::{self, IsTerminal, Write};
+use std::{
+    io::{self, IsTerminal, Write},
+    num::NonZero,
+};
 
 use anyhow::bail;
 use bytes::Bytes;
@@ -17,7 +20,7 @@ use crate::{
         error_report::note,
         format::{Encoding, legible},
         stdio::BufferedStdout,
-        table::Table,
+        table::{Table, or_dash},
     },
 };
 
@@ -282,18 +285,14 @@ fn page_request(arguments: &GetArguments) -> PageRequest {
 }
 
 fn table(pairs: &[KeyValue], encoding: Encoding) -> String {
-    let mut table = Table::new(&["KEY", "VALUE", "CREATED", "MODIFIED", "VERSION", "LEASE"]);
-    for pair in pairs {
-        table.row([
-            encoding.show(&pair.key),
-            encoding.show(&pair.value),
-            pair.create_revision.to_string(),
-            pair.mod_revision.to_string(),
-            pair.version.to_string(),
-            if pair.lease == 0 { "-".to_owned() } else { pair.lease.to_string() },
-        ]);
-    }
-    table.render()
+    let columns = Table::of(pairs)
+        .column("KEY", |pair| encoding.show(&pair.key))
+        .column("VALUE", |pair| encoding.show(&pair.value))
+        .column("CREATED", |pair| pair.create_revision)
+        .column("MODIFIED", |pair| pair.mod_revision)
+        .column("VERSION", |pair| pair.version)
+        .column("LEASE", |pair| or_dash(NonZero::new(pair.lease)));
+    columns.table().render()
 }
 
 /// Prints how stale a response may be.

@@ -127,8 +127,7 @@ fn show_granted(lease: LeaseGranted, verb: &str, output: Output) -> anyhow::Resu
 async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let response = client.leases().await?;
     let ids: Vec<_> = response.value.iter().map(u64::to_string).collect();
-    let mut table = Table::new(&["LEASE"]);
-    ids.iter().for_each(|id| table.row([id.clone()]));
+    let table = Table::of(&ids).column("LEASE", |id| id).table();
     let document = json!({ "revision": response.header.revision.to_string(), "leases": ids });
     stdio::show(output, &document, &ids.join("\n"), table)
 }

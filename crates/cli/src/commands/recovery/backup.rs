@@ -23,7 +23,7 @@ use crate::{
         error_report::note,
         format::{legible_line, show_ms, show_write_time},
         stdio::{print, show_json, show_text},
-        table::Table,
+        table::{Table, or_dash},
     },
 };
 
@@ -170,7 +170,7 @@ fn status_text(backup: &Backup, output: Output) -> String {
     let Some(archive) = &backup.archive else {
         return "this cluster has no archive; start its nodes with --archive URL".to_owned();
     };
-    let shown = |point: &Option<BackupPoint>| point.as_ref().map_or("-".to_owned(), self::point);
+    let shown = |point: &Option<BackupPoint>| or_dash(point.as_ref().map(self::point));
     let mut rows = vec![
         ("archive", archive.clone()),
         ("restorable_from", shown(&backup.oldest)),
@@ -179,30 +179,23 @@ fn status_text(backup: &Backup, output: Output) -> String {
         ("not_archived_bytes", backup.log_bytes.to_string()),
         ("gaps", backup.gaps.to_string()),
     ];
-    for range in &backup.earlier {
-        rows.push((
-            "also_restorable",
-            format!("{} to {}", point(&range.oldest), point(&range.newest)),
-        ));
-    }
+    let ranges = backup.earlier.iter();
+    let ranges =
+        ranges.map(|range| format!("{} to {}", point(&range.oldest), point(&range.newest)));
+    rows.extend(ranges.map(|range| ("also_restorable", range)));
     rows.extend(backup.audit_age_ms.map(|ms| ("inventory", format!("{} ago", show_ms(ms)))));
     if !backup.keys.is_empty() {
         rows.push(("keys", backup.keys.join(", ")));
     }
-    if let Some(trouble) = &backup.trouble {
-        rows.push(("trouble", trouble.clone()));
-    }
-    if let Some(successor) = backup.successor {
-        rows.push(("ended_for_cluster", successor.to_string()));
-    }
+    rows.extend(backup.trouble.clone().map(|trouble| ("trouble", trouble)));
+    rows.extend(backup.successor.map(|successor| ("ended_for_cluster", successor.to_string())));
     let mut table = Table::new(&["PROPERTY", "VALUE"]).with_whole_last_column();
     rows.into_iter().for_each(|(name, value)| table.row([name.to_owned(), value]));
     table.show(output)
 }
 
 fn point(point: &BackupPoint) -> String {
-    let revision = point.revision.map_or("-".to_owned(), |revision| revision.to_string());
-    format!("revision {revision} of {}", show_write_time(point.time_ms))
+    format!("revision {} of {}", or_dash(point.revision), show_write_time(point.time_ms))
 }
 
 /// Prints the bases, the oldest first.

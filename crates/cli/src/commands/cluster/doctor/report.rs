@@ -23,16 +23,12 @@ pub(super) fn lines(findings: &[Finding]) -> String {
 /// A table, then what to do about each problem that the diagnosis leaves out, the worst first. The
 /// diagnosis comes last, because a terminal shows the end.
 pub(super) fn table(findings: &[Finding], diagnosis: Option<&Diagnosis>) -> String {
-    let mut table = Table::new(&["STATUS", "CHECK", "NODE", "FOUND"]);
-    for finding in findings {
-        table.row([
-            finding.verdict.as_str().to_owned(),
-            finding.check.to_owned(),
-            finding.subject.clone(),
-            finding.found.clone(),
-        ]);
-    }
-    let mut text = table.render();
+    let columns = Table::of(findings)
+        .column("STATUS", |finding| finding.verdict.as_str())
+        .column("CHECK", |finding| finding.check)
+        .column("NODE", |finding| &finding.subject)
+        .column("FOUND", |finding| &finding.found);
+    let mut text = columns.table().render();
     let is_diagnosed = |finding: &Finding| {
         finding.is_diagnosed || diagnosis.is_some() && finding.verdict == Verdict::Fail
     };

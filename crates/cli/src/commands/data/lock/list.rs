@@ -1,10 +1,16 @@
 //! `mainstay lock --list`: who holds what, a line for each holder.
 
-use mainstay_client::{Client, LockHolder, LockStatus};
+use mainstay_client::{Client, LockStatus};
 
 use crate::{
     exit::Exit,
-    output::{Output, error_report::note, format::escaped, stdio, table::Table},
+    output::{
+        Output,
+        error_report::note,
+        format::escaped,
+        stdio,
+        table::{Table, or_dash},
+    },
 };
 
 pub(super) async fn run(prefix: String, client: &Client, output: Output) -> anyhow::Result<Exit> {
@@ -17,31 +23,27 @@ pub(super) async fn run(prefix: String, client: &Client, output: Output) -> anyh
             Err(error) => note(&format!("the lock {prefix:?} may be blocked: {error}"), output),
         }
     }
-    let mut table =
-        Table::new(&["NAME", "LIMIT", "TOKEN", "LEASE", "VALUE", "WAITING", "BLOCKED BY"]);
-    list.locks.iter().flat_map(rows).for_each(|row| table.row(row));
-    stdio::show_text(output, &list, &table.show(output))?;
+    stdio::show_text(output, &list, &table(&list.locks).show(output))?;
     if list.more {
         note("there may be more locks; give the beginning of their names", output);
     }
     Ok(Exit::Done)
 }
 
-fn rows(lock: &LockStatus) -> Vec<[String; 7]> {
-    let row = |holder: Option<&LockHolder>| {
-        let or_dash = |cell: Option<String>| cell.filter(|it| !it.is_empty()).unwrap_or("-".into());
-        [
-            escaped(&lock.name),
-            lock.limit.to_string(),
-            or_dash(holder.map(|holder| holder.token.to_string())),
-            or_dash(holder.map(|holder| holder.lease.to_string())),
-            or_dash(holder.map(|holder| escaped(&holder.value))),
-            lock.waiting.to_string(),
-            or_dash(lock.blocked_by.as_deref().map(escaped)),
-        ]
-    };
-    if lock.holders.is_empty() {
-        return vec![row(None)];
-    }
-    lock.holders.iter().map(|holder| row(Some(holder))).collect()
+/// A row for each holder, and one for each lock without a holder.
+fn table(locks: &[LockStatus]) -> Table {
+    let rows = locks.iter().flat_map(|lock| {
+        let holders = lock.holders.iter().map(Some).chain(lock.holders.is_empty().then_some(None));
+        holders.map(move |holder| (lock, holder))
+    });
+    let text = |bytes: Option<&[u8]>| or_dash(bytes.filter(|it| !it.is_empty()).map(escaped));
+    Table::of(rows)
+        .column("NAME", |(lock, _holder)| escaped(&lock.name))
+        .column("LIMIT", |(lock, _holder)| lock.limit)
+        .column("TOKEN", |(_lock, holder)| or_dash(holder.map(|holder| holder.token)))
+        .column("LEASE", |(_lock, holder)| or_dash(holder.map(|holder| holder.lease)))
+        .column("VALUE", |(_lock, holder)| text(holder.map(|holder| &holder.value[..])))
+        .column("WAITING", |(lock, _holder)| lock.waiting)
+        .column("BLOCKED BY", |(lock, _holder)| text(lock.blocked_by.as_deref()))
+        .table()
 }

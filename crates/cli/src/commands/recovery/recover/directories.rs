@@ -14,7 +14,7 @@ use crate::{
     commands::recovery::new_cluster::source,
     output::{
         format::{count_irregular, show_write_time},
-        table::Table,
+        table::{Table, yes_or_no},
     },
 };
 
@@ -41,44 +41,32 @@ pub(super) fn text(findings: &RecoveryReport, state: &RestoreSummary) -> String 
 }
 
 fn directories_table(findings: &RecoveryReport) -> String {
-    let mut table = Table::new(&["DIRECTORY", "NODE", "LAST ENTRY", "SAVED COMMIT", "NOTES"]);
-    for (at, directory) in findings.directories.iter().enumerate() {
-        let mut notes = Vec::new();
-        if at == findings.best {
-            notes.push("goes furthest");
-        }
-        if directory.torn {
-            notes.push("last write cut short");
-        }
-        if !directory.damage.is_empty() {
-            notes.push("damaged");
-        }
-        if directory.removed {
-            notes.push("was removed from the cluster");
-        }
-        table.row([
-            directory.path.display().to_string(),
-            directory.name.clone(),
-            place(directory.last),
-            place(directory.committed),
-            notes.join(", "),
-        ]);
-    }
-    table.render()
+    let notes = |(at, directory): (usize, &DirectoryReport)| {
+        let notes = [
+            (at == findings.best).then_some("goes furthest"),
+            directory.torn.then_some("last write cut short"),
+            (!directory.damage.is_empty()).then_some("damaged"),
+            directory.removed.then_some("was removed from the cluster"),
+        ];
+        notes.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    };
+    let columns = Table::of(findings.directories.iter().enumerate())
+        .column("DIRECTORY", |(_at, directory)| directory.path.display())
+        .column("NODE", |(_at, directory)| &directory.name)
+        .column("LAST ENTRY", |(_at, directory)| place(directory.last))
+        .column("SAVED COMMIT", |(_at, directory)| place(directory.committed))
+        .column("NOTES", notes);
+    columns.table().render()
 }
 
 fn members_table(findings: &RecoveryReport) -> String {
-    let mut table = Table::new(&["NAME", "ID", "VOTER", "PEER", "DIRECTORY"]);
-    for member in &findings.members {
-        table.row([
-            member.record.name.clone(),
-            member.id.to_string(),
-            if member.voter { "yes" } else { "no" }.to_owned(),
-            member.record.peer_address.clone(),
-            if member.is_given { "given" } else { "missing" }.to_owned(),
-        ]);
-    }
-    table.render()
+    let columns = Table::of(&findings.members)
+        .column("NAME", |member| &member.record.name)
+        .column("ID", |member| member.id)
+        .column("VOTER", |member| yes_or_no(member.voter))
+        .column("PEER", |member| &member.record.peer_address)
+        .column("DIRECTORY", |member| if member.is_given { "given" } else { "missing" });
+    columns.table().render()
 }
 
 /// The possible data loss, and how uncommitted entries are treated.
