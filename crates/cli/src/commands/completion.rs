@@ -1,11 +1,9 @@
 //! `mainstay completion`: the completion script of a shell.
 
-use std::io::Write;
-
 use clap::Args;
 use clap_complete::Shell;
 
-use crate::{exit::Exit, output::stdio::BufferedStdout};
+use crate::{exit::Exit, output::stdio};
 
 #[derive(Debug, Args)]
 pub(crate) struct CompletionArguments {
@@ -16,8 +14,6 @@ pub(crate) struct CompletionArguments {
 pub(crate) fn run(arguments: &CompletionArguments, mut all: clap::Command) -> anyhow::Result<Exit> {
     let mut script = Vec::new();
     clap_complete::generate(arguments.shell, &mut all, "mainstay", &mut script);
-    let mut screen = BufferedStdout::new();
-    screen.write_all(&script)?;
-    screen.finish()?;
+    stdio::print(str::from_utf8(&script)?)?;
     Ok(Exit::Done)
 }

@@ -1,7 +1,5 @@
 //! `mainstay role`: adds, changes and lists roles.
 
-use std::io::Write as _;
-
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
 use mainstay_client::{
@@ -12,7 +10,7 @@ use mainstay_client::{
 use crate::{
     commands::auth::enable::{add_name, change_auth},
     exit::{Exit, UsageError},
-    output::{Output, format::legible_line, stdio::BufferedStdout, table::Table},
+    output::{Output, format::legible_line, stdio, table::Table},
 };
 
 #[derive(Debug, Args)]
@@ -156,28 +154,15 @@ pub(crate) async fn run(
 }
 
 fn show(roles: &[Role], output: Output) -> anyhow::Result<Exit> {
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple => {
-            for role in roles {
-                writeln!(screen, "{}", legible_line(&role.name))?;
-                for permission in &role.permissions {
-                    writeln!(screen, "  {}", legible_line(&described(permission)))?;
-                }
-            }
-        }
-        Output::Table => {
-            let mut table = Table::new(&["ROLE", "PERMISSIONS"]).with_whole_last_column();
-            for role in roles {
-                let permissions: Vec<String> = role.permissions.iter().map(described).collect();
-                table.row([role.name.clone(), permissions.join("; ")]);
-            }
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&roles)?,
+    let mut text = String::new();
+    let mut table = Table::new(&["ROLE", "PERMISSIONS"]).with_whole_last_column();
+    for role in roles {
+        let permissions: Vec<String> = role.permissions.iter().map(described).collect();
+        text += &format!("{}\n", legible_line(&role.name));
+        text.extend(permissions.iter().map(|it| format!("  {}\n", legible_line(it))));
+        table.row([role.name.clone(), permissions.join("; ")]);
     }
-    screen.finish()?;
-    Ok(Exit::Done)
+    stdio::show(output, &roles, &text, table)
 }
 
 fn described(permission: &Permission) -> String {

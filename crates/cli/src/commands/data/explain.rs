@@ -3,8 +3,6 @@
 
 mod key_usage;
 
-use std::io::Write;
-
 use clap::Args;
 use mainstay_client::{
     Client, ErrorCode, GetRequest, KeyValue, Lease, diagnosis::text::count, pair_json,
@@ -17,7 +15,7 @@ use crate::{
     output::{
         Output,
         format::{Encoding, show_ms},
-        stdio::{BufferedStdout, note, show_json},
+        stdio::{note, show_json, show_text},
         table::cut,
     },
 };
@@ -61,20 +59,14 @@ pub(crate) async fn run(
         }
         return Ok(Exit::NotHeld);
     };
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Json => screen.json(&serde_json::json!({
-            "versions": explanation.versions.iter().map(pair_json).collect::<Vec<_>>(),
-            "lease": explanation.lease,
-            "end": explanation.end,
-            "authors": explanation.usage.authors.values().rev().collect::<Vec<_>>(),
-            "nodes": explanation.usage.nodes,
-        }))?,
-        Output::Simple | Output::Table => {
-            screen.write_all(text(&explanation, arguments.encoding.encoding()).as_bytes())?;
-        }
-    }
-    screen.finish()?;
+    let document = serde_json::json!({
+        "versions": explanation.versions.iter().map(pair_json).collect::<Vec<_>>(),
+        "lease": explanation.lease,
+        "end": explanation.end,
+        "authors": explanation.usage.authors.values().rev().collect::<Vec<_>>(),
+        "nodes": explanation.usage.nodes,
+    });
+    show_text(output, &document, &text(&explanation, arguments.encoding.encoding()))?;
     Ok(Exit::Done)
 }
 

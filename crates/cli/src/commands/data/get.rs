@@ -19,7 +19,7 @@ use crate::{
         Output,
         error_report::note,
         format::{Encoding, legible},
-        stdio::BufferedStdout,
+        stdio::{self, BufferedStdout},
         table::{Table, or_dash},
     },
 };
@@ -169,22 +169,10 @@ async fn count(arguments: GetArguments, client: &Client, output: Output) -> anyh
     let request = PageRequest { count_only: true, ..page_request(&arguments) };
     let response = client.page(&request).await?;
     note_staleness(&response.header, output);
-    let mut screen = BufferedStdout::new();
     let Page { revision, count, .. } = response.value;
-    match output {
-        Output::Simple => writeln!(screen, "{count}")?,
-        Output::Table => {
-            let mut table = Table::new(&["COUNT", "REVISION"]);
-            table.row([count.to_string(), revision.to_string()]);
-            screen.write_all(table.render().as_bytes())?;
-        }
-        Output::Json => screen.json(&serde_json::json!({
-            "revision": revision.to_string(),
-            "count": count.to_string(),
-        }))?,
-    }
-    screen.finish()?;
-    Ok(Exit::Done)
+    let (revision, count) = (revision.to_string(), count.to_string());
+    let table = Table::of_row([("COUNT", &count), ("REVISION", &revision)]);
+    stdio::show(output, &serde_json::json!({ "revision": revision, "count": count }), &count, table)
 }
 
 /// Prints the pages as they arrive, so that memory does not grow with the number of keys.

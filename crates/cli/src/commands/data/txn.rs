@@ -6,11 +6,7 @@
 
 mod parser;
 
-use std::{
-    fs::File,
-    io::{self, Write},
-    path::PathBuf,
-};
+use std::{fs::File, io, path::PathBuf};
 
 use anyhow::bail;
 use clap::Args;
@@ -29,7 +25,7 @@ use crate::{
         put::{WriteArguments, read_input},
     },
     exit::{Exit, UsageError},
-    output::{Output, format::escaped, stdio::BufferedStdout},
+    output::{Output, format::escaped, stdio},
 };
 
 #[derive(Debug, Args)]
@@ -91,20 +87,10 @@ pub(crate) async fn run(
         Some(json) => client.txn_as_written(request, json).await?.value,
         None => client.txn(request).await?.value,
     };
-    let mut screen = BufferedStdout::new();
-    match output {
-        Output::Simple | Output::Table => {
-            let verdict = if response.outcome.succeeded { "succeeded" } else { "failed" };
-            writeln!(screen, "{verdict}, revision {}", response.revision)?;
-            print_outcome(&mut screen, &response.outcome, 1)?;
-        }
-        Output::Json => {
-            let mut json = txn_outcome_json(&response.outcome);
-            json["revision"] = response.revision.to_string().into();
-            screen.json(&json)?;
-        }
-    }
-    screen.finish()?;
+    let mut document = txn_outcome_json(&response.outcome);
+    document["revision"] = response.revision.to_string().into();
+    let headline = format!("{}, revision {}\n", verdict(&response.outcome), response.revision);
+    stdio::show_text(output, &document, &(headline + &operation_lines(&response.outcome, 1)))?;
     Ok(if response.outcome.succeeded { Exit::Done } else { Exit::NotHeld })
 }
 
@@ -135,35 +121,28 @@ fn read(file: &PathBuf) -> anyhow::Result<(Txn, Vec<u8>)> {
     }
 }
 
-/// Prints one line for each operation; nested transactions are indented.
-fn print_outcome(
-    screen: &mut impl Write,
-    outcome: &TxnOutcome,
-    depth: usize,
-) -> anyhow::Result<()> {
+const fn verdict(outcome: &TxnOutcome) -> &'static str {
+    if outcome.succeeded { "succeeded" } else { "failed" }
+}
+
+/// One line for each operation; nested transactions are indented.
+fn operation_lines(outcome: &TxnOutcome, depth: usize) -> String {
     let indent = "  ".repeat(depth);
-    for operation in &outcome.operations {
-        match operation {
-            OperationOutcome::Put(put) => {
-                let what = if put.created { "created" } else { "replaced" };
-                writeln!(screen, "{indent}put: {what}")?;
-            }
-            OperationOutcome::Deleted(delete) => {
-                writeln!(screen, "{indent}del: deleted {}", delete.deleted)?;
-            }
-            OperationOutcome::Range(range) => {
-                writeln!(screen, "{indent}get: {} of {}", range.pairs.len(), range.count)?;
-                for pair in &range.pairs {
-                    let (key, value) = (escaped(&pair.key), escaped(&pair.value));
-                    writeln!(screen, "{indent}  {key}\t{value}")?;
-                }
-            }
-            OperationOutcome::Txn(nested) => {
-                let verdict = if nested.succeeded { "succeeded" } else { "failed" };
-                writeln!(screen, "{indent}txn: {verdict}")?;
-                print_outcome(screen, nested, depth + 1)?;
-            }
+    let lines = |operation: &OperationOutcome| match operation {
+        OperationOutcome::Put(put) => {
+            format!("{indent}put: {}\n", if put.created { "created" } else { "replaced" })
         }
-    }
-    Ok(())
+        OperationOutcome::Deleted(delete) => format!("{indent}del: deleted {}\n", delete.deleted),
+        OperationOutcome::Range(range) => {
+            let mut text = format!("{indent}get: {} of {}\n", range.pairs.len(), range.count);
+            for pair in &range.pairs {
+                text += &format!("{indent}  {}\t{}\n", escaped(&pair.key), escaped(&pair.value));
+            }
+            text
+        }
+        OperationOutcome::Txn(nested) => {
+            format!("{indent}txn: {}\n{}", verdict(nested), operation_lines(nested, depth + 1))
+        }
+    };
+    outcome.operations.iter().map(lines).collect()
 }

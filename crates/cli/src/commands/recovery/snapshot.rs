@@ -27,8 +27,8 @@ use crate::{
     output::{
         Output,
         format::show_write_time,
-        stdio::{line, show_json},
-        table::Table,
+        stdio,
+        table::{Table, or_dash},
     },
 };
 
@@ -220,7 +220,7 @@ impl Drop for TemporarySnapshotFile {
     }
 }
 
-fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<()> {
+fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<Exit> {
     let SnapshotStatus { head, position, digest, bytes, key_id } = status;
     let key_id = key_id.map(|id| id.to_string());
     let rows = [
@@ -233,30 +233,19 @@ fn show(status: &SnapshotStatus, path: &Path, output: Output) -> anyhow::Result<
         ("sequence", position.sequence.to_string()),
         ("state_hash", format!("{:032x}", position.hash)),
     ];
-    let written = show_write_time(position.wall_ms);
-    match output {
-        Output::Simple => {
-            let rows = rows.iter().map(|(name, value)| format!("{name}\t{value}\n"));
-            let (rows, key_id) = (rows.collect::<String>(), key_id.as_deref().unwrap_or("-"));
-            line(&format!("{rows}last_write\t{written}\nkey_id\t{key_id}"))
-        }
-        Output::Table => {
-            let mut table = Table::new(&["REVISION", "SEQUENCE", "LAST WRITE", "BYTES", "KEY"]);
-            table.row([
-                position.revision.to_string(),
-                position.sequence.to_string(),
-                written,
-                bytes.to_string(),
-                key_id.unwrap_or_else(|| "-".to_owned()),
-            ]);
-            line(table.render().trim_end())
-        }
-        Output::Json => {
-            let mut document = json!({ "last_write_ms": position.wall_ms, "key_id": key_id });
-            for (name, value) in rows {
-                document[name] = value.into();
-            }
-            show_json(&document)
-        }
+    let (written, key) = (show_write_time(position.wall_ms), or_dash(key_id.as_ref()));
+    let mut document = json!({ "last_write_ms": position.wall_ms, "key_id": key_id });
+    let mut text = String::new();
+    for (name, value) in rows {
+        text += &format!("{name}\t{value}\n");
+        document[name] = value.into();
     }
+    let table = Table::of_row([
+        ("REVISION", &position.revision),
+        ("SEQUENCE", &position.sequence),
+        ("LAST WRITE", &written),
+        ("BYTES", bytes),
+        ("KEY", &key),
+    ]);
+    stdio::show(output, &document, &format!("{text}last_write\t{written}\nkey_id\t{key}"), table)
 }

@@ -1,6 +1,6 @@
 //! `mainstay backup key`: makes and shows key files; and the flag by which other commands get one.
 
-use std::{io::Write as _, path::PathBuf};
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use mainstay_disaster_recovery::{CLEAR_ENTRY, EncryptionKeys, KeyFile};
@@ -8,7 +8,12 @@ use serde_json::json;
 
 use crate::{
     exit::UsageError,
-    output::{Output, error_report::note, stdio::BufferedStdout, table::Table},
+    output::{
+        Output,
+        error_report::note,
+        stdio::{print, show_json},
+        table::Table,
+    },
 };
 
 /// The key file of a command that reads an archive, or reads or writes a snapshot.
@@ -78,7 +83,6 @@ pub(super) fn run(command: &KeyCommand, output: Output) -> anyhow::Result<()> {
 
 fn show(keys: &EncryptionKeys, output: Output) -> anyhow::Result<()> {
     let mut table = Table::new(&["ID", "USE"]);
-    let mut screen = BufferedStdout::new();
     for (at, id) in keys.names().into_iter().enumerate() {
         let purpose = match (at == 0, id == CLEAR_ENTRY) {
             (true, false) => "writes and reads",
@@ -87,13 +91,9 @@ fn show(keys: &EncryptionKeys, output: Output) -> anyhow::Result<()> {
             (false, true) => "reads what is not encrypted, without authentication",
         };
         match output {
-            Output::Simple => writeln!(screen, "{id}\t{purpose}")?,
-            Output::Table => table.row([id, purpose.to_owned()]),
-            Output::Json => screen.json(&json!({ "id": id, "writes": at == 0 }))?,
+            Output::Json => show_json(&json!({ "id": id, "writes": at == 0 }))?,
+            Output::Simple | Output::Table => table.row([id, purpose.to_owned()]),
         }
     }
-    if output == Output::Table {
-        screen.write_all(table.render().as_bytes())?;
-    }
-    screen.finish()
+    print(&table.show(output))
 }
