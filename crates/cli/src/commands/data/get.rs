@@ -9,7 +9,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use clap::{Args, ValueEnum};
 use mainstay_client::{
-    CallError, Client, Consistency, GetRequest, KeyValue, Page, PageRequest, ResponseMetadata,
+    Client, Consistency, GetRequest, KeyValue, Page, PageRequest, Response, ResponseMetadata,
     Staleness, pair_json,
 };
 
@@ -177,11 +177,17 @@ async fn count(arguments: GetArguments, client: &Client, output: Output) -> anyh
 
 /// Prints the pages as they arrive, so that memory does not grow with the number of keys.
 async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let mut pages = LimitedRangePages::new(client, &arguments, output);
+    let (mut request, mut remaining) = (page_request(&arguments), arguments.limit);
     let mut screen = BufferedStdout::new();
     let encoding = arguments.encoding.encoding();
-    let mut is_first = true;
-    while let Some(page) = pages.next().await? {
+    loop {
+        let limit = remaining.and_then(|pairs| u32::try_from(pairs.min(PAGE_MAX)).ok());
+        request.limit = Some(limit.unwrap_or(PAGE));
+        let Response { header, value: page } = client.page(&request).await?;
+        let is_first = request.cursor.is_none();
+        if is_first {
+            note_staleness(&header, output);
+        }
         match output {
             Output::Simple => {
                 for pair in &page.pairs {
@@ -212,54 +218,17 @@ async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyho
                 }
             }
         }
-        is_first = false;
+        remaining = remaining.map(|pairs| pairs.saturating_sub(page.pairs.len() as u64));
+        request.cursor = page.cursor;
+        if request.cursor.is_none() || remaining == Some(0) {
+            break;
+        }
     }
     if output == Output::Json {
         screen.write_all(b"]}\n")?;
     }
     screen.finish()?;
     Ok(Exit::Done)
-}
-
-/// The pages of a request, up to the limit of the command line.
-struct LimitedRangePages<'a> {
-    client: &'a Client,
-    request: PageRequest,
-    /// Pairs that may still be read.
-    remaining: u64,
-    is_done: bool,
-    output: Output,
-}
-
-impl<'a> LimitedRangePages<'a> {
-    fn new(client: &'a Client, arguments: &GetArguments, output: Output) -> Self {
-        Self {
-            client,
-            request: page_request(arguments),
-            remaining: arguments.limit.unwrap_or(u64::MAX),
-            is_done: false,
-            output,
-        }
-    }
-
-    async fn next(&mut self) -> Result<Option<Page>, CallError> {
-        if self.is_done {
-            return Ok(None);
-        }
-        let limit = u32::try_from(self.remaining.min(PAGE_MAX)).unwrap_or(PAGE);
-        self.request.limit = Some(if self.remaining == u64::MAX { PAGE } else { limit });
-        let response = self.client.page(&self.request).await?;
-        if self.request.cursor.is_none() {
-            note_staleness(&response.header, self.output);
-        }
-        let page = response.value;
-        if self.remaining != u64::MAX {
-            self.remaining = self.remaining.saturating_sub(page.pairs.len() as u64);
-        }
-        self.is_done = page.cursor.is_none() || self.remaining == 0;
-        self.request.cursor.clone_from(&page.cursor);
-        Ok(Some(page))
-    }
 }
 
 fn page_request(arguments: &GetArguments) -> PageRequest {
