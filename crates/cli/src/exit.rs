@@ -138,23 +138,40 @@ pub(crate) struct ResultNotPrinted;
 #[error("{0}")]
 pub(crate) struct ExternalServerUnavailable(pub(crate) String);
 
-/// It is unknown whether the leadership was transferred. The advice for this differs from that for
-/// a write.
-#[derive(Debug, thiserror::Error)]
-#[error("it is unknown who leads now")]
-pub(crate) struct LeaderTransferOutcomeUnknown;
+/// A change of the cluster that may have taken effect. The advice for it differs from that for a
+/// write; repeating a switchover, for example, would undo it.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+pub(crate) enum UnknownOutcome {
+    #[error("it is unknown who leads now")]
+    LeaderTransfer,
+    #[error("it is unknown who is a member now")]
+    MemberChange,
+    #[error("the order is not known to have been carried out")]
+    SiteOrder,
+}
 
-/// It is unknown whether the membership was changed. The advice for this differs from that for a
-/// write.
-#[derive(Debug, thiserror::Error)]
-#[error("it is unknown who is a member now")]
-pub(crate) struct MemberChangeOutcomeUnknown;
+impl UnknownOutcome {
+    /// Adds this context to `error` if that is the error of a call whose outcome is unknown.
+    pub(crate) fn mark(self, error: impl Into<anyhow::Error>) -> anyhow::Error {
+        let error = error.into();
+        let is_unknown = |call: &CallError| call.took_effect == TookEffect::Unknown;
+        if error.downcast_ref().is_some_and(is_unknown) { error.context(self) } else { error }
+    }
 
-/// Marks the error of an order to two sites that may have been carried out. Repeating a switchover
-/// would undo it.
-#[derive(Debug, thiserror::Error)]
-#[error("the order is not known to have been carried out")]
-pub(crate) struct SiteOrderOutcomeUnknown;
+    pub(crate) const fn advice(self) -> &'static str {
+        match self {
+            Self::LeaderTransfer => {
+                "`mainstay status` shows who leads; ask again if that is not who should"
+            }
+            Self::MemberChange => {
+                "`mainstay member list` shows who is a member; ask again if that is not as it should be"
+            }
+            Self::SiteOrder => {
+                "`mainstay dr status` with both sites as endpoints shows which one takes writes"
+            }
+        }
+    }
+}
 
 #[cfg(test)]
 mod tests {

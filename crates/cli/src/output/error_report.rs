@@ -10,10 +10,7 @@ use mainstay_client::{
 use serde::Serialize;
 
 use crate::{
-    exit::{
-        LeaderTransferOutcomeUnknown, MemberChangeOutcomeUnknown, ResultNotPrinted,
-        SiteOrderOutcomeUnknown, UsageError,
-    },
+    exit::{ResultNotPrinted, UnknownOutcome, UsageError},
     output::{Output, format::legible_json, stdio},
 };
 
@@ -24,7 +21,7 @@ struct ErrorReport {
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    took_effect: Option<&'static str>,
+    took_effect: Option<TookEffect>,
     #[serde(skip_serializing_if = "Option::is_none")]
     advice: Option<String>,
 }
@@ -69,16 +66,9 @@ impl ErrorReport {
             (_, Some(WatchError::Ended { next_revision, .. })) => {
                 Some(format!("go on with --from-revision {next_revision}"))
             }
-            (Some(_), None) if error.is::<LeaderTransferOutcomeUnknown>() => Some(
-                "`mainstay status` shows who leads; ask again if that is not who should".to_owned(),
-            ),
-            (Some(_), None) if error.is::<MemberChangeOutcomeUnknown>() => Some(
-                "`mainstay member list` shows who is a member; ask again if that is not as it should be"
-                    .to_owned(),
-            ),
-            (Some(_), None) if error.is::<SiteOrderOutcomeUnknown>() => Some(
-                "`mainstay dr status` with both sites as endpoints shows which one takes writes".to_owned(),
-            ),
+            (Some(_), None) if let Some(unknown) = error.downcast_ref::<UnknownOutcome>() => {
+                Some(unknown.advice().to_owned())
+            }
             (Some(call), None) => advice(call),
             (None, None) if error.is::<ResultNotPrinted>() => {
                 Some("do not repeat it; look at what is there now instead".to_owned())
@@ -95,12 +85,8 @@ impl ErrorReport {
             error: for_command_line(chain(error)),
             code: call.and_then(|call| call.code()).map(str::to_owned),
             took_effect: match call {
-                Some(call) => Some(match call.took_effect {
-                    TookEffect::Yes => "yes",
-                    TookEffect::No => "no",
-                    TookEffect::Unknown => "unknown",
-                }),
-                None => error.is::<ResultNotPrinted>().then_some("yes"),
+                Some(call) => Some(call.took_effect),
+                None => error.is::<ResultNotPrinted>().then_some(TookEffect::Yes),
             },
             advice,
         }
@@ -236,7 +222,7 @@ mod tests {
     #[test]
     fn a_lost_transfer_is_not_advised_to_be_repeated_with_a_key() {
         let lost = Err::<(), _>(refused("outcome_unknown", TookEffect::Unknown));
-        let error = lost.context(LeaderTransferOutcomeUnknown).expect_err("an error");
+        let error = lost.context(UnknownOutcome::LeaderTransfer).expect_err("an error");
         let text = ErrorReport::of(&error).text();
         assert!(
             text.starts_with("error: it is unknown who leads now: the request failed"),
@@ -258,7 +244,7 @@ mod tests {
         let error =
             anyhow::Error::from(std::io::Error::other("no space")).context(ResultNotPrinted);
         let report = ErrorReport::of(&error);
-        assert_eq!(report.took_effect, Some("yes"));
+        assert_eq!(report.took_effect, Some(TookEffect::Yes));
         let text = report.text();
         assert!(text.starts_with("error: the request was carried out, but"), "{text}");
         assert!(text.contains("no space") && text.contains("do not repeat it"), "{text}");

@@ -1,11 +1,10 @@
 //! `mainstay leader`: transfers the leadership to another node.
 
-use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use mainstay_client::{Client, LeaderChange, TookEffect};
+use mainstay_client::{Client, LeaderChange};
 
 use crate::{
-    exit::{Exit, LeaderTransferOutcomeUnknown},
+    exit::{Exit, UnknownOutcome},
     output::{Output, stdio, table::Table},
 };
 
@@ -30,13 +29,8 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let LeaderCommand::Transfer { node } = &arguments.command;
-    let change = match client.transfer_leadership(node.as_deref()).await {
-        Ok(response) => response.value,
-        Err(error) if error.took_effect == TookEffect::Unknown => {
-            return Err(error).context(LeaderTransferOutcomeUnknown);
-        }
-        Err(error) => return Err(error.into()),
-    };
+    let changed = client.transfer_leadership(node.as_deref()).await;
+    let change = changed.map_err(|error| UnknownOutcome::LeaderTransfer.mark(error))?.value;
     stdio::show(output, &change, &describe(&change), table(&change))?;
     Ok(exit(&change, node.is_some()))
 }

@@ -1,17 +1,16 @@
 //! `mainstay member`: lists and changes the members of the cluster.
 
-use std::{fmt::Write as _, time::Duration};
+use std::{fmt::Write as _, iter, time::Duration};
 
-use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use mainstay_client::{
     CallError, Client, Cluster, Endpoint, ErrorCode, Member, MemberChange, MemberChangeKind,
-    NewMember, TookEffect,
+    NewMember,
 };
-use mainstay_world::{Instant, sleep};
+use mainstay_world::{Instant, retry};
 
 use crate::{
-    exit::{Exit, MemberChangeOutcomeUnknown},
+    exit::{Exit, UnknownOutcome},
     output::{
         Output,
         format::legible_line,
@@ -114,13 +113,7 @@ pub(crate) async fn run(
         }
         MemberCommand::List => return list(client, output).await,
     };
-    let change = match changed {
-        Ok(response) => response.value,
-        Err(error) if error.took_effect == TookEffect::Unknown => {
-            return Err(error).context(MemberChangeOutcomeUnknown);
-        }
-        Err(error) => return Err(error.into()),
-    };
+    let change = changed.map_err(|error| UnknownOutcome::MemberChange.mark(error))?.value;
     stdio::show(output, &change, &sentence(&change), table(&change))
 }
 
@@ -131,14 +124,8 @@ where
     F: Future<Output = Result<T, CallError>>,
 {
     let give_up = Instant::now() + BUSY_WAIT_MAX;
-    loop {
-        match change().await {
-            Err(error) if error.has_code(ErrorCode::Busy) && Instant::now() < give_up => {
-                sleep(BUSY_PAUSE).await;
-            }
-            result => return result,
-        }
-    }
+    let pauses = iter::repeat(BUSY_PAUSE).take_while(|_pause| Instant::now() < give_up);
+    retry(pauses, |error: &CallError| error.has_code(ErrorCode::Busy), change).await
 }
 
 async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {

@@ -11,15 +11,14 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use mainstay_admin::tables::{self, site_name};
 use mainstay_client::{
-    CallError, Client, FailoverState, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteRole,
-    SiteStatus, TookEffect,
+    Client, FailoverState, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteRole, SiteStatus,
 };
 use mainstay_world::whole_ms;
 use serde_json::json;
 
 use self::router::{Recipient, SiteRouter};
 use crate::{
-    exit::{CommandRefused, Exit, SiteOrderOutcomeUnknown},
+    exit::{CommandRefused, Exit, UnknownOutcome},
     output::{
         Output,
         confirmation::is_confirmed,
@@ -117,14 +116,8 @@ pub(crate) async fn run(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    Box::pin(dispatch(arguments, client, output)).await.map_err(|error| {
-        let is_unknown = |call: &CallError| call.took_effect == TookEffect::Unknown;
-        if error.downcast_ref().is_some_and(is_unknown) {
-            error.context(SiteOrderOutcomeUnknown)
-        } else {
-            error
-        }
-    })
+    let done = Box::pin(dispatch(arguments, client, output)).await;
+    done.map_err(|error| UnknownOutcome::SiteOrder.mark(error))
 }
 
 async fn dispatch(arguments: DrArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
