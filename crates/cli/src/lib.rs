@@ -23,7 +23,7 @@ mod log;
 mod node_variables;
 mod output;
 mod process_tree;
-mod stop_signals;
+mod signals;
 
 use std::{io::IsTerminal as _, process::ExitCode};
 

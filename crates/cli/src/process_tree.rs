@@ -15,12 +15,10 @@
 use std::{
     env,
     ffi::{OsStr, OsString},
-    future::poll_fn,
     io::{self, ErrorKind},
     os::unix::process::{ExitStatusExt as _, parent_id},
     path::PathBuf,
     process::{self, ExitCode, ExitStatus},
-    task::Poll,
     time::Duration,
 };
 
@@ -32,10 +30,13 @@ use mainstay_tools::process::{
 use mainstay_world::{Instant, sleep, sleep_until, timeout};
 use tokio::{
     process::{Child, Command},
-    signal::unix::{Signal as SignalStream, SignalKind, signal},
+    signal::unix::{SignalKind, signal},
 };
 
-use crate::output::{Output, error_report::note};
+use crate::{
+    output::{Output, error_report::note},
+    signals::Signals,
+};
 
 /// The name under which the executable is a supervisor. It lacks the program's name, so that
 /// `killall mainstay` leaves the supervisor to clean up.
@@ -212,26 +213,6 @@ fn signal_all(processes: impl IntoIterator<Item = u32>, signal: Signal) {
 fn code(status: ExitStatus) -> u8 {
     let code = status.code().or_else(|| Some(BY_SIGNAL + status.signal()?));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
-}
-
-/// Signals that this process handles.
-pub(crate) struct Signals(Vec<(Signal, SignalStream)>);
-
-impl Signals {
-    pub(crate) fn new(handled: &[Signal]) -> io::Result<Self> {
-        let listen = |one: &Signal| Ok((*one, signal(SignalKind::from_raw(one.number()))?));
-        handled.iter().map(listen).collect::<io::Result<_>>().map(Self)
-    }
-
-    pub(crate) async fn next(&mut self) -> Signal {
-        poll_fn(|context| {
-            let arrived = |(signal, stream): &mut (Signal, SignalStream)| {
-                stream.poll_recv(context).is_ready().then_some(*signal)
-            };
-            self.0.iter_mut().find_map(arrived).map_or(Poll::Pending, Poll::Ready)
-        })
-        .await
-    }
 }
 
 #[cfg(test)]

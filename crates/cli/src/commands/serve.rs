@@ -23,7 +23,7 @@ use crate::{
     log, node_variables,
     output::stdio::{self, note},
     process_tree::own_program,
-    stop_signals::StopSignals,
+    signals::Signals,
 };
 
 #[derive(Debug, Args)]
@@ -150,7 +150,7 @@ fn reload_at_hangup() -> anyhow::Result<()> {
 
 /// Returns a future that completes at the first SIGINT or SIGTERM.
 fn shutdown() -> anyhow::Result<impl Future<Output = ()>> {
-    let mut signals = StopSignals::listen()?;
+    let mut signals = Signals::stopping()?;
     Ok(async move {
         signals.next().await;
         spawn(async move {

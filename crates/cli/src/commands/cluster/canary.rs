@@ -9,12 +9,8 @@ use std::{
 use anyhow::Context as _;
 use clap::Args;
 use mainstay_client::Client;
-use mainstay_tools::{
-    canary::{
-        Canary, Check, Metrics, Prefix, RoundReport, RoundResult, Summary, save_history,
-        serve_metrics,
-    },
-    process::Signal,
+use mainstay_tools::canary::{
+    Canary, Check, Metrics, Prefix, RoundReport, RoundResult, Summary, save_history, serve_metrics,
 };
 use mainstay_world::{Instant, Net as _, RealNet, sleep_until, spawn};
 use serde_json::{Value, json};
@@ -29,7 +25,7 @@ use crate::{
         stdio::{StdStream, line, write_in_background},
         table::Table,
     },
-    process_tree::Signals,
+    signals::Signals,
 };
 
 /// The longest time that a flag may name.
@@ -82,7 +78,7 @@ async fn check(
             writer.line(&json!({ "note": text }).to_string());
         })?;
     }
-    let mut signals = Signals::new(&[Signal::Interrupt, Signal::Terminate])?;
+    let mut signals = Signals::stopping()?;
     let metrics = Arc::new(Metrics::default());
     if let Some(given) = &arguments.metrics_listen {
         let host = if given.parse::<u16>().is_ok() { "127.0.0.1:" } else { "" };

@@ -31,7 +31,8 @@ use crate::{
         format::{escaped, parse_duration},
         stdio,
     },
-    process_tree::{ENDING, ProcessTree, Signals},
+    process_tree::{ENDING, ProcessTree},
+    signals::Signals,
 };
 
 /// The time to give up a place in the queue before the program ends. Otherwise the place ends with

@@ -27,7 +27,6 @@ use mainstay_client::Credentials;
 use mainstay_tls::authority::Authority;
 use mainstay_tools::{process::Signal, scenario::Fault};
 use mainstay_world::{DataDirLock, Instant, sleep, timeout, whole_ms};
-use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 
 use self::{
     layout::{Certificates, DevClusterLayout, StartedNode},
@@ -42,7 +41,7 @@ use crate::{
         format::{count_irregular, parse_duration},
         stdio::{StdStream, line, note, write_in_background},
     },
-    stop_signals::StopSignals,
+    signals::Signals,
 };
 
 /// How long the nodes may take to serve requests and to elect the first leader.
@@ -181,7 +180,7 @@ async fn run_cluster(
     arguments: DevArguments,
     credentials: Option<Credentials>,
 ) -> anyhow::Result<Exit> {
-    let mut signals = Signals::new()?;
+    let mut signals = DevSignals::new()?;
     let start = Instant::now();
     let mut layout = DevClusterLayout::open(
         &arguments.data_dir,
@@ -230,14 +229,14 @@ struct StartedCluster {
 async fn start_nodes(
     layout: &DevClusterLayout,
     credentials: Option<Credentials>,
-    signals: &mut Signals,
+    signals: &mut DevSignals,
 ) -> anyhow::Result<Option<StartedCluster>> {
     let start = |plan| NodeProcess::start(plan, layout, credentials.clone());
     let nodes = layout.remaining_nodes().map(start).collect::<anyhow::Result<_>>()?;
     let mut cluster = StartedCluster { nodes, leaders: Vec::new(), invitation: None };
     let started = tokio::select! {
         started = wait_until_up(layout, &mut cluster) => started.map(Some),
-        () = signals.stop.next() => Ok(None),
+        _signal = signals.stop.next() => Ok(None),
     };
     if !matches!(started, Ok(Some(()))) {
         end_all(&mut cluster.nodes, signals).await;
@@ -313,15 +312,15 @@ fn clusters(nodes: &[NodeProcess]) -> impl Iterator<Item = &[NodeProcess]> {
 async fn supervise(
     layout: &DevClusterLayout,
     nodes: &mut Vec<NodeProcess>,
-    signals: &mut Signals,
+    signals: &mut DevSignals,
     mut monitors: BTreeMap<String, LeaderMonitor>,
     start: Instant,
 ) -> anyhow::Result<()> {
     let mut told_ms = BTreeMap::new();
     loop {
         let restarts = tokio::select! {
-            () = signals.stop.next() => return Ok(()),
-            _ = signals.restart.recv() => true,
+            _signal = signals.stop.next() => return Ok(()),
+            _signal = signals.restart.next() => true,
             () = sleep(leader_monitor::POLL) => false,
         };
         let mut removed = Vec::new();
@@ -362,7 +361,7 @@ async fn supervise(
 
 /// Stops the nodes gracefully. Nodes that take too long are killed, as are all after a second
 /// signal.
-async fn end_all(nodes: &mut [NodeProcess], signals: &mut Signals) {
+async fn end_all(nodes: &mut [NodeProcess], signals: &mut DevSignals) {
     for node in nodes.iter() {
         node.signal(Signal::Terminate);
         // A paused process would not see that.
@@ -376,7 +375,7 @@ async fn end_all(nodes: &mut [NodeProcess], signals: &mut Signals) {
     let patient = timeout(END_MAX, all_ended);
     let in_order = tokio::select! {
         ended = patient => ended.is_ok(),
-        () = signals.stop.next() => false,
+        _signal = signals.stop.next() => false,
     };
     if !in_order {
         for node in nodes.iter_mut() {
@@ -416,17 +415,18 @@ fn since(start: Instant) -> String {
     format!("+{:.1}s", start.elapsed().as_secs_f64())
 }
 
-struct Signals {
-    stop: StopSignals,
+/// The signals that `dev` handles.
+struct DevSignals {
+    stop: Signals,
     /// SIGUSR1, which `dev restart` sends.
-    restart: SignalStream,
+    restart: Signals,
 }
 
-impl Signals {
+impl DevSignals {
     fn new() -> anyhow::Result<Self> {
         Ok(Self {
-            stop: StopSignals::listen()?,
-            restart: signal(SignalKind::user_defined1()).context("listen for SIGUSR1")?,
+            stop: Signals::stopping()?,
+            restart: Signals::new(&[Signal::User1]).context("listen for SIGUSR1")?,
         })
     }
 }

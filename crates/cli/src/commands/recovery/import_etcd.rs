@@ -26,7 +26,7 @@ use crate::{
         tls::CertificateArguments,
     },
     output::{Output, error_report::note, stdio},
-    stop_signals::StopSignals,
+    signals::Signals,
 };
 
 #[derive(Debug, Args)]
@@ -156,7 +156,7 @@ async fn copy_once(
     mut importer: Importer<'_>,
 ) -> anyhow::Result<ImportReport> {
     // From here on a signal must not end the process before the spool is deleted.
-    let mut interruption = StopSignals::listen()?;
+    let mut interruption = Signals::stopping()?;
     let data = interruption.or(importer.read().map_err(classified)).await?;
     if arguments.dry_run {
         return Ok(ImportReport::new(&importer.source_status, &data, &importer.users));

@@ -25,7 +25,7 @@ use mainstay_world::{Instant, random_u64, sleep, with_causes};
 
 use self::{command::UserCommand, observer::Observer, steps::Steps};
 use super::{
-    DevArguments, Signals, end_all, faults,
+    DevArguments, DevSignals, end_all, faults,
     layout::{self, DevClusterLayout},
     prepare, start_nodes,
 };
@@ -45,7 +45,7 @@ pub(super) async fn run(
     if file.topology.latency_ms != Topology::default().latency_ms {
         note("only `chaos run` uses latency; round_trips delays real processes, too");
     }
-    let mut signals = Signals::new()?;
+    let mut signals = DevSignals::new()?;
     let is_temporary = arguments.data_dir == Path::new(layout::DIRECTORY);
     let temporary = is_temporary.then(|| tempfile::tempdir().context("create a directory"));
     let mut temporary = temporary.transpose()?;
@@ -101,7 +101,7 @@ pub(super) async fn run(
     let failures = tokio::select! {
         failures = played => failures,
         error = observer.run() => Err(error),
-        () = signals.stop.next() => Ok(vec!["it was interrupted".to_owned()]),
+        _signal = signals.stop.next() => Ok(vec!["it was interrupted".to_owned()]),
     };
     if let Some(command) = &mut command {
         command.stop().await;

@@ -21,7 +21,7 @@ use crate::{
         format::{parse_duration, show_ms},
         stdio::{line, show_text},
     },
-    stop_signals::StopSignals,
+    signals::Signals,
 };
 
 /// The default of `--quiet-for` without a fence: longer than Kubernetes' controllers leave between two writes.
@@ -74,7 +74,7 @@ pub(super) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let mut follower = Follower::new(importer, arguments.follow);
-    let mut interruption = StopSignals::listen()?;
+    let mut interruption = Signals::stopping()?;
     if !arguments.switch {
         interruption.or(follower.run().map_err(classified)).await.context(
             "following has stopped; if it had begun, the cluster refuses writes: repeat the \
