@@ -3,7 +3,6 @@
 //! Every flag can also be set by an environment variable, `MAINSTAY_` and the flag's name in
 //! capitals. The flag takes precedence, see `arguments/environment.rs`.
 
-mod default_output;
 mod environment;
 mod help;
 pub(crate) mod near_misses;
@@ -18,43 +17,10 @@ use clap::{
 };
 use mainstay_node::Options;
 
-pub(crate) use self::default_output::output_on_a_terminal;
 use crate::{
-    commands::{
-        auth::{
-            enable::AuthArguments, role::RoleArguments, tls::TlsArguments, user::UserArguments,
-        },
-        cluster::{
-            canary::CanaryArguments, detector::DetectorArguments, doctor::DoctorArguments,
-            health::HealthArguments, leader::LeaderArguments, member::MemberArguments,
-            protection::ProtectionArguments, read_only::ReadOnlyArguments,
-            refusals::RefusalsArguments, reliability::ReliabilityArguments,
-            repairs::RepairsArguments, scrub::ScrubArguments, status::StatusArguments,
-        },
-        completion::CompletionArguments,
-        config::ConfigArguments,
-        data::{
-            compact::CompactArguments,
-            del::DelArguments,
-            explain::ExplainArguments,
-            get::GetArguments,
-            lease::LeaseArguments,
-            lock::{ElectArguments, LockArguments},
-            put::PutArguments,
-            txn::TxnArguments,
-            watch::WatchArguments,
-        },
-        dev::{bench::BenchArguments, local_cluster::DevArguments},
-        etcd::{EtcdArguments, check::CheckEtcdArguments, revert::RevertEtcdArguments},
-        man::ManArguments,
-        recovery::{
-            backup::BackupArguments, dr::DrArguments, import_etcd::ImportEtcdArguments,
-            lost_writes::LostWritesArguments, recover::RecoverArguments, restore::RestoreArguments,
-            restore_keys::RestoreKeysArguments, snapshot::SnapshotArguments,
-        },
-        serve::ServeArguments,
-    },
+    commands::{auth, cluster, completion, config, data, dev, etcd, man, recovery, serve},
     flags::cluster::ClusterArguments,
+    output::Output,
 };
 
 /// The version, followed by the commit of the build if it is known.
@@ -80,94 +46,94 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Start a local cluster for development and testing
-    Dev(DevArguments),
+    Dev(dev::local_cluster::DevArguments),
     /// Run one node
-    Serve(Box<ServeArguments>),
+    Serve(Box<serve::ServeArguments>),
     /// Run one node with etcd's flags, environment variables or configuration file
-    Etcd(EtcdArguments),
+    Etcd(etcd::EtcdArguments),
     /// Check whether Mainstay can replace the etcd member that runs on this machine
-    CheckEtcd(CheckEtcdArguments),
+    CheckEtcd(etcd::check::CheckEtcdArguments),
     /// Convert the data directory of a stopped node back to etcd's format
-    RevertEtcd(RevertEtcdArguments),
+    RevertEtcd(etcd::revert::RevertEtcdArguments),
     /// Read a key, or all keys with a prefix
-    Get(GetArguments),
+    Get(data::get::GetArguments),
     /// Write a key
-    Put(PutArguments),
+    Put(data::put::PutArguments),
     /// Delete a key, or all keys with a prefix
-    Del(DelArguments),
+    Del(data::del::DelArguments),
     /// Execute a transaction
-    Txn(TxnArguments),
+    Txn(data::txn::TxnArguments),
     /// Print the changes of a key, or of all keys with a prefix
-    Watch(WatchArguments),
+    Watch(data::watch::WatchArguments),
     /// Show a key's versions, who wrote them, its lease and its watchers
-    Explain(ExplainArguments),
+    Explain(data::explain::ExplainArguments),
     /// Run a command while holding a lock
-    Lock(LockArguments),
+    Lock(data::lock::LockArguments),
     /// Run a command after winning an election, or watch who wins it
-    Elect(ElectArguments),
+    Elect(data::lock::ElectArguments),
     /// Grant, renew, show and revoke leases
-    Lease(LeaseArguments),
+    Lease(data::lease::LeaseArguments),
     /// Remove old versions of keys, up to a revision
-    Compact(CompactArguments),
+    Compact(data::compact::CompactArguments),
     /// Make the cluster read-only, or accept writes again
-    ReadOnly(ReadOnlyArguments),
+    ReadOnly(cluster::read_only::ReadOnlyArguments),
     /// Show the state of the cluster and its members
-    Status(StatusArguments),
+    Status(cluster::status::StatusArguments),
     /// List, add, promote and remove members
-    Member(MemberArguments),
+    Member(cluster::member::MemberArguments),
     /// Enable or disable authentication
-    Auth(AuthArguments),
+    Auth(auth::enable::AuthArguments),
     /// Add, change and list users
-    User(UserArguments),
+    User(auth::user::UserArguments),
     /// Add, change and list roles
-    Role(RoleArguments),
+    Role(auth::role::RoleArguments),
     /// Transfer leadership to another node
-    Leader(LeaderArguments),
+    Leader(cluster::leader::LeaderArguments),
     /// Show which peers the failure detector considers alive, and why the leader changed
-    Detector(DetectorArguments),
+    Detector(cluster::detector::DetectorArguments),
     /// List rejected requests, filtered by time and user
-    Refusals(RefusalsArguments),
+    Refusals(cluster::refusals::RefusalsArguments),
     /// List the automatic repairs of damaged data on each member
-    Repairs(RepairsArguments),
+    Repairs(cluster::repairs::RepairsArguments),
     /// Check the health of every endpoint
-    Health(HealthArguments),
+    Health(cluster::health::HealthArguments),
     /// Show uptime, error budgets, circuit breakers and alerts, or reset a breaker
-    Reliability(ReliabilityArguments),
+    Reliability(cluster::reliability::ReliabilityArguments),
     /// Show or change the rate limits and other overload protection
-    Protection(ProtectionArguments),
+    Protection(cluster::protection::ProtectionArguments),
     /// Diagnose a cluster or a data directory, and recommend actions
-    Doctor(DoctorArguments),
+    Doctor(cluster::doctor::DoctorArguments),
     /// Continuously test linearizability, watches, leases and locks on every node
-    Canary(CanaryArguments),
+    Canary(cluster::canary::CanaryArguments),
     /// Check every member's memory and files for corruption
-    Scrub(ScrubArguments),
+    Scrub(cluster::scrub::ScrubArguments),
     /// Create a new cluster from a surviving node's data after the quorum is lost for good
-    Recover(RecoverArguments),
+    Recover(recovery::recover::RecoverArguments),
     /// Print acknowledged writes that the cluster has lost but one member still has
-    LostWrites(LostWritesArguments),
+    LostWrites(recovery::lost_writes::LostWritesArguments),
     /// Inspect, verify and test the cluster's backup archive
-    Backup(BackupArguments),
+    Backup(recovery::backup::BackupArguments),
     /// Manage disaster recovery between two sites: status, switchover, failover and failback
-    Dr(DrArguments),
+    Dr(recovery::dr::DrArguments),
     /// Save the whole store to a snapshot file, or verify such a file
-    Snapshot(SnapshotArguments),
+    Snapshot(recovery::snapshot::SnapshotArguments),
     /// Create a new cluster from a backup archive or a snapshot file
-    Restore(RestoreArguments),
+    Restore(recovery::restore::RestoreArguments),
     /// Restore the keys under a prefix to their earlier values in a running cluster
-    RestoreKeys(RestoreKeysArguments),
+    RestoreKeys(recovery::restore_keys::RestoreKeysArguments),
     /// Import the keys and leases of a running etcd into an empty cluster
-    ImportEtcd(ImportEtcdArguments),
+    ImportEtcd(recovery::import_etcd::ImportEtcdArguments),
     /// Issue, list and revoke certificates for TLS
-    Tls(TlsArguments),
+    Tls(auth::tls::TlsArguments),
     /// Put load on a cluster and measure it
-    Bench(BenchArguments),
+    Bench(dev::bench::BenchArguments),
     /// Write the files of a secure cluster, or check the configuration of a node
-    Config(ConfigArguments),
+    Config(config::ConfigArguments),
     /// Print a shell completion script
-    Completion(CompletionArguments),
+    Completion(completion::CompletionArguments),
     /// Write the manual pages
     #[command(hide = true)]
-    Man(ManArguments),
+    Man(man::ManArguments),
     /// Read the archive for a job of a node
     #[command(hide = true)]
     ReadArchive,
@@ -196,9 +162,7 @@ const FOREIGN_FLAGS: [(&str, &[&str]); 12] = [
 /// The parser for the whole command line. Environment variables that do not apply to the arguments
 /// of this process are ignored.
 pub(crate) fn command_line() -> clap::Command {
-    let words: Vec<_> =
-        std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
-    environment::with_applicable_variables(all_arguments(), &words)
+    environment::with_applicable_variables(all_arguments(), &words())
 }
 
 /// The parser with all commands. Help and completion omit the flags that a command refuses.
@@ -363,6 +327,54 @@ impl Arguments {
 fn is_on(variable: &str) -> bool {
     let value = std::env::var(variable).unwrap_or_default().trim().to_ascii_lowercase();
     !["", "0", "false", "no", "off"].contains(&value.as_str())
+}
+
+/// The commands that print a table on a terminal. The others print a value or a sentence.
+const WITH_TABLES: [&str; 25] = [
+    "check-etcd",
+    "canary",
+    "scrub",
+    "status",
+    "doctor",
+    "health",
+    "detector",
+    "refusals",
+    "repairs",
+    "protection",
+    "reliability",
+    "reliability reset",
+    "member list",
+    "lease show",
+    "user list",
+    "user get",
+    "role list",
+    "role get",
+    "backup status",
+    "backup list",
+    "backup drills",
+    "backup lost-writes",
+    "backup key list",
+    "dr status",
+    "dr history",
+];
+
+/// The format that replaces `simple` if standard output is a terminal.
+pub(crate) fn output_on_a_terminal(matches: &ArgMatches) -> Option<Output> {
+    if matches.value_source("output") != Some(ValueSource::DefaultValue) {
+        return None;
+    }
+    WITH_TABLES.contains(&command_path(matches).join(" ").as_str()).then_some(Output::Table)
+}
+
+/// The names of the command in `matches` and of its subcommands.
+pub(crate) fn command_path(matches: &ArgMatches) -> Vec<&str> {
+    let path = std::iter::successors(matches.subcommand(), |(_name, inner)| inner.subcommand());
+    path.map(|(name, _matches)| name).collect()
+}
+
+/// The command line of this process, beginning with the program's name.
+pub(crate) fn words() -> Vec<String> {
+    std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect()
 }
 
 #[cfg(test)]

@@ -66,7 +66,7 @@ pub fn main() -> ExitCode {
     }
     let output = arguments.cluster.output;
     if let Err(error) =
-        near_misses::check(&parser, &near_misses::command_path(&matches), std::env::vars_os())
+        near_misses::check(&parser, &arguments::command_path(&matches), std::env::vars_os())
     {
         return finish(Err(error.into()), output, false);
     }
@@ -94,8 +94,7 @@ fn finish(result: anyhow::Result<Exit>, output: Output, changes: bool) -> ExitCo
 
 /// Prints the error in the command line, or the requested help, and exits.
 fn refuse(mut error: clap::Error) -> ! {
-    let words: Vec<_> =
-        std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
+    let words = arguments::words();
     if words.len() <= 1 && error.kind() == ErrorKind::MissingSubcommand {
         let _closed = arguments::command_line().print_help();
         std::process::exit(error.exit_code());

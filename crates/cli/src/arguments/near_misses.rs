@@ -5,7 +5,7 @@
 
 use std::{cell::LazyCell, collections::BTreeSet, ffi::OsString};
 
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, Command};
 
 use super::all_arguments;
 use crate::{
@@ -19,12 +19,6 @@ const WITH_OPTIONS: [&str; 7] =
 
 /// Last words that say what kind of value an option has, and are easily left out or confused.
 const KINDS: [&str; 8] = ["FILE", "PATH", "DIR", "URL", "URLS", "ADDR", "MS", "BYTES"];
-
-/// The names of the command in `matches` and of its subcommands.
-pub(crate) fn command_path(matches: &ArgMatches) -> Vec<&str> {
-    let path = std::iter::successors(matches.subcommand(), |(_name, inner)| inner.subcommand());
-    path.map(|(name, _matches)| name).collect()
-}
 
 /// Checks `environment` for the command at `path` in `parser`.
 pub(crate) fn check(
