@@ -1,7 +1,5 @@
 //! The help: the commands in groups, and examples for each of them.
 
-use std::fmt::Write as _;
-
 use clap::Command;
 
 /// The headings of the main help, with their commands in order.
@@ -179,15 +177,13 @@ pub(super) fn with_groups_and_examples(all: Command) -> Command {
     let (header, literal) = (*styles.get_header(), *styles.get_literal());
     let mut template = "{about}\n\n{usage-heading} {usage}\n".to_owned();
     for (heading, names) in GROUPS {
-        write!(template, "\n{header}{heading}:{header:#}\n").expect("a string takes any text");
+        template += &format!("\n{header}{heading}:{header:#}\n");
         for command in names.iter().filter_map(|name| all.find_subcommand(name)) {
             let (name, about) = (command.get_name(), command.get_about().unwrap_or_default());
-            writeln!(template, "  {literal}{name:NAME_WIDTH$}{literal:#}{about}")
-                .expect("a string takes any text");
+            template += &format!("  {literal}{name:NAME_WIDTH$}{literal:#}{about}\n");
         }
     }
-    write!(template, "\n{header}Options:{header:#}\n{{options}}{{after-help}}")
-        .expect("a string takes any text");
+    template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
     all.help_template(template).mut_subcommands(|command| with_examples(command, ""))
 }
 
@@ -196,9 +192,9 @@ fn with_examples(command: Command, parent: &str) -> Command {
     let path = format!("{parent}{} ", command.get_name());
     let mut text = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
     let header = *command.get_styles().get_header();
-    write!(text, "{header}Examples:{header:#}").expect("a string takes any text");
+    text += &format!("{header}Examples:{header:#}");
     for example in examples_of(&path) {
-        write!(text, "\n  mainstay {example}").expect("a string takes any text");
+        text += &format!("\n  mainstay {example}");
     }
     command.after_help(text).mut_subcommands(|inner| with_examples(inner, &path))
 }

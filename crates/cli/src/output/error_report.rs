@@ -1,7 +1,7 @@
 //! Error messages for failed commands: what happened, whether the request took effect, and what to
 //! do next. With `--output json`, the same as a JSON object.
 
-use std::{fmt::Write as _, io::ErrorKind};
+use std::io::ErrorKind;
 
 use mainstay_client::{
     CallError, ErrorCode, Failure, QueueError, ReadOnly, TookEffect, WatchError,
@@ -93,11 +93,8 @@ impl ErrorReport {
     }
 
     fn text(&self) -> String {
-        let mut text = format!("error: {}", self.error);
-        if let Some(advice) = &self.advice {
-            write!(text, "\n  help: {advice}").expect("a string takes all that is written");
-        }
-        text
+        let help = self.advice.as_ref().map(|advice| format!("\n  help: {advice}"));
+        format!("error: {}{}", self.error, help.unwrap_or_default())
     }
 }
 

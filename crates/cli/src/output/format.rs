@@ -3,6 +3,7 @@
 use std::{fmt::Write as _, time::Duration};
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use bytes::Bytes;
 use jiff::Timestamp;
 
 /// The encoding for printed keys and values.
@@ -21,13 +22,7 @@ impl Encoding {
     pub(crate) fn show(self, bytes: &[u8]) -> String {
         match self {
             Self::Text => escaped(bytes),
-            Self::Hex => {
-                let mut text = String::with_capacity(bytes.len() * 2);
-                for byte in bytes {
-                    write!(text, "{byte:02x}").expect("a string takes all that is written");
-                }
-                text
-            }
+            Self::Hex => format!("{:x}", Bytes::copy_from_slice(bytes)),
             Self::Base64 => STANDARD.encode(bytes),
         }
     }
@@ -36,31 +31,18 @@ impl Encoding {
 /// Text on one line. Backslashes and characters that are not printable are escaped, so that
 /// different bytes always look different and cannot control the terminal.
 pub(crate) fn escaped(bytes: &[u8]) -> String {
-    escape(bytes, |character| match character {
-        '\\' => Some("\\\\"),
-        '\n' => Some("\\n"),
-        '\t' => Some("\\t"),
-        _ => None,
-    })
+    escape(bytes, &[('\\', "\\\\"), ('\n', "\\n"), ('\t', "\\t")])
 }
 
 /// Text for a terminal: line breaks and tabs are kept, and other characters that are not printable
 /// are escaped. The result is ambiguous, since backslashes are not escaped.
 pub(crate) fn legible(bytes: &[u8]) -> String {
-    escape(bytes, |character| match character {
-        '\n' => Some("\n"),
-        '\t' => Some("\t"),
-        _ => None,
-    })
+    escape(bytes, &[('\n', "\n"), ('\t', "\t")])
 }
 
 /// Like [`legible`], but on one line.
 pub(crate) fn legible_line(text: &str) -> String {
-    escape(text.as_bytes(), |character| match character {
-        '\n' => Some("\\n"),
-        '\t' => Some("\\t"),
-        _ => None,
-    })
+    escape(text.as_bytes(), &[('\n', "\\n"), ('\t', "\\t")])
 }
 
 /// The same JSON document, with JSON's escapes for all characters that are not printable.
@@ -78,14 +60,14 @@ pub(crate) fn legible_json(document: &str) -> String {
     text
 }
 
-/// Escapes characters that are not printable, except those for which `own` returns a replacement.
-fn escape(bytes: &[u8], own: impl Fn(char) -> Option<&'static str>) -> String {
+/// Escapes characters that are not printable, except those that have one of the `replacements`.
+fn escape(bytes: &[u8], replacements: &[(char, &str)]) -> String {
     let mut text = String::with_capacity(bytes.len());
     let mut before = ' ';
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
-            match own(character) {
-                Some(form) => text.push_str(form),
+            match replacements.iter().find(|(replaced, _form)| *replaced == character) {
+                Some((_replaced, form)) => text.push_str(form),
                 None if is_visible(character, before) => text.push(character),
                 None if character == '\r' => text.push_str("\\r"),
                 None => push_bytes(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes()),

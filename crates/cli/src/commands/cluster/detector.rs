@@ -1,8 +1,6 @@
 //! `mainstay detector`: shows the failure detector's state on one node, and the reasons of the last
 //! elections.
 
-use std::fmt::Write as _;
-
 use clap::Args;
 use mainstay_client::{
     Client, Election, ElectionCause, FailureDetector, OwnReading, PeerReading, ScoreReason, Times,
@@ -121,12 +119,10 @@ fn lines(detector: &FailureDetector) -> String {
 
 /// The leader, the node's own health, and the measurements behind it: a line each.
 fn headline(node: &OwnReading) -> String {
-    let mut text = format!("as {} sees it", name(node.name.as_deref(), node.id));
-    match node.leader {
-        Some(id) => write!(text, "; {} leads", name(node.leader_name.as_deref(), id)),
-        None => write!(text, "; no leader is known"),
-    }
-    .expect("a string takes all that is written");
+    let leader = match node.leader {
+        Some(id) => format!("{} leads", name(node.leader_name.as_deref(), id)),
+        None => "no leader is known".to_owned(),
+    };
     let health = match (node.score, node.reason()) {
         (0, _) => "its own timers and disk are on time".to_owned(),
         (score, ScoreReason::SchedulingLag) => {
@@ -138,15 +134,13 @@ fn headline(node: &OwnReading) -> String {
         }
         (score, reason) => format!("it has a problem itself: {reason} (score {score} of 8)"),
     };
-    writeln!(
-        text,
-        "\n{health}\ntimers late by {} ms, oldest sync {} ms, stall budget {} ms",
+    format!(
+        "as {} sees it; {leader}\n{health}\ntimers late by {} ms, oldest sync {} ms, stall budget {} ms\n",
+        name(node.name.as_deref(), node.id),
         tenths(node.scheduling_lag_ms),
         tenths(node.oldest_sync_ms),
         tenths(node.stall_budget_ms),
     )
-    .expect("a string takes all that is written");
-    text
 }
 
 /// The lease and the round trips, as a line.

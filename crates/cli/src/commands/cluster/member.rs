@@ -1,6 +1,6 @@
 //! `mainstay member`: lists and changes the members of the cluster.
 
-use std::{fmt::Write as _, iter, time::Duration};
+use std::{iter, time::Duration};
 
 use clap::{Args, Subcommand};
 use mainstay_client::{
@@ -139,7 +139,7 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
 fn sentence(change: &MemberChange) -> String {
     let MemberChange { id, name, replaces, .. } = change;
     let (before, after) = (change.failures_tolerated_before, change.failures_tolerated_after);
-    let mut text = if change.dry_run { "dry run: ".to_owned() } else { String::new() };
+    let dry_run = if change.dry_run { "dry run: " } else { "" };
     let told = match (change.change(), replaces) {
         (MemberChangeKind::Unchanged, _) => {
             format!("nothing to do: {name} (node {id}) already has that role")
@@ -162,9 +162,7 @@ fn sentence(change: &MemberChange) -> String {
         (MemberChangeKind::Removed, _) => format!("{name} (node {id}) is no member any more"),
         (other, _) => format!("{name} (node {id}): {other}"),
     };
-    write!(text, "{told}; failures tolerated: {before} before, {after} after")
-        .expect("a string takes all that is written");
-    text
+    format!("{dry_run}{told}; failures tolerated: {before} before, {after} after")
 }
 
 fn table(change: &MemberChange) -> Table {

@@ -6,7 +6,7 @@
 //! the number of entries that it has not applied yet, up to the highest commit index that any member
 //! reports.
 
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
 use mainstay_admin::tables;
@@ -291,13 +291,11 @@ fn expiry(expires_at_ms: u64) -> Option<String> {
 
 /// The planned actions of the autopilot, one line each.
 fn advice(autopilot: &Autopilot) -> String {
-    let mut text = String::new();
-    for AutopilotAdvice { action, name, id, why, .. } in &autopilot.advice {
-        let would = if autopilot.enabled { "" } else { "would " };
-        writeln!(text, "autopilot: {would}{action} {name} (node {id}): {why}")
-            .expect("a string takes all that is written");
-    }
-    text
+    let would = if autopilot.enabled { "" } else { "would " };
+    let line = |AutopilotAdvice { action, name, id, why, .. }: &AutopilotAdvice| {
+        format!("autopilot: {would}{action} {name} (node {id}): {why}\n")
+    };
+    autopilot.advice.iter().map(line).collect()
 }
 
 /// The response of `GET /v1/cluster`, extended by the state that each member reports about itself.

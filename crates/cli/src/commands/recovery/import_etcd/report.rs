@@ -1,8 +1,6 @@
 //! The report of an import: what the source contained, what the destination contains now, and what
 //! was not imported.
 
-use std::fmt::Write as _;
-
 use mainstay_client::diagnosis::text::count;
 use mainstay_etcd_migration::import::{
     EtcdStatus, ImportSourceData, ImportedUsers, KeyspaceTotals,
@@ -103,13 +101,10 @@ impl ImportReport {
         if users + roles > 0 {
             let state = if self.authentication { ", and authentication enabled" } else { "" };
             let (users, roles) = (count(*users, "user"), count(*roles, "role"));
-            writeln!(text, "\nwith {users} and {roles}{state}")
-                .expect("a string takes all that is written");
+            text += &format!("\nwith {users} and {roles}{state}\n");
         }
         text.push_str("\nnot kept:\n");
-        for sentence in &self.not_kept {
-            writeln!(text, "- {sentence}").expect("a string takes all that is written");
-        }
+        text.extend(self.not_kept.iter().map(|sentence| format!("- {sentence}\n")));
         text
     }
 

@@ -1,7 +1,5 @@
 //! The text and JSON that describe a restored state.
 
-use std::fmt::Write as _;
-
 use mainstay_client::diagnosis::text::count;
 use mainstay_disaster_recovery::{RestoreSourceKind, RestoreSummary, SavedFileKind};
 use serde_json::{Value, json};
@@ -11,9 +9,7 @@ use crate::output::format::{count_irregular, legible_line, show_write_time};
 /// Describes what was restored.
 pub(crate) fn text(restored: &RestoreSummary) -> String {
     let mut text = String::new();
-    let mut say = |line: String| {
-        writeln!(text, "{line}").expect("a string takes all that is written");
-    };
+    let mut say = |line: String| text.extend([&line, "\n"]);
     say(match restored.cluster_id {
         0 => format!("From {}:", restored.from),
         id => format!("From {}, cluster {id} in epoch {}:", restored.from, restored.epoch),

@@ -1,7 +1,5 @@
 //! The text and JSON that describe the directories of a recovery, and the writes that they may lack.
 
-use std::fmt::Write as _;
-
 use mainstay_client::diagnosis::text::{count, duration};
 use mainstay_disaster_recovery::{
     RestoreSourceKind, RestoreSummary,
@@ -73,9 +71,7 @@ fn members_table(findings: &RecoveryReport) -> String {
 fn losses(findings: &RecoveryReport) -> String {
     let best = &findings.directories[findings.best];
     let mut text = String::new();
-    let mut say = |line: String| {
-        writeln!(text, "{line}").expect("a string takes all that is written");
-    };
+    let mut say = |line: String| text.extend([&line, "\n"]);
     for directory in findings.directories.iter().filter(|directory| !directory.damage.is_empty()) {
         say(format!("In {}:\n  {}", directory.path.display(), directory.damage.join("\n  ")));
     }
