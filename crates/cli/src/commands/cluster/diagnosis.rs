@@ -7,7 +7,6 @@ use mainstay_client::{
     diagnosis::{Condition, Diagnosis, MemberState, Severity},
     doctor::{self, Examination},
 };
-use serde_json::{Value, json};
 
 use crate::{commands::node_timeout, output::format::legible_line};
 
@@ -119,11 +118,6 @@ pub(super) fn lines(diagnosis: &Diagnosis) -> String {
         format!("{severity}\t{state}\t{found}\t{advice}\n")
     };
     diagnosis.conditions().map(line).collect()
-}
-
-/// The conditions, the main one first.
-pub(super) fn json(diagnosis: &Diagnosis) -> Value {
-    json!(diagnosis.report())
 }
 
 #[cfg(test)]

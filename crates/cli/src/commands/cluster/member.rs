@@ -132,7 +132,11 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
     let mut cluster = client.cluster().await?.value;
     cluster.members.sort_by(|one, other| (&one.name, one.id).cmp(&(&other.name, other.id)));
     let lines: Vec<_> = cluster.members.iter().map(line).collect();
-    stdio::show(output, &json(&cluster), &lines.join("\n"), members_table(&cluster))
+    let document = serde_json::json!({
+        "failures_tolerated": cluster.failures_tolerated,
+        "members": cluster.members.iter().map(member_json).collect::<Vec<_>>(),
+    });
+    stdio::show(output, &document, &lines.join("\n"), members_table(&cluster))
 }
 
 /// The result in one sentence, or the expected result of a dry run.
@@ -197,22 +201,17 @@ fn members_table(cluster: &Cluster) -> Table {
         .table()
 }
 
-fn json(cluster: &Cluster) -> serde_json::Value {
-    let member = |member: &Member| {
-        serde_json::json!({
-            "id": member.id.to_string(),
-            "name": member.name,
-            "role": member.role,
-            "voter": member.voter,
-            "healthy": member.healthy,
-            "zone": member.zone,
-            "peer_address": member.peer_address,
-            "client_urls": member.client_urls,
-        })
-    };
+/// A member as `member list` and `status` print it.
+pub(super) fn member_json(member: &Member) -> serde_json::Value {
     serde_json::json!({
-        "failures_tolerated": cluster.failures_tolerated,
-        "members": cluster.members.iter().map(member).collect::<Vec<_>>(),
+        "id": member.id.to_string(),
+        "name": member.name,
+        "role": member.role,
+        "voter": member.voter,
+        "healthy": member.healthy,
+        "zone": member.zone,
+        "peer_address": member.peer_address,
+        "client_urls": member.client_urls,
     })
 }
 

@@ -22,7 +22,10 @@ use mainstay_client::{
 use mainstay_world::{Instant, timeout, wall_clock_ms};
 
 use crate::{
-    commands::{cluster::diagnosis, node_timeout},
+    commands::{
+        cluster::{diagnosis, member::member_json},
+        node_timeout,
+    },
     exit::Exit,
     output::{
         Output,
@@ -60,7 +63,7 @@ pub(crate) async fn run(
     }
     if output == Output::Json {
         let mut document = json(&cluster, &states);
-        document["diagnosis"] = diagnosis::json(diagnosis);
+        document["diagnosis"] = serde_json::json!(diagnosis.report());
         document["warnings"] = warnings(&examination, &cluster);
         let reports = site.iter().flat_map(|site| &site.integrity);
         document["integrity"] =
@@ -302,21 +305,13 @@ fn advice(autopilot: &Autopilot) -> String {
 fn json(cluster: &Cluster, states: &BTreeMap<u64, NodeState>) -> serde_json::Value {
     let member = |member: &Member| {
         let state = states.get(&member.id);
-        serde_json::json!({
-            "id": member.id.to_string(),
-            "name": member.name,
-            "role": member.role,
-            "voter": member.voter,
-            "healthy": member.healthy,
-            "revision": state.map(|state| state.revision.to_string()),
-            "applied_index": state.map(|state| state.applied_index.to_string()),
-            "lag": state.map(|state| lag(state, states).to_string()),
-            "read_only": state.and_then(|state| state.read_only.clone()),
-            "trouble": state.and_then(|state| state.trouble.clone()),
-            "client_urls": member.client_urls,
-            "peer_address": member.peer_address,
-            "zone": member.zone,
-        })
+        let mut json = member_json(member);
+        json["revision"] = state.map(|state| state.revision.to_string()).into();
+        json["applied_index"] = state.map(|state| state.applied_index.to_string()).into();
+        json["lag"] = state.map(|state| lag(state, states).to_string()).into();
+        json["read_only"] = state.and_then(|state| state.read_only.clone()).into();
+        json["trouble"] = state.and_then(|state| state.trouble.clone()).into();
+        json
     };
     serde_json::json!({
         "cluster_id": cluster.cluster_id.to_string(),

@@ -110,23 +110,16 @@ impl ImportReport {
 
     /// The report as JSON.
     pub(super) fn json(&self) -> Value {
+        let totals =
+            |totals| Value::from_iter(rows(totals).map(|(name, it)| (name, it.to_string())));
+        let mut source = totals(&self.source);
+        source["cluster_id"] = json!(self.status.cluster_id.to_string());
+        source["version"] = json!(self.status.version);
         json!({
             "dry_run": self.here.is_none(),
             "verified": self.here.is_some(),
-            "source": {
-                "cluster_id": self.status.cluster_id.to_string(),
-                "version": self.status.version,
-                "keys": self.source.keys.to_string(),
-                "bytes": self.source.bytes.to_string(),
-                "leases": self.source.leases.to_string(),
-                "revision": self.source.revision.to_string(),
-            },
-            "here": self.here.map(|side| json!({
-                "keys": side.keys.to_string(),
-                "bytes": side.bytes.to_string(),
-                "leases": side.leases.to_string(),
-                "revision": side.revision.to_string(),
-            })),
+            "source": source,
+            "here": self.here.as_ref().map(totals),
             "source_moved_on": self.moved_on.is_some(),
             "users": self.users.to_string(),
             "roles": self.roles.to_string(),
