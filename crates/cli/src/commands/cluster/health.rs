@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use futures_util::future::join_all;
 use mainstay_client::{
     Client, Endpoint, Failure, Health,
     diagnosis::{Severity, State, text::count},
 };
-use mainstay_world::{Instant, spawn, whole_ms};
+use mainstay_world::{Instant, whole_ms};
 
 use crate::{
     commands::cluster::diagnosis,
@@ -70,16 +71,8 @@ pub(crate) async fn run(
         }
         return Ok(Exit::Done);
     }
-    let tasks: Vec<_> = client
-        .options()
-        .endpoints
-        .iter()
-        .map(|endpoint| spawn(query(client.only(endpoint.clone()), endpoint.clone())))
-        .collect();
-    let mut findings = Vec::new();
-    for finding in tasks {
-        findings.push(finding.await?);
-    }
+    let endpoints = client.options().endpoints.iter();
+    let findings = join_all(endpoints.map(|endpoint| query(client, endpoint.clone()))).await;
     let json = |finding: &EndpointHealth| {
         serde_json::json!({
             "endpoint": finding.endpoint.to_string(),
@@ -117,8 +110,8 @@ async fn cause(client: &Client) -> Option<String> {
     explains.then(|| diagnosis::text(&found))
 }
 
-async fn query(client: Client, endpoint: Endpoint) -> EndpointHealth {
-    let start = Instant::now();
+async fn query(client: &Client, endpoint: Endpoint) -> EndpointHealth {
+    let (client, start) = (client.only(endpoint.clone()), Instant::now());
     let result = client.health().await;
     let took = start.elapsed();
     let result = result.map(|response| response.value).map_err(|error| match error.failure {

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use mainstay_client::{Client, KeyAuthor, KeyUse, KeyWatcher, command::RangeEnd};
-use mainstay_world::spawn;
+use futures_util::future::join_all;
+use mainstay_client::{Client, KeyAuthor, KeyUse, KeyWatcher, Member, command::RangeEnd};
 use serde::Serialize;
 
 use crate::output::format::{Encoding, legible_line, show_time};
@@ -33,22 +33,15 @@ impl KeyUsage {
     pub(super) async fn collect(client: &Client, key: &str, limit: u64) -> anyhow::Result<Self> {
         let mut members = client.cluster().await?.value.members;
         members.sort_by(|one, other| one.name.cmp(&other.name));
-        let mut questions = Vec::new();
-        for member in members {
+        let ask = async |member: &Member| {
             let endpoint = member.client_urls.first().and_then(|url| client.endpoint_of(url));
-            let (client, key) = (endpoint.map(|endpoint| client.only(endpoint)), key.to_owned());
-            let question = spawn(async move {
-                let client = client.ok_or("it has no address for clients")?;
-                client
-                    .key_use(key.as_bytes(), limit)
-                    .await
-                    .map_err(|error| error.failure.to_string())
-            });
-            questions.push((member.name, question));
-        }
+            let client = client.only(endpoint.ok_or("it has no address for clients")?);
+            client.key_use(key.as_bytes(), limit).await.map_err(|error| error.failure.to_string())
+        };
+        let responses = join_all(members.iter().map(ask)).await;
         let mut usage = Self::default();
-        for (name, question) in questions {
-            usage.nodes.push(match question.await?.map(|response| response.value) {
+        for (Member { name, .. }, response) in members.into_iter().zip(responses) {
+            usage.nodes.push(match response.map(|response| response.value) {
                 Ok(KeyUse { authors, watchers, watcher_count }) => {
                     usage
                         .authors
