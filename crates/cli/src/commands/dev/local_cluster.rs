@@ -36,6 +36,7 @@ use self::{
 };
 use crate::{
     exit::Exit,
+    flags::node_hosts::{CLIENT_FILE, NodeHosts, ROOT},
     output::{
         Output,
         format::{count_irregular, parse_duration},
@@ -196,7 +197,7 @@ async fn run_cluster(
         return Ok(Exit::Done);
     };
     welcome(&layout, &cluster, start)?;
-    let prefixes = clusters(&cluster.nodes).map(|nodes| nodes[0].plan().cluster_prefix());
+    let prefixes = clusters(&cluster.nodes).map(|nodes| nodes[0].plan.cluster_prefix());
     let monitors = prefixes.zip(cluster.leaders.into_iter().map(LeaderMonitor::new)).collect();
     supervise(&layout, &mut cluster.nodes, &mut signals, monitors, start).await?;
     note("ending the nodes");
@@ -248,9 +249,9 @@ async fn start_nodes(
 /// that clients go on trusting the cluster.
 fn certificates(directory: &Path) -> anyhow::Result<Certificates> {
     let authority = Authority::open_or_create(directory)?;
-    let hosts = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-    authority.issue_if_due("client", "root", &[])?;
-    let node = authority.issue_if_due("node", "node", &hosts)?;
+    let NodeHosts { name, hosts } = NodeHosts::local("node");
+    authority.issue_if_due(CLIENT_FILE, ROOT, &[])?;
+    let node = authority.issue_if_due(&name, &name, &hosts)?;
     Ok(Certificates { authority: authority.certificate(), node })
 }
 
@@ -261,15 +262,9 @@ async fn wait_until_up(
 ) -> anyhow::Result<()> {
     let start = Instant::now();
     members::wait_for_responses(layout, nodes, start).await?;
-    for cluster in nodes.chunk_by_mut(|one, other| one.plan().is_peer_of(other.plan())) {
-        leaders.push(
-            timeout(
-                START_MAX.saturating_sub(start.elapsed()),
-                members::first_leader(cluster, layout.is_new),
-            )
-            .await
-            .ok(),
-        );
+    for cluster in nodes.chunk_by_mut(|one, other| one.plan.is_peer_of(&other.plan)) {
+        let left = START_MAX.saturating_sub(start.elapsed());
+        leaders.push(timeout(left, members::first_leader(cluster, layout.is_new)).await.ok());
     }
     while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
         sleep(leader_monitor::POLL).await;
@@ -286,7 +281,7 @@ fn welcome(
     StartedCluster { nodes, leaders, invitation }: &StartedCluster,
     start: Instant,
 ) -> anyhow::Result<()> {
-    let nodes: Vec<_> = nodes.iter().filter(|node| node.is_member).map(NodeProcess::plan).collect();
+    let nodes: Vec<_> = nodes.iter().filter(|node| node.is_member).map(|node| &node.plan).collect();
     let whole = count_irregular(nodes.len() as u64, "node is up", "nodes are up");
     let took = start.elapsed().as_millis();
     let leads = leaders.first().and_then(Option::as_ref).map_or_else(
@@ -300,12 +295,12 @@ fn welcome(
 
 fn write_dev_json(layout: &DevClusterLayout, nodes: &[NodeProcess]) -> anyhow::Result<()> {
     let started =
-        |node: &NodeProcess| StartedNode { id: node.id, pid: node.pid, plan: node.plan().clone() };
+        |node: &NodeProcess| StartedNode { id: node.id, pid: node.pid, plan: node.plan.clone() };
     layout.write_dev_json(&nodes.iter().map(started).collect::<Vec<_>>())
 }
 
 fn clusters(nodes: &[NodeProcess]) -> impl Iterator<Item = &[NodeProcess]> {
-    nodes.chunk_by(|one, other| one.plan().is_peer_of(other.plan()))
+    nodes.chunk_by(|one, other| one.plan.is_peer_of(&other.plan))
 }
 
 /// Reports what happens to the nodes, until a signal arrives.
@@ -316,6 +311,7 @@ async fn supervise(
     mut monitors: BTreeMap<String, LeaderMonitor>,
     start: Instant,
 ) -> anyhow::Result<()> {
+    let report = |text: &str| line(&format!("[{}] {text}", since(start)));
     let mut told_ms = BTreeMap::new();
     loop {
         let restarts = tokio::select! {
@@ -326,36 +322,32 @@ async fn supervise(
         let mut removed = Vec::new();
         for node in nodes.iter_mut() {
             if let Some(death) = node.new_death() {
-                if mainstay_node::was_removed(&layout.data_dir(node.plan())).await {
-                    line(&format!(
-                        "[{}] {} was removed from the cluster, and has exited",
-                        since(start),
+                if mainstay_node::was_removed(&layout.data_dir(&node.plan)).await {
+                    report(&format!(
+                        "{} was removed from the cluster, and has exited",
                         node.name()
                     ))?;
                     removed.push(node.name().to_owned());
                     continue;
                 }
-                let text = death_later(node, &death, layout);
-                line(&format!("[{}] {text}", since(start)))?;
+                report(&death_later(node, &death, layout))?;
             }
             if restarts && node.restart_if_dead(layout)? {
                 faults::forget_pause(&layout.directory, node.name())?;
-                line(&format!("[{}] {} was started again", since(start), node.name()))?;
+                report(&format!("{} was started again", node.name()))?;
             }
         }
-        nodes.retain(|node| !removed.contains(&node.plan().name));
+        nodes.retain(|node| !removed.contains(&node.plan.name));
         if restarts || !removed.is_empty() {
             write_dev_json(layout, nodes)?;
         }
         let mut news = sites::news(nodes, &mut told_ms).await;
         for cluster in clusters(nodes) {
-            let prefix = cluster[0].plan().cluster_prefix();
+            let prefix = cluster[0].plan.cluster_prefix();
             let Some(monitor) = monitors.get_mut(&prefix) else { continue };
             news.extend(monitor.poll(cluster).await.map(|text| prefix + &text));
         }
-        for text in news {
-            line(&format!("[{}] {text}", since(start)))?;
-        }
+        news.iter().try_for_each(|text| report(text))?;
     }
 }
 
@@ -387,27 +379,18 @@ async fn end_all(nodes: &mut [NodeProcess], signals: &mut DevSignals) {
 
 /// What has `happened` to the node, with the end of its log.
 fn with_log(node: &NodeProcess, happened: &str, death: &NodeExit) -> String {
-    let mut text = format!("{} {happened}: it {}", node.name(), death.what);
-    push_log(&mut text, node, death);
-    text
+    format!("{} {happened}: it {}{}", node.name(), death.what, end_of_log(node, death))
 }
 
 fn death_later(node: &NodeProcess, death: &NodeExit, layout: &DevClusterLayout) -> String {
-    let mut text = format!("{} died: it {}", node.name(), death.what);
-    if !death.was_killed {
-        push_log(&mut text, node, death);
-    }
-    text.push_str("\n  start it again: ");
-    text.push_str(&layout.command("restart"));
-    text
+    let log = if death.was_killed { String::new() } else { end_of_log(node, death) };
+    let restart = layout.command("restart");
+    format!("{} died: it {}{log}\n  start it again: {restart}", node.name(), death.what)
 }
 
-fn push_log(text: &mut String, node: &NodeProcess, death: &NodeExit) {
-    for last in &death.last_lines {
-        text.push_str("\n  | ");
-        text.push_str(last);
-    }
-    text.push_str(&format!("\n  its log is {}", node.log().display()));
+fn end_of_log(node: &NodeProcess, death: &NodeExit) -> String {
+    let lines: String = death.last_lines.iter().map(|line| format!("\n  | {line}")).collect();
+    format!("{lines}\n  its log is {}", node.log.display())
 }
 
 /// The time since the start, for the beginning of a line.

@@ -156,12 +156,8 @@ impl DevClusterLayout {
                         directory.display()
                     )));
                 }
-                check_unchanged(
-                    directory,
-                    clusters.first().copied().unwrap_or_default(),
-                    nodes,
-                    base_port,
-                )?;
+                let first = clusters.first().copied().unwrap_or_default();
+                check_unchanged(directory, first, nodes, base_port)?;
                 (json.nodes, false)
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -311,6 +307,12 @@ impl DevClusterLayout {
         format!("{scheme}://{}", plan.client_addr)
     }
 
+    /// The URLs of those `nodes` that serve clients, separated by commas.
+    pub(super) fn endpoints<'a>(&self, nodes: impl Iterator<Item = &'a NodeConfig>) -> String {
+        let urls = nodes.filter(|plan| !plan.is_witness).map(|plan| self.url(plan));
+        urls.collect::<Vec<_>>().join(",")
+    }
+
     /// The addresses and logs of `nodes`, which must not be empty, and the first commands to try.
     pub(super) fn welcome(&self, nodes: &[&NodeConfig]) -> String {
         let mut text = String::new();
@@ -318,18 +320,9 @@ impl DevClusterLayout {
             let log = self.log(plan);
             text.push_str(&format!("  {}  {}  log {}\n", plan.name, self.url(plan), log.display()));
         }
-        let urls = nodes
-            .iter()
-            .filter(|plan| !plan.is_witness)
-            .map(|plan| self.url(plan))
-            .collect::<Vec<_>>()
-            .join(",");
-        let program = program();
-        let curl_at = nodes
-            .iter()
-            .rfind(|plan| plan.is_peer_of(nodes[0]))
-            .map(|plan| self.url(plan))
-            .unwrap_or_default();
+        let (urls, program) = (self.endpoints(nodes.iter().copied()), program());
+        let curl_at = nodes.iter().rfind(|plan| plan.is_peer_of(nodes[0]));
+        let curl_at = curl_at.map(|plan| self.url(plan)).unwrap_or_default();
         let (mut trust, mut curl) = (String::new(), "curl".to_owned());
         if let Some(certificates) = &self.certificates {
             let authority = certificates.authority.display();

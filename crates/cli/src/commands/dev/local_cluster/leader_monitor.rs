@@ -45,7 +45,7 @@ impl LeaderMonitor {
     pub(super) async fn poll(&mut self, nodes: &[NodeProcess]) -> Option<String> {
         let mut newest: Option<Leader> = None;
         for node in nodes.iter().filter(|node| node.is_running()) {
-            let response = match node.client().cluster().await {
+            let response = match node.client.cluster().await {
                 Ok(response) => response,
                 // Authentication was enabled, so the leader cannot be queried: report nothing.
                 Err(error) if needs_user(&error) => return None,
@@ -96,7 +96,7 @@ impl LeaderMonitor {
 /// Why the leader of `term` was elected. The leader itself knows the reason first.
 async fn why(nodes: &[NodeProcess], term: u64) -> Option<String> {
     for node in nodes.iter().filter(|node| node.is_running()) {
-        let Ok(response) = node.client().failure_detector(ELECTIONS).await else { continue };
+        let Ok(response) = node.client.failure_detector(ELECTIONS).await else { continue };
         let reported = |election: &&Election| {
             election.term == term && election.cause() != ElectionCause::Untold
         };

@@ -47,7 +47,7 @@ pub(super) async fn wait_for_responses(
     for node in nodes {
         node.id = loop {
             if let Some(death) = node.death() {
-                let was_removed = mainstay_node::was_removed(&layout.data_dir(node.plan())).await;
+                let was_removed = mainstay_node::was_removed(&layout.data_dir(&node.plan)).await;
                 ensure!(was_removed, "{}", with_log(node, "did not start", &death));
                 break 0;
             }
@@ -59,7 +59,7 @@ pub(super) async fn wait_for_responses(
                 Err(_starting) => {}
             }
             if start.elapsed() > START_MAX {
-                bail!("{} does not respond; its log is {}", node.name(), node.log().display());
+                bail!("{} does not respond; its log is {}", node.name(), node.log.display());
             }
             sleep(POLL).await;
         };
@@ -79,7 +79,7 @@ pub(super) async fn first_leader(nodes: &mut [NodeProcess], is_new: bool) -> Lea
         if let Some((leader, cluster)) = agreed_leader(nodes, &views, is_new) {
             for node in nodes.iter_mut().filter(|node| !has_member(cluster, node.id)) {
                 node.is_member = false;
-                let log = node.log().display();
+                let log = node.log.display();
                 note(&format!("{} is not a member of the cluster; see {log}", node.name()));
             }
             return leader;

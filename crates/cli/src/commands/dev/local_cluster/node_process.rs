@@ -57,10 +57,11 @@ pub(super) struct NodeProcess {
     pub(super) pid: u32,
     /// Whether the cluster counted it as a member when `dev` started.
     pub(super) is_member: bool,
-    plan: NodeConfig,
-    log: PathBuf,
+    pub(super) plan: NodeConfig,
+    pub(super) log: PathBuf,
+    /// A client for short requests to this node alone.
+    pub(super) client: Client,
     child: Child,
-    client: Client,
     death_was_told: bool,
 }
 
@@ -156,19 +157,6 @@ impl NodeProcess {
 
     pub(super) fn name(&self) -> &str {
         &self.plan.name
-    }
-
-    pub(super) const fn plan(&self) -> &NodeConfig {
-        &self.plan
-    }
-
-    pub(super) fn log(&self) -> &Path {
-        &self.log
-    }
-
-    /// A client for short requests to this node alone.
-    pub(super) const fn client(&self) -> &Client {
-        &self.client
     }
 
     /// A client for this node alone whose timeout is at least `patience`. On a busy machine or a slow

@@ -12,8 +12,8 @@ use crate::commands::dev::local_cluster::{
 /// Instructions for killing the primary, once the standby would take over; `None` until then.
 pub(super) async fn invitation(nodes: &[NodeProcess], layout: &DevClusterLayout) -> Option<String> {
     // Storing the first rules outdates the primary's report, so the statuses count only afterwards.
-    for node in nodes.iter().filter(|node| !node.plan().is_witness && node.is_member) {
-        node.client().pair().await.ok().filter(|pair| pair.value.stored)?;
+    for node in nodes.iter().filter(|node| !node.plan.is_witness && node.is_member) {
+        node.client.pair().await.ok().filter(|pair| pair.value.stored)?;
     }
     let sites = statuses(nodes).await;
     let is_ready = sites.len() == 2
@@ -45,13 +45,12 @@ pub(super) async fn news(
 /// The status of each site, from the first of its nodes that responds.
 async fn statuses(nodes: &[NodeProcess]) -> BTreeMap<String, SiteStatus> {
     let mut sites = BTreeMap::new();
-    for node in nodes.iter().filter(|node| !node.plan().is_witness && !node.plan().site.is_empty())
-    {
+    for node in nodes.iter().filter(|node| !node.plan.is_witness && !node.plan.site.is_empty()) {
         if node.is_member
-            && !sites.contains_key(&node.plan().site)
-            && let Ok(response) = node.client().site().await
+            && !sites.contains_key(&node.plan.site)
+            && let Ok(response) = node.client.site().await
         {
-            sites.insert(node.plan().site.clone(), response.value);
+            sites.insert(node.plan.site.clone(), response.value);
         }
     }
     sites

@@ -57,8 +57,7 @@ impl UserCommand {
         calls: CallCounter,
         output: Output,
     ) -> anyhow::Result<Self> {
-        let urls = layout.nodes.iter().filter(|node| !node.is_witness).map(|node| layout.url(node));
-        let urls = OsString::from(urls.collect::<Vec<_>>().join(","));
+        let urls = OsString::from(layout.endpoints(layout.nodes.iter()));
         let done = layout.directory.join(STEPS_DONE);
         let mut variables =
             ["MAINSTAY_ENDPOINTS", "ETCDCTL_ENDPOINTS"].map(|name| (name, &*urls)).to_vec();
