@@ -5,8 +5,6 @@
 //! the command and all that it has started are told to stop at once, and killed when the rest of the
 //! lease is over. The lock is given back only when that whole [`ProcessTree`] has ended.
 
-mod list;
-
 use std::{
     ffi::{OsStr, OsString},
     io::{self, IsTerminal as _},
@@ -18,7 +16,7 @@ use anyhow::Context as _;
 use bytes::Bytes;
 use clap::Args;
 use mainstay_client::{
-    CallError, CampaignRequest, Client, Leadership, Lock, LockRequest, QueueError,
+    CallError, CampaignRequest, Client, Leadership, Lock, LockRequest, LockStatus, QueueError,
 };
 use mainstay_tools::process::Signal;
 use mainstay_world::{BoxFuture, sleep};
@@ -30,6 +28,7 @@ use crate::{
         error_report::note,
         format::{escaped, parse_duration},
         stdio,
+        table::{Table, or_dash},
     },
     process_tree::{ENDING, ProcessTree},
     signals::Signals,
@@ -143,7 +142,7 @@ pub(crate) async fn lock(
     let LockArguments { name, list, options } = arguments;
     let name = name.unwrap_or_default();
     if list {
-        return list::run(name, client, output).await;
+        return list_locks(name, client, output).await;
     }
     check_name(&name)?;
     let request =
@@ -319,4 +318,40 @@ fn unwrap_call_error(error: QueueError) -> anyhow::Error {
         QueueError::Watch(error) => error.into(),
         error @ (QueueError::Taken { .. } | QueueError::Lost) => error.into(),
     }
+}
+
+/// `--list`: prints who holds what.
+async fn list_locks(prefix: String, client: &Client, output: Output) -> anyhow::Result<Exit> {
+    let mut list = client.locks(prefix.clone()).await?.value;
+    // A lock that a key blocks has no queue, since all requests are refused.
+    if !prefix.is_empty() && list.locks.iter().all(|lock| lock.name != prefix) {
+        match client.lock_status(prefix.as_bytes()).await.map(|it| it.value) {
+            Ok(named) if named.blocked_by.is_some() => list.locks.insert(0, named),
+            Ok(_free) => {}
+            Err(error) => note(&format!("the lock {prefix:?} may be blocked: {error}"), output),
+        }
+    }
+    stdio::show_text(output, &list, &table(&list.locks).show(output))?;
+    if list.more {
+        note("there may be more locks; give the beginning of their names", output);
+    }
+    Ok(Exit::Done)
+}
+
+/// A row for each holder, and one for each lock without a holder.
+fn table(locks: &[LockStatus]) -> Table {
+    let rows = locks.iter().flat_map(|lock| {
+        let holders = lock.holders.iter().map(Some).chain(lock.holders.is_empty().then_some(None));
+        holders.map(move |holder| (lock, holder))
+    });
+    let text = |bytes: Option<&[u8]>| or_dash(bytes.filter(|it| !it.is_empty()).map(escaped));
+    Table::of(rows)
+        .column("NAME", |(lock, _holder)| escaped(&lock.name))
+        .column("LIMIT", |(lock, _holder)| lock.limit)
+        .column("TOKEN", |(_lock, holder)| or_dash(holder.map(|holder| holder.token)))
+        .column("LEASE", |(_lock, holder)| or_dash(holder.map(|holder| holder.lease)))
+        .column("VALUE", |(_lock, holder)| text(holder.map(|holder| &holder.value[..])))
+        .column("WAITING", |(lock, _holder)| lock.waiting)
+        .column("BLOCKED BY", |(lock, _holder)| text(lock.blocked_by.as_deref()))
+        .table()
 }

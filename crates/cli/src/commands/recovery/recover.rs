@@ -6,7 +6,6 @@
 //! `new_cluster`.
 
 mod directories;
-mod new_addresses;
 
 use std::{
     path::{Path, PathBuf},
@@ -18,10 +17,14 @@ use futures_util::future::join_all;
 use mainstay_client::{Client, ClientOptions, Endpoint};
 use mainstay_disaster_recovery::{
     Destination, OwnArchive, ProgressReporter, RunningMember, Sources, Wanted,
-    quorum_loss::{QuorumRecovery, RecoveryError, RecoveryReport},
+    quorum_loss::{
+        QuorumRecovery, RecoveryError, RecoveryReport,
+        relocation::{RelocatedMember, Relocation},
+    },
 };
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_world::Net;
+use serde_json::json;
 
 use crate::{
     commands::recovery::{
@@ -32,7 +35,12 @@ use crate::{
     },
     exit::{CommandRefused, Exit, UsageError},
     flags::cluster::ClusterArguments,
-    output::{Output, confirmation::check_can_ask, error_report, stdio::note},
+    output::{
+        Output,
+        confirmation::{check_can_ask, confirm},
+        error_report,
+        stdio::{line, note, show_json},
+    },
 };
 
 #[derive(Debug, Args)]
@@ -104,7 +112,7 @@ pub(crate) async fn run(
             let why = format!("{damage}; nothing was done: see docs/runbook/damaged-data.md");
             return Err(CommandRefused(why).into());
         }
-        return Box::pin(new_addresses::run(survey, &arguments, cluster)).await;
+        return Box::pin(relocate(survey, &arguments, cluster)).await;
     }
     let configured = node.destination(arguments.into.clone())?;
     let is_configured = configured.is_some() && arguments.into.is_none();
@@ -253,6 +261,41 @@ async fn answering_clients(findings: &RecoveryReport, net: &Arc<dyn Net>) -> Vec
         calls.extend(member.record.client_urls.iter().map(|url| ask(&member.record.name, url)));
     }
     join_all(calls).await.into_iter().flatten().collect()
+}
+
+/// `--new-addresses`: tells a stopped node where the members of its cluster are now.
+async fn relocate(
+    survey: QuorumRecovery,
+    arguments: &RecoverArguments,
+    cluster: &ClusterArguments,
+) -> anyhow::Result<Exit> {
+    let output = cluster.output;
+    let relocation = Relocation::of(survey, &arguments.new_addresses)?;
+    if output != Output::Json {
+        for RelocatedMember { name, change } in relocation.members() {
+            line(&if change.from == change.to {
+                format!("{name} stays at {}", change.from)
+            } else {
+                format!("{name} moves from {} to {}", change.from, change.to)
+            })?;
+        }
+    }
+    let unreachable = relocation.check_have_left(&cluster.net()?).await?;
+    note_unreachable(&unreachable, "two clusters with one id", output);
+    if !arguments.dry_run {
+        let question = "Write these addresses, and never start an older copy of this directory";
+        confirm(question, arguments.yes)?;
+        relocation.write().await?;
+    }
+    if output == Output::Json {
+        let members = relocation.members().iter().map(|RelocatedMember { name, change }| {
+            json!({"id": change.node_id.to_string(), "name": name, "from": change.from, "to": change.to})
+        });
+        show_json(&json!({"members": members.collect::<Vec<_>>(), "written": !arguments.dry_run}))?;
+    } else if !arguments.dry_run {
+        line("The directory has these addresses. Give them to the others, then start all nodes.")?;
+    }
+    Ok(Exit::Done)
 }
 
 #[cfg(test)]

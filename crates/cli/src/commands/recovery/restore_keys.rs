@@ -7,7 +7,6 @@
 //! others are put back. If this machine cannot read the archive, a node does all of that as a job.
 
 mod archive_lag;
-mod report;
 
 use std::sync::Arc;
 
@@ -18,13 +17,14 @@ use jiff::Timestamp;
 use mainstay_admin::key_restore::{Comparison, Difference, KeyPages, KeySelection, Outcome};
 use mainstay_client::{
     CallError, Client, ErrorCode, JobState, KeyRestoreRequest, KeyRestoreResult, PageRequest,
-    RangeQuery, TxnRequest, command::KeyRange,
+    RangeQuery, TxnRequest, command::KeyRange, diagnosis::text::count,
 };
 use mainstay_disaster_recovery::{
     ArchiveContents, ClusterName, EncryptionKeys, ProgressReporter, RestoredCluster, TimeLines,
     ValueScratch, Wanted,
 };
 use mainstay_world::Scope;
+use serde_json::json;
 
 use crate::{
     commands::recovery::{
@@ -40,8 +40,8 @@ use crate::{
         Output,
         confirmation::{check_can_ask, confirm},
         error_report::note,
-        format::count_irregular,
-        stdio::line,
+        format::{count_irregular, escaped},
+        stdio::{line, show_json},
     },
 };
 
@@ -132,7 +132,7 @@ pub(crate) async fn run(
     check_can_ask(output, arguments.yes, arguments.dry_run)?;
     let mut plan = Box::pin(plan(&arguments, client, output)).await?;
     if output != Output::Json {
-        line(report::plan(&plan.found, &arguments).trim_end())?;
+        line(difference_text(&plan.found, &arguments).trim_end())?;
     }
     let has_changes = plan.found.to_write + plan.found.to_delete > 0;
     if has_changes && !arguments.dry_run {
@@ -144,7 +144,7 @@ pub(crate) async fn run(
             None => plan.found = at_node(&arguments, client, Some(&plan.found)).await?,
         }
     }
-    report::outcome(&plan.found, has_changes && !arguments.dry_run, output)?;
+    show_outcome(&plan.found, has_changes && !arguments.dry_run, output)?;
     Ok(if plan.found.overtaken == 0 { Exit::Done } else { Exit::NotHeld })
 }
 
@@ -294,4 +294,71 @@ fn cluster_pages(
         })
     };
     stream::iter(keys.prefixes().iter().map(of_prefix).collect::<Vec<_>>()).flatten().boxed()
+}
+
+/// The difference, for the user to decide on.
+fn difference_text(found: &KeyRestoreResult, arguments: &RestoreKeysArguments) -> String {
+    let KeyRestoreResult { revision, to_write, to_delete, unchanged, leased, changes, .. } = found;
+    let quoted = |prefixes: &[String]| {
+        let each = prefixes.iter().map(|prefix| format!("'{}'", escaped(prefix.as_bytes())));
+        each.collect::<Vec<_>>().join(" or ")
+    };
+    let mut prefixes = quoted(&arguments.prefix);
+    if !arguments.exclude.is_empty() {
+        prefixes.push_str(&format!(", but not {},", quoted(&arguments.exclude)));
+    }
+    let mut text = format!(
+        "Keys with the prefix {prefixes} as of revision {revision}: {to_write} to write, {to_delete} \
+         to delete, {unchanged} as they were\n"
+    );
+    for change in changes {
+        let what = if change.deletes { "delete" } else { "write" };
+        text.push_str(&format!("  {what}\t{}\n", escaped(&change.key)));
+    }
+    let more = (to_write + to_delete).saturating_sub(changes.len() as u64);
+    if more > 0 {
+        text.push_str(&format!("  and {more} more\n"));
+    }
+    if *leased > 0 {
+        text.push_str(&format!(
+            "left alone, because their programs write them: {} with a lease\n",
+            count(*leased, "key")
+        ));
+    }
+    text
+}
+
+/// Prints the result; `has_written` is false after a dry run, and if there was nothing to do.
+fn show_outcome(
+    result: &KeyRestoreResult,
+    has_written: bool,
+    output: Output,
+) -> anyhow::Result<()> {
+    let skipped: Vec<_> = result.skipped.iter().map(|key| escaped(key)).collect();
+    if output == Output::Json {
+        return show_json(&json!({
+            "revision": result.revision.to_string(),
+            "to_write": result.to_write.to_string(),
+            "to_delete": result.to_delete.to_string(),
+            "unchanged": result.unchanged.to_string(),
+            "leased": result.leased.to_string(),
+            "done": result.done.to_string(),
+            "overtaken": result.overtaken.to_string(),
+            "skipped": skipped,
+        }));
+    }
+    if !has_written {
+        return Ok(());
+    }
+    let named: String = skipped.iter().map(|key| format!("  skipped\t{key}\n")).collect();
+    line(&format!("{named}{} put back", count_irregular(result.done, "key was", "keys were")))?;
+    if result.overtaken > 0 {
+        let text = format!(
+            "{} written meanwhile and skipped: repeat the command, or leave keys that programs \
+             keep writing out with --exclude",
+            count_irregular(result.overtaken, "key was", "keys were"),
+        );
+        note(&text, output);
+    }
+    Ok(())
 }
