@@ -117,6 +117,13 @@ impl From<Exit> for ExitCode {
 #[error("{0}")]
 pub(crate) struct UsageError(pub(crate) String);
 
+impl UsageError {
+    /// `error` with its causes, which name the line and the key, or the file.
+    pub(crate) fn of(error: impl std::error::Error) -> Self {
+        Self(mainstay_world::with_causes(&error))
+    }
+}
+
 /// The signal with this number ended the command while it waited. Nothing is left behind.
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted while waiting")]

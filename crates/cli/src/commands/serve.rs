@@ -10,7 +10,7 @@ use std::{
     process,
 };
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use clap::Args;
 use mainstay_node::{AUDIT_TARGET, Config, ConfigError, ExitReason, OptionFlags, Options};
 use mainstay_tools::process::{survive_file_size_limits, use_small_pages};
@@ -42,12 +42,7 @@ pub(crate) struct ServeArguments {
 
 pub(crate) fn run(arguments: ServeArguments) -> anyhow::Result<Exit> {
     let environment: Vec<_> = std::env::vars_os().collect();
-    let mut config = match resolve(arguments, environment.iter().cloned()) {
-        Ok(config) => config,
-        // The whole chain of causes is printed, because the cause names the line and the key in the
-        // file.
-        Err(error) => bail!(UsageError(format!("{:#}", anyhow::Error::from(error)))),
-    };
+    let mut config = resolve(arguments, environment.iter().cloned()).map_err(UsageError::of)?;
     config.warnings.extend(etcd_flags::unread_variables(&environment));
     run_node(config)
 }

@@ -49,9 +49,6 @@ impl CertificateArguments {
             authorities: self.cacert.clone(),
             revoked: None,
         };
-        match TlsNet::new(plain, files, protocol) {
-            Ok(net) => Ok(Arc::new(net)),
-            Err(error) => Err(UsageError(format!("{:#}", anyhow::Error::from(error))).into()),
-        }
+        Ok(Arc::new(TlsNet::new(plain, files, protocol).map_err(UsageError::of)?))
     }
 }

@@ -8,6 +8,7 @@ use std::{
 use anyhow::bail;
 use clap::Args;
 use mainstay_node::{Config, Options};
+use mainstay_world::with_causes;
 
 use super::{
     deployment::{Cluster, Deployment, NodeAddress},
@@ -141,9 +142,7 @@ fn check_options(deployment: &Deployment) -> Result<(), UsageError> {
         options.retain(|(name, _value)| !["archive_key_file", "sites_user_file"].contains(name));
         Options::from_toml(&node_options::new_file(&options), Path::new(node.name()))
             .and_then(|options| Config::resolve(Options::default(), Options::default(), options))
-            .map_err(|error| {
-                UsageError(format!("{}: {:#}", node.name(), anyhow::Error::from(error)))
-            })?;
+            .map_err(|error| UsageError(format!("{}: {}", node.name(), with_causes(&error))))?;
     }
     Ok(())
 }

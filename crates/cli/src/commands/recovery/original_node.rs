@@ -9,7 +9,7 @@ use mainstay_disaster_recovery::{
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
 use mainstay_node::{Config, Options};
 use mainstay_tls::Protocol;
-use mainstay_world::{Net, RealNet, with_causes};
+use mainstay_world::{Net, RealNet};
 
 use crate::{
     commands::{recovery::backup::KeyFileArgument, serve::configuration},
@@ -45,7 +45,7 @@ impl OriginalNodeArguments {
     pub(crate) fn read(&self, key_file: &KeyFileArgument) -> Result<OriginalNode, UsageError> {
         let read = |file: &PathBuf| {
             let config = configuration(Options::default(), Some(file), std::env::vars_os());
-            config.map_err(|error| UsageError(with_causes(&error)))
+            config.map_err(UsageError::of)
         };
         let config = self.config.as_ref().map(read).transpose()?;
         let configured = config.as_ref().and_then(|config| config.archive.as_ref());

@@ -21,7 +21,7 @@ use mainstay_node::fault_injection::{LinkEffect, LinkFault, Party};
 use mainstay_tools::scenario::{
     Place, Player, ScenarioFile, Topology, Variation, comparison, unmet_bounds,
 };
-use mainstay_world::{Instant, random_u64, sleep, with_causes};
+use mainstay_world::{Instant, random_u64, sleep};
 
 use self::{command::UserCommand, observer::Observer, steps::Steps};
 use super::{
@@ -119,7 +119,7 @@ pub(super) async fn run(
 }
 
 fn load(path: &Path) -> Result<ScenarioFile, UsageError> {
-    let file = ScenarioFile::load(path).map_err(|error| UsageError(with_causes(&error)))?;
+    let file = ScenarioFile::load(path).map_err(UsageError::of)?;
     if let Some((line, fault)) = file.faults().find(|(_line, it)| !faults::PLAYABLE.contains(it)) {
         return Err(UsageError(format!(
             "{}, line {line}: only `chaos run` can play {fault}; real processes can have {}",

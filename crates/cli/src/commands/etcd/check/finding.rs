@@ -9,8 +9,9 @@ const WIDTH: usize = 100;
 const INDENT: usize = 22;
 
 /// From the best to the worst.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, derive_more::Display)]
 #[serde(rename_all = "snake_case")]
+#[display(rename_all = "snake_case")]
 pub(super) enum Status {
     Ok,
     /// It does not prevent the swap, but something will differ from etcd.
@@ -28,17 +29,6 @@ pub(super) struct Finding {
     pub(super) found: String,
 }
 
-impl Status {
-    const fn as_str(self) -> &'static str {
-        match self {
-            Self::Ok => "ok",
-            Self::Warn => "warn",
-            Self::Unknown => "unknown",
-            Self::Fail => "fail",
-        }
-    }
-}
-
 impl Finding {
     pub(super) fn new(status: Status, check: &'static str, found: impl Into<String>) -> Self {
         Self { status, check, found: found.into() }
@@ -53,7 +43,7 @@ impl Finding {
 /// One finding a line, with tabs between the columns.
 pub(super) fn lines(findings: &[Finding]) -> String {
     let line = |Finding { status, check, found }: &Finding| {
-        format!("{}\t{check}\t{}\n", status.as_str(), legible_line(found))
+        format!("{status}\t{check}\t{}\n", legible_line(found))
     };
     findings.iter().map(line).collect()
 }
@@ -62,7 +52,7 @@ pub(super) fn lines(findings: &[Finding]) -> String {
 pub(super) fn paragraphs(findings: &[Finding], worst: Status) -> String {
     let mut text = String::new();
     for Finding { status, check, found } in findings {
-        let mut line = format!("{:9}{check:12}", status.as_str());
+        let mut line = format!("{:9}{check:12}", status.to_string());
         for word in legible_line(found).split(' ') {
             if line.len() > INDENT && line.len() + 1 + word.len() > WIDTH {
                 text += &format!("{line}\n");

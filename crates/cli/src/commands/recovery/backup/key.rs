@@ -31,8 +31,7 @@ impl KeyFileArgument {
 
     pub(crate) fn read(&self) -> Result<EncryptionKeys, UsageError> {
         let Some(path) = &self.archive_key_file else { return Ok(EncryptionKeys::default()) };
-        let file = KeyFile::read(path);
-        file.map(|file| file.keys).map_err(|error| UsageError(mainstay_world::with_causes(&error)))
+        Ok(KeyFile::read(path).map_err(UsageError::of)?.keys)
     }
 }
 
