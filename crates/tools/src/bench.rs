@@ -10,12 +10,11 @@
 //! of its threads would be saturated before the cluster is.
 //!
 //! Start reading at [`LoadPlan`], then at `load`, which runs the clients. `sender` sends one operation,
-//! through `http_connection` or `etcd`. `watch_load`, `checked_writes`, `kubernetes`, [`failover`]
-//! and [`interruption`] are the other modes, and `report` prints the result.
+//! through `http_connection` or `etcd`. `watch_load`, `checked_writes`, `kubernetes` and
+//! [`interruption`] are the other modes, and `report` prints the result.
 
 mod checked_writes;
 mod etcd;
-pub mod failover;
 mod failure;
 mod http_connection;
 pub mod interruption;

@@ -30,9 +30,6 @@ pub enum LoadMode {
     /// Update pods of 5 to 20 kB by compare-and-put, beside node leases, lists, watches and
     /// compactions of the whole store.
     Kubernetes,
-    /// Measure how long writes are interrupted when the process --kill-pid is killed.
-    #[value(hide = true)]
-    Failover,
     /// Measure how long writes are interrupted when the process --stop-pid is paused and resumed.
     #[value(hide = true)]
     Freeze,

@@ -9,8 +9,8 @@ use mainstay_node::parse_size;
 use mainstay_tls::Protocol;
 use mainstay_tools::bench::{
     KubernetesOptions, LoadMode, LoadPlan, Network, Objects, POD_BYTES_MEAN, PREFIX, TargetApi,
-    WatchLoadOptions, failover, interruption, measure, measure_fan_out, measure_kubernetes,
-    preload, reach_etcd,
+    WatchLoadOptions, interruption, measure, measure_fan_out, measure_kubernetes, preload,
+    reach_etcd,
 };
 
 use crate::{
@@ -90,9 +90,6 @@ pub(crate) struct BenchArguments {
     preload: bool,
     #[command(flatten)]
     kubernetes: KubernetesArguments,
-    /// Kill this process and measure the time to the next acknowledged write
-    #[arg(long, env = "MAINSTAY_KILL_PID", hide = true, value_name = "PID")]
-    kill_pid: Option<u32>,
     /// Pause this process for a while and measure the longest time without an acknowledged write
     #[arg(long, env = "MAINSTAY_STOP_PID", hide = true, value_name = "PID")]
     stop_pid: Option<u32>,
@@ -191,26 +188,19 @@ pub(crate) async fn run(
 ) -> anyhow::Result<Exit> {
     let plan = plan(&arguments, client, cluster)?;
     let kubernetes = arguments.kubernetes.options(&plan)?;
-    for (pid, flag, mode) in [
-        (arguments.kill_pid, "--kill-pid", LoadMode::Failover),
-        (arguments.stop_pid, "--stop-pid", LoadMode::Freeze),
-    ] {
-        if pid.is_some() != (plan.mode == mode) {
-            let needs = format!("{flag} and --mode {} must be used together", mode.name());
-            bail!(UsageError(needs));
-        }
+    if arguments.stop_pid.is_some() != (plan.mode == LoadMode::Freeze) {
+        bail!(UsageError("--stop-pid and --mode freeze must be used together".to_owned()));
     }
     if env!("MAINSTAY_OPT_LEVEL") == "0" {
         note(UNOPTIMISED, cluster.output);
     }
-    let interrupted = match (plan.mode, arguments.kill_pid, arguments.stop_pid) {
-        (LoadMode::FirstWrite, ..) => failover::first_write(&plan).await,
-        (LoadMode::FanOut, ..) => measure_fan_out(&plan).await,
-        (LoadMode::Gap, ..) => interruption::gap(&plan).await,
-        (LoadMode::Transfer, ..) => interruption::transfer(&plan, client).await,
-        (_, Some(pid), _) => failover::run(&plan, pid).await,
-        (_, _, Some(pid)) => interruption::freeze(&plan, pid).await,
-        (_, None, None) => {
+    let interrupted = match (plan.mode, arguments.stop_pid) {
+        (LoadMode::FirstWrite, _) => interruption::first_write(&plan).await,
+        (LoadMode::FanOut, _) => measure_fan_out(&plan).await,
+        (LoadMode::Gap, _) => interruption::gap(&plan).await,
+        (LoadMode::Transfer, _) => interruption::transfer(&plan, client).await,
+        (_, Some(pid)) => interruption::freeze(&plan, pid).await,
+        (_, None) => {
             return load(&plan, kubernetes, arguments.preload, client, cluster.output).await;
         }
     };
