@@ -22,7 +22,6 @@ mod kubernetes;
 mod load;
 mod plan;
 mod preload;
-mod progress;
 mod report;
 mod request;
 mod sender;
@@ -32,7 +31,6 @@ use anyhow::Context as _;
 use mainstay_client::Client;
 
 pub use checked_writes::compare_with_store;
-pub use http_connection::Network;
 pub use kubernetes::{KubernetesOptions, Objects, POD_BYTES_MEAN, measure_kubernetes};
 pub use plan::{LoadMode, LoadPlan, TargetApi, WatchLoadOptions};
 pub use preload::preload;

@@ -19,10 +19,9 @@ use crate::bench::{
     plan::LoadPlan,
     report::{LostWriteCheck, Report},
     request::{PREFIX, value},
+    sender::RETRY_DELAY,
 };
 
-/// The pause of a writer after a failed write.
-const RETRY_DELAY: Duration = Duration::from_millis(10);
 /// How long the final check waits for a cluster that is still recovering.
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
@@ -116,8 +115,5 @@ pub async fn compare_with_store(
 
 /// A short text for the error.
 fn describe(error: &CallError) -> String {
-    match error.code() {
-        Some(code) => code.to_owned(),
-        None => error.failure.to_string(),
-    }
+    error.code().map_or_else(|| error.failure.to_string(), str::to_owned)
 }

@@ -38,7 +38,7 @@ impl Connection {
     pub(crate) async fn open(plan: &LoadPlan, index: usize) -> io::Result<Self> {
         let endpoint = plan.endpoint(index);
         let origin = endpoint.to_string().parse().map_err(io::Error::other)?;
-        let channel = Channel::open(endpoint.connect(plan.net.0.as_ref()), None).await?;
+        let channel = Channel::open(endpoint.connect(plan.net.as_ref()), None).await?;
         Ok(Self { channel, origin })
     }
 

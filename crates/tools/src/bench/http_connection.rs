@@ -4,37 +4,16 @@
 //! It understands only the responses of a Mainstay node, which have a `Content-Length`; anything else
 //! is an error. `mainstay_client` is the client for applications.
 
-use std::{
-    fmt,
-    io::{Error, ErrorKind, Result},
-    sync::Arc,
-};
+use std::io::{Error, ErrorKind, Result};
 
 use mainstay_client::Endpoint;
-use mainstay_world::{Net, RealNet, Stream};
+use mainstay_world::{Net, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 /// The size by which the read buffer grows.
 const BUFFER_BYTES: usize = 16 * 1024;
 /// The limit for the head and for the body of a response: larger than any value.
 const PART_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// The network of the cluster.
-#[derive(Clone)]
-pub struct Network(pub Arc<dyn Net>);
-
-impl Default for Network {
-    /// Without TLS.
-    fn default() -> Self {
-        Self(Arc::new(RealNet))
-    }
-}
-
-impl fmt::Debug for Network {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Network").finish_non_exhaustive()
-    }
-}
 
 /// A connection to one node.
 pub(crate) struct HttpConnection {
@@ -53,8 +32,8 @@ pub(crate) struct HttpResponse {
 }
 
 impl HttpConnection {
-    pub(crate) async fn open(net: &Network, endpoint: &Endpoint) -> Result<Self> {
-        let stream = endpoint.connect(net.0.as_ref()).await?;
+    pub(crate) async fn open(net: &dyn Net, endpoint: &Endpoint) -> Result<Self> {
+        let stream = endpoint.connect(net).await?;
         Ok(Self { stream, buffer: vec![0; BUFFER_BYTES] })
     }
 

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use indicatif::{ProgressBar, ProgressStyle};
 use mainstay_world::{Instant, Rng, random_u64, sleep, sleep_until, spawn, whole_ms};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
@@ -21,7 +22,6 @@ use crate::{
         etcd::{self, EtcdKvClient},
         failure::Failure,
         plan::{LoadMode, LoadPlan},
-        progress::progress_bar,
         report::{LoadCounters, Report},
         sender::{Operation, OperationResult, OperationSender, RETRY_DELAY},
     },
@@ -253,16 +253,22 @@ impl Pacer {
     }
 }
 
+/// A progress bar on standard error; hidden if standard error is not a terminal.
+pub(crate) fn progress_bar(len: u64, template: &str) -> ProgressBar {
+    let style = ProgressStyle::with_template(template).expect("the template is a constant");
+    ProgressBar::new(len).with_style(style.progress_chars("=> "))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::{Network, TargetApi, WatchLoadOptions};
+    use crate::bench::{TargetApi, WatchLoadOptions};
 
     fn plan() -> LoadPlan {
         LoadPlan {
             mode: LoadMode::Put,
             api: TargetApi::Native,
-            net: Network::default(),
+            net: Arc::new(mainstay_world::RealNet),
             credentials: None,
             endpoints: vec!["a:1".parse().expect("an endpoint")],
             clients: 4,

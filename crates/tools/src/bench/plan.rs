@@ -1,11 +1,10 @@
 //! The parameters of a benchmark: its mode, clients, keys, rate and duration.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use clap::ValueEnum;
 use mainstay_client::{Credentials, Endpoint};
-
-use crate::bench::http_connection::Network;
+use mainstay_world::Net;
 
 /// The workload of the clients.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -73,14 +72,14 @@ pub struct WatchLoadOptions {
 }
 
 /// The parameters of a measurement, with all defaults filled in.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct LoadPlan {
     /// The workload.
     pub mode: LoadMode,
     /// The API.
     pub api: TargetApi,
     /// The network on which clients connect.
-    pub net: Network,
+    pub net: Arc<dyn Net>,
     /// The user that clients log in as.
     pub credentials: Option<Credentials>,
     /// The nodes; at least one.
@@ -115,17 +114,11 @@ impl LoadPlan {
 
     /// The header lines that every request of a client has: its host and its credentials.
     pub(crate) fn headers(&self, client: usize) -> String {
-        let authorization = self.credentials.as_ref().map(|credentials| {
-            format!(
-                "authorization: {}\r\n",
-                String::from_utf8_lossy(credentials.header().as_bytes())
-            )
-        });
-        format!(
-            "host: {}\r\n{}",
-            self.endpoint(client).address(),
-            authorization.unwrap_or_default()
-        )
+        let mut lines = format!("host: {}\r\n", self.endpoint(client).address());
+        if let Some(header) = self.credentials.as_ref().map(Credentials::header) {
+            lines += &format!("authorization: {}\r\n", String::from_utf8_lossy(header.as_bytes()));
+        }
+        lines
     }
 }
 

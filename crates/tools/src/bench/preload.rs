@@ -18,8 +18,8 @@ use mainstay_world::{spawn, timeout};
 
 use crate::bench::{
     etcd,
+    load::progress_bar,
     plan::{LoadPlan, TargetApi},
-    progress::progress_bar,
     request::{key, value},
 };
 

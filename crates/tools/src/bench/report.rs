@@ -1,6 +1,6 @@
 //! The counters of a measurement, and the report as text and JSON.
 
-use std::{collections::BTreeMap, fmt::Write as _, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::Histogram;
 
@@ -9,6 +9,9 @@ use crate::bench::plan::LoadPlan;
 /// The largest latency of the histogram; it records from 1 µs on, with three significant digits.
 const LATENCY_US_MAX: u64 = 120_000_000;
 const DIGITS: u8 = 3;
+/// The latencies in a report, by their names.
+const QUANTILES: [(&str, f64); 5] =
+    [("p50", 0.5), ("p95", 0.95), ("p99", 0.99), ("p99.9", 0.999), ("max", 1.0)];
 /// CPU time is reported per this many operations.
 const OPERATIONS: f64 = 100_000.0;
 
@@ -71,7 +74,6 @@ pub(crate) struct LostWriteCheck {
 }
 
 /// The outcome of a measurement.
-#[derive(Debug)]
 pub struct Report {
     plan: LoadPlan,
     counters: LoadCounters,
@@ -125,55 +127,28 @@ impl Report {
     /// The report for people.
     pub fn text(&self) -> String {
         let LoadPlan { clients, value_size, keys, endpoints, .. } = &self.plan;
-        let latency = |quantile| format!("{:.2}", self.latency_ms(quantile));
         let mut text = format!(
             "{}: clients {clients}, endpoints {}, values of {value_size} B, {keys} keys, {:.1} s\n",
             self.plan.mode.name(),
             endpoints.len(),
             self.elapsed.as_secs_f64(),
         );
-        let mut push = |name: &str, line: String| {
-            writeln!(text, "  {name:<11} {line}").expect("a string takes all that is written");
-        };
-        push(
-            "throughput",
-            format!(
-                "{:.0} per second ({} done, {} failed)",
-                self.throughput(),
-                self.operations(),
-                self.errors()
-            ),
-        );
-        push(
-            "latency ms",
-            format!(
-                "p50 {}  p95 {}  p99 {}  p99.9 {}  max {}",
-                latency(0.5),
-                latency(0.95),
-                latency(0.99),
-                latency(0.999),
-                latency(1.0)
-            ),
-        );
+        let mut push = |name: &str, line: String| text += &format!("  {name:<11} {line}\n");
+        let (rate, done, failed) = (self.throughput(), self.operations(), self.errors());
+        push("throughput", format!("{rate:.0} per second ({done} done, {failed} failed)"));
+        let latencies = QUANTILES.map(|(name, it)| format!("{name} {:.2}", self.latency_ms(it)));
+        push("latency ms", latencies.join("  "));
         let LoadCounters { committed, conflicts, errors, .. } = &self.counters;
         if committed + conflicts > 0 {
-            push(
-                "conditional",
-                format!("{committed} committed, {conflicts} lost to another writer"),
-            );
+            let line = format!("{committed} committed, {conflicts} lost to another writer");
+            push("conditional", line);
         }
         for (name, counters) in &self.beside {
             let (done, p99) = (counters.operations(), counters.latency_ms(0.99));
             push(name, format!("{done} done, p99 {p99:.2} ms"));
         }
-        push(
-            "own CPU",
-            format!(
-                "{:.2} s, {:.2} s for 100,000",
-                self.cpu.as_secs_f64(),
-                self.cpu_seconds_per_100_000()
-            ),
-        );
+        let (cpu, per_100_000) = (self.cpu.as_secs_f64(), self.cpu_seconds_per_100_000());
+        push("own CPU", format!("{cpu:.2} s, {per_100_000:.2} s for 100,000"));
         if let Some(LostWriteCheck { acknowledged, lost, took_effect_twice }) = self.checked {
             let line =
                 format!("{acknowledged} acknowledged, {lost} lost, {took_effect_twice} done twice");
@@ -191,6 +166,7 @@ impl Report {
 
     /// The report for programs.
     pub fn json(&self) -> serde_json::Value {
+        let latencies = QUANTILES.map(|(name, it)| (name.replace('.', "_"), self.latency_ms(it)));
         let mut json = serde_json::json!({
             "mode": self.plan.mode.name(),
             "clients": self.plan.clients,
@@ -200,13 +176,7 @@ impl Report {
             "seconds": self.elapsed.as_secs_f64(),
             "operations": self.operations(),
             "throughput": self.throughput(),
-            "latency_ms": {
-                "p50": self.latency_ms(0.5),
-                "p95": self.latency_ms(0.95),
-                "p99": self.latency_ms(0.99),
-                "p99_9": self.latency_ms(0.999),
-                "max": self.latency_ms(1.0),
-            },
+            "latency_ms": serde_json::Value::from_iter(latencies),
             "committed": self.counters.committed,
             "conflicts": self.counters.conflicts,
             "failed": self.errors(),
@@ -233,13 +203,13 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::{LoadMode, TargetApi, WatchLoadOptions, http_connection::Network};
+    use crate::bench::{LoadMode, TargetApi, WatchLoadOptions};
 
     fn report() -> Report {
         let plan = LoadPlan {
             mode: LoadMode::Cas,
             api: TargetApi::Native,
-            net: Network::default(),
+            net: std::sync::Arc::new(mainstay_world::RealNet),
             credentials: None,
             endpoints: vec!["a:1".parse().expect("an endpoint")],
             clients: 8,

@@ -115,7 +115,7 @@ impl ApiConnection {
         }
         let headers = plan.headers(index);
         Ok(Self::Native(NativeConnection {
-            connection: HttpConnection::open(&plan.net, plan.endpoint(index)).await?,
+            connection: HttpConnection::open(plan.net.as_ref(), plan.endpoint(index)).await?,
             get: Request::get(&headers, plan.mode == LoadMode::StaleGet),
             put: Request::put(&headers, value),
             headers,

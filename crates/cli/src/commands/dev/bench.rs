@@ -8,7 +8,7 @@ use mainstay_client::Client;
 use mainstay_node::parse_size;
 use mainstay_tls::Protocol;
 use mainstay_tools::bench::{
-    KubernetesOptions, LoadMode, LoadPlan, Network, Objects, POD_BYTES_MEAN, PREFIX, TargetApi,
+    KubernetesOptions, LoadMode, LoadPlan, Objects, POD_BYTES_MEAN, PREFIX, TargetApi,
     WatchLoadOptions, interruption, measure, measure_fan_out, measure_kubernetes, preload,
     reach_etcd,
 };
@@ -156,7 +156,7 @@ fn plan(
     Ok(LoadPlan {
         mode: arguments.mode,
         api: arguments.api,
-        net: Network(cluster.certificates.net(&cluster.endpoints(), protocol)?),
+        net: cluster.certificates.net(&cluster.endpoints(), protocol)?,
         credentials: client.credentials().cloned(),
         endpoints: cluster.endpoints(),
         clients,

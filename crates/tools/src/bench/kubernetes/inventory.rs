@@ -18,7 +18,7 @@ use super::{
     calls::{Link, Stored, list},
     objects::{NAMESPACE_PODS, Objects, leases_prefix, namespace_prefix, number_of, pod_key},
 };
-use crate::bench::{plan::LoadPlan, progress::progress_bar};
+use crate::bench::{load::progress_bar, plan::LoadPlan};
 
 /// The keys in a page of the first list.
 const PAGE_KEYS: i64 = 10_000;
