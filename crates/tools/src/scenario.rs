@@ -36,7 +36,7 @@ pub use measure::{
 pub use options::NodeOptions;
 pub use player::{Action, ClusterView, Injection, MissedStep, Player, STEP_WAIT_MS_MAX};
 pub use simulation::{SUPPORTED_MS_MAX, Simulation};
-pub use step::{RandomFaults, Start, Step, Target};
-pub use topology::{Place, Topology, WITNESS};
+pub use step::{RandomFaults, Start, Step};
+pub use topology::{Place, Target, Topology, WITNESS};
 pub use variation::{Case, SEED_CYCLE, SYSTEMATIC_SEEDS, Variation, WorstMoment};
 pub use workload::{Api, ClientMix, Workload};

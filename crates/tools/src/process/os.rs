@@ -117,38 +117,30 @@ pub fn survive_file_size_limits() {
 
 /// The signals that the program sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[repr(i32)]
 pub enum Signal {
     /// SIGHUP: the terminal is gone.
-    HangUp,
+    HangUp = libc::SIGHUP,
     /// SIGINT: Ctrl-C.
-    Interrupt,
+    Interrupt = libc::SIGINT,
     /// SIGTERM: ends the process gracefully.
-    Terminate,
+    Terminate = libc::SIGTERM,
     /// SIGKILL: ends the process immediately.
-    Kill,
+    Kill = libc::SIGKILL,
     /// SIGSTOP: freezes the process.
-    Stop,
+    Stop = libc::SIGSTOP,
     /// SIGCONT: resumes the process.
-    Continue,
+    Continue = libc::SIGCONT,
     /// SIGUSR1.
-    User1,
+    User1 = libc::SIGUSR1,
     /// SIGUSR2.
-    User2,
+    User2 = libc::SIGUSR2,
 }
 
 impl Signal {
     /// Its number on this system.
     pub const fn number(self) -> i32 {
-        match self {
-            Self::HangUp => libc::SIGHUP,
-            Self::Interrupt => libc::SIGINT,
-            Self::Terminate => libc::SIGTERM,
-            Self::Kill => libc::SIGKILL,
-            Self::Stop => libc::SIGSTOP,
-            Self::Continue => libc::SIGCONT,
-            Self::User1 => libc::SIGUSR1,
-            Self::User2 => libc::SIGUSR2,
-        }
+        self as i32
     }
 }
 

@@ -1,6 +1,6 @@
 //! The faults that a step can inject, with their names, amounts and links.
 
-use std::{collections::BTreeSet, fmt, ops::RangeInclusive};
+use std::{collections::BTreeSet, ops::RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +10,8 @@ macro_rules! faults {
     ($(#[doc = $doc:literal] $fault:ident => $name:literal,)+) => {
         /// A kind of fault.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[derive(derive_more::Display)]
+        #[display("{}", self.name())]
         pub enum Fault {
             $(#[doc = $doc] $fault,)+
         }
@@ -225,11 +227,5 @@ impl Fault {
     /// Whether it concerns all nodes unless the step names some.
     pub(crate) const fn is_on_all_by_default(self) -> bool {
         self.is_of_clients() || matches!(self, Self::StoreOutage)
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.name())
     }
 }

@@ -17,8 +17,8 @@ use crate::scenario::{
     reader::{self, Field, Parsed, Table, unknown},
     rehearsal,
     simulation::Simulation,
-    step::{COUNT_MAX, RandomFaults, Start, Step, Target},
-    topology::Topology,
+    step::{COUNT_MAX, RandomFaults, Start, Step},
+    topology::{Target, Topology},
     workload::Workload,
 };
 

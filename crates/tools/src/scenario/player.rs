@@ -7,7 +7,6 @@ mod choices;
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    fmt,
     ops::RangeInclusive,
 };
 
@@ -18,7 +17,8 @@ use crate::scenario::{
     error::LineError,
     fault::Fault,
     file::ScenarioFile,
-    step::{RandomFaults, Start, Step, Target},
+    step::{RandomFaults, Start, Step},
+    topology::Target,
     variation::Case,
 };
 
@@ -74,7 +74,8 @@ pub enum Action {
 }
 
 /// A step that had no effect.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{fault} in line {line} had no effect: {why}")]
 pub struct MissedStep {
     /// The number of its injection.
     pub id: u64,
@@ -90,12 +91,6 @@ impl MissedStep {
     pub(crate) fn warning(&self) -> LineError {
         let cause = format!("{} can have no effect: {}", self.fault, self.why);
         LineError { line: self.line, cause }
-    }
-}
-
-impl fmt::Display for MissedStep {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} in line {} had no effect: {}", self.fault, self.line, self.why)
     }
 }
 

@@ -9,8 +9,8 @@ use crate::scenario::{
     fault::Fault,
     file::ScenarioFile,
     player::{Action, ClusterView, Injection, MissedStep, Player},
-    step::{COUNT_MAX, Target},
-    topology::{Place, WITNESS},
+    step::COUNT_MAX,
+    topology::{Place, Target, WITNESS},
     variation::{SYSTEMATIC_SEEDS, Variation, in_turn},
 };
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::scenario::{
     fault::Fault,
     reader::{Field, MS_MAX, Parsed, Table, unknown},
-    topology::{ROLES, Topology},
+    topology::{ROLES, Target, Topology},
     units::{quoted_times, quoted_words},
 };
 
@@ -43,46 +43,6 @@ pub enum Start {
     /// After the end of the earlier steps.
     After(RangeInclusive<u64>),
 }
-
-/// Selects nodes when a step begins.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Target {
-    /// The leader; the step waits until there is one.
-    Leader,
-    /// A running node beside the leader that is not selected yet.
-    Follower,
-    /// A running node that is not selected yet.
-    Random,
-    /// The nodes of the previous fault.
-    Same,
-    /// All nodes.
-    All,
-    /// All nodes in the leader's zone.
-    ZoneOfLeader,
-    /// All nodes in the zone of the site that takes writes.
-    Primary,
-    /// All nodes in the zone of the other site.
-    Standby,
-    /// All nodes of the witness.
-    Witness,
-    /// All nodes in this zone.
-    Zone(String),
-    /// The node with this name.
-    Node(String),
-}
-
-/// The targets that [`ROLES`] names, in its order.
-const ROLE_TARGETS: [Target; ROLES.len()] = [
-    Target::Leader,
-    Target::Follower,
-    Target::Random,
-    Target::Same,
-    Target::All,
-    Target::ZoneOfLeader,
-    Target::Primary,
-    Target::Standby,
-    Target::Witness,
-];
 
 /// The section `[random]`: faults on single nodes, beside the steps.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -211,7 +171,8 @@ impl Target {
         {
             return Ok(node.clone());
         }
-        let all: Vec<_> = ROLE_TARGETS.into_iter().chain(zones).chain(nodes).collect();
+        let all: Vec<_> =
+            ROLES.map(|(_name, role)| role).into_iter().chain(zones).chain(nodes).collect();
         match all.iter().find(|target| target.to_string() == word) {
             Some(Self::Primary | Self::Standby | Self::Witness) if !topology.has_sites => {
                 Err(field.error(format!("{word:?} needs sites in [topology]")))
@@ -248,7 +209,7 @@ impl fmt::Display for Target {
         match self {
             Self::Zone(name) | Self::Node(name) => out.write_str(name),
             role => {
-                let mut names = ROLES.iter().zip(ROLE_TARGETS).filter(|(_name, it)| it == role);
+                let mut names = ROLES.into_iter().filter(|(_name, it)| it == role);
                 names.try_for_each(|(name, _target)| out.write_str(name))
             }
         }

@@ -13,17 +13,44 @@ use crate::scenario::{
 /// The number of the witness among the clusters; the sites are 0 and 1.
 pub const WITNESS: u32 = 2;
 
-/// The words that a step's `on` has besides the names of zones.
-pub(crate) const ROLES: [&str; 9] = [
-    "leader",
-    "follower",
-    "random",
-    "same",
-    "all",
-    "zone of leader",
-    "primary",
-    "standby",
-    "witness",
+/// Selects nodes when a step begins.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Target {
+    /// The leader; the step waits until there is one.
+    Leader,
+    /// A running node beside the leader that is not selected yet.
+    Follower,
+    /// A running node that is not selected yet.
+    Random,
+    /// The nodes of the previous fault.
+    Same,
+    /// All nodes.
+    All,
+    /// All nodes in the leader's zone.
+    ZoneOfLeader,
+    /// All nodes in the zone of the site that takes writes.
+    Primary,
+    /// All nodes in the zone of the other site.
+    Standby,
+    /// All nodes of the witness.
+    Witness,
+    /// All nodes in this zone.
+    Zone(String),
+    /// The node with this name.
+    Node(String),
+}
+
+/// The words that a step's `on` has besides the names of zones and nodes.
+pub(crate) const ROLES: [(&str, Target); 9] = [
+    ("leader", Target::Leader),
+    ("follower", Target::Follower),
+    ("random", Target::Random),
+    ("same", Target::Same),
+    ("all", Target::All),
+    ("zone of leader", Target::ZoneOfLeader),
+    ("primary", Target::Primary),
+    ("standby", Target::Standby),
+    ("witness", Target::Witness),
 ];
 
 const NODES_MAX: u32 = 9;
@@ -152,7 +179,7 @@ impl Topology {
     }
 
     fn add_zone(&mut self, field: Field<'_>, name: &str, nodes: u32) -> Parsed<()> {
-        if ROLES.contains(&name) || self.has_zone(name) {
+        if ROLES.iter().any(|(role, _target)| *role == name) || self.has_zone(name) {
             return Err(field.error(format!("the name {name:?} is taken; give the zone another")));
         }
         mainstay_node::check_name("zone", name).map_err(|error| field.error(error.to_string()))?;

@@ -9,8 +9,7 @@ use mainstay_world::Rng;
 use crate::scenario::{
     file::ScenarioFile,
     measure::Measure,
-    step::Target,
-    topology::{Place, WITNESS},
+    topology::{Place, Target, WITNESS},
     workload::{Api, ClientMix, Workload},
 };
 

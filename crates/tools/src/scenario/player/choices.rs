@@ -11,8 +11,8 @@ use mainstay_world::Rng;
 use super::ClusterView;
 use crate::scenario::{
     fault::Fault,
-    step::{Start, Step, Target},
-    topology::{Place, Topology, WITNESS},
+    step::{Start, Step},
+    topology::{Place, Target, Topology, WITNESS},
     variation::{Case, in_turn},
 };
 
