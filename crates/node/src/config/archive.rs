@@ -1,7 +1,6 @@
 //! The options of the archive.
 
 use std::{
-    ops::RangeInclusive,
     path::{Path, PathBuf, absolute},
     str::FromStr as _,
     time::Duration,
@@ -15,7 +14,10 @@ use mainstay_disaster_recovery::{
 };
 use mainstay_kv::PairRules;
 
-use super::{ConfigError, Options, validation::within};
+use super::{
+    ConfigError, Options,
+    validation::{milliseconds, within},
+};
 
 /// The default bytes of log that are kept while they cannot be archived: an hour of a thousand
 /// writes a second with a kilobyte each.
@@ -23,9 +25,6 @@ const LOG_BYTES_DEFAULT: u64 = 4 * 1024 * 1024 * 1024;
 
 /// Less than this is archived in fewer than twenty segments.
 const LOG_BYTES_MIN: u64 = 64 * 1024 * 1024;
-
-/// The times between two segments, in milliseconds.
-const INTERVAL_MS: (RangeInclusive<u64>, &str) = (100..=300_000, "it is 100 to 300000");
 
 /// Every night, in UTC.
 const DRILLS_DEFAULT: &str = "0 3 * * *";
@@ -76,8 +75,9 @@ impl ArchiveConfig {
             options.archive_drills.as_deref().unwrap_or(DRILLS_DEFAULT),
         )?;
         let key_file = options.archive_key_file.as_deref().map(KeyFile::read).transpose()?;
+        let given = options.archive_interval_ms;
         let interval =
-            milliseconds("archive_interval_ms", options.archive_interval_ms, INTERVAL_MS)?;
+            milliseconds("archive_interval_ms", given, 100..=300_000, "it is 100 to 300000")?;
         let interval = interval.unwrap_or(ARCHIVE_INTERVAL_DEFAULT);
         Ok(Some(Self { url, retention, interval, log_bytes, drills, key_file }))
     }
@@ -151,15 +151,6 @@ pub(super) fn schedule(option: &'static str, given: &str) -> Result<Option<Strin
             "it is a schedule like that of cron, such as '0 3 * * *' for every night, or off",
         )),
     }
-}
-
-/// A duration within `range`, if one is given; `why` states the range.
-pub(super) fn milliseconds(
-    option: &'static str,
-    given: Option<u64>,
-    (range, why): (RangeInclusive<u64>, &'static str),
-) -> Result<Option<Duration>, ConfigError> {
-    Ok(within(option, given, range, why)?.map(Duration::from_millis))
 }
 
 fn days(option: &'static str, given: Option<u64>, default: u64) -> Result<u64, ConfigError> {

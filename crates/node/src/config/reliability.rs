@@ -8,7 +8,7 @@ use mainstay_resilience::{breaker::BreakerSettings, error_budget::Objective};
 use super::{ConfigError, Percent, Profile, ReliabilityOptions};
 use crate::config::{
     option_group::list,
-    validation::{optional_path, within},
+    validation::{milliseconds, optional_path, within},
 };
 
 /// The most webhooks of a node.
@@ -81,7 +81,7 @@ pub(super) fn resolve(
 
 /// At most four minutes: with rarer checks, the shortest window of a burn rate could be empty.
 fn period(option: &'static str, given: Option<u64>) -> Result<Option<Duration>, ConfigError> {
-    Ok(within(option, given, 500..=240_000, "it is 500 to 240000")?.map(Duration::from_millis))
+    milliseconds(option, given, 500..=240_000, "it is 500 to 240000")
 }
 
 fn objective(option: &'static str, given: Option<Percent>) -> Result<Option<Percent>, ConfigError> {

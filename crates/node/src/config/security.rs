@@ -11,7 +11,8 @@ use mainstay_tls::{AllowedNames, Certificates, Files, Mode, ServerOptions, TlsPo
 use self::auth_token::AuthToken;
 use super::{
     CertAuth, ConfigError, MetricsAccess, SecurityOptions, TlsMode, TlsOptions,
-    addresses::host_and_port, choices::normalize, validation::check_path,
+    addresses::host_and_port,
+    validation::{check_path, choice},
 };
 
 pub(crate) use self::first_users::FirstUsers;
@@ -59,30 +60,10 @@ impl Security {
         warnings: &mut Vec<String>,
     ) -> Result<Self, ConfigError> {
         let tls_policy = tls_policy::resolve(&options, warnings)?;
-        let is_member_list_public =
-            match options.member_list_access.as_deref().map(normalize).as_deref() {
-                None | Some("users") => false,
-                Some("all") => true,
-                Some(other) => {
-                    return Err(ConfigError::invalid(
-                        "member_list_access",
-                        other,
-                        "it is users or all",
-                    ));
-                }
-            };
-        let console_administers = match options.console_access.as_deref().map(normalize).as_deref()
-        {
-            None | Some("read") => false,
-            Some("administer") => true,
-            Some(other) => {
-                return Err(ConfigError::invalid(
-                    "console_access",
-                    other,
-                    "it is read or administer",
-                ));
-            }
-        };
+        let (access, why) = (options.member_list_access.as_deref(), "it is users or all");
+        let is_member_list_public = is_second("member_list_access", access, ["users", "all"], why)?;
+        let (access, why) = (options.console_access.as_deref(), "it is read or administer");
+        let console_administers = is_second("console_access", access, ["read", "administer"], why)?;
         let served = server(options.peer.clone(), &PEER, &tls_policy)?;
         let mut of_dialled_peers = served.clone().or_else(|| {
             // Incomplete files are no error where no listener needs them.
@@ -205,6 +186,17 @@ impl Security {
             _ => "http",
         }
     }
+}
+
+/// Whether the option is the second of its two `words`. The first is its default.
+fn is_second(
+    option: &'static str,
+    given: Option<&str>,
+    words: [&str; 2],
+    why: &'static str,
+) -> Result<bool, ConfigError> {
+    let position = |word: &str| words.iter().position(|valid| *valid == word);
+    Ok(choice(option, given, position, why)? == Some(1))
 }
 
 pub(super) fn demands_certificates(listener: &ServerOptions) -> bool {

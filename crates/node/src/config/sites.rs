@@ -1,20 +1,17 @@
 //! The options of a primary and its standby.
 
-use std::{ops::RangeInclusive, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
 use mainstay_client::Endpoint;
 use mainstay_disaster_recovery::{BOUNDED_INTERVAL_MAX, FailoverMode};
 use mainstay_kv::{ArchiveAck, PairRules};
+use mainstay_world::whole_ms;
 
 use super::{
     ConfigError, Options,
-    archive::{milliseconds, schedule},
-    choices::normalize,
+    archive::schedule,
+    validation::{choice, milliseconds, within},
 };
-
-/// The times to live of the permit, in milliseconds. A shorter one would not outlast an election.
-const PERMIT_TTL_MS: (RangeInclusive<u64>, &str) =
-    (PairRules::PERMIT_TTL_MS, "it is 3000 to 20000");
 
 /// How a cluster with an archive takes part in a pair of sites.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -53,46 +50,30 @@ impl SitesConfig {
                 )
             })
         };
-        let failover = options.failover.as_deref().map(normalize).map(|name| {
-            FailoverMode::parse(&name).ok_or_else(|| {
-                ConfigError::invalid("failover", &name, "it is one of off, observe, on")
-            })
-        });
-        let failover = failover.transpose()?.unwrap_or_default();
-        let ack = options.archive_ack.as_deref().map(normalize).map(|name| {
-            ArchiveAck::parse(&name).ok_or_else(|| {
-                ConfigError::invalid("archive_ack", &name, "it is one of before, bounded, after")
-            })
-        });
-        let ack = ack.transpose()?.unwrap_or_default();
+        let (mode, why) = (options.failover.as_deref(), "it is one of off, observe, on");
+        let failover = choice("failover", mode, FailoverMode::parse, why)?.unwrap_or_default();
+        let (ack, why) = (options.archive_ack.as_deref(), "it is one of before, bounded, after");
+        let ack = choice("archive_ack", ack, ArchiveAck::parse, why)?.unwrap_or_default();
         let given = [
             ("failover", options.failover.is_some()),
             ("archive_ack", options.archive_ack.is_some()),
             ("archive_days", options.archive_days.is_some()),
             ("archive_daily_days", options.archive_daily_days.is_some()),
         ];
+        let given = given.into_iter().filter_map(|(name, is_given)| is_given.then_some(name));
+        let primary =
+            options.standby_cluster.as_deref().map(|id| cluster_id("standby_cluster", id));
+        let earlier = options.start_anew_after.iter().flatten().filter(|id| !id.is_empty());
+        let earlier = earlier.map(|id| cluster_id("start_anew_after", id));
         let config = Self {
-            given: given
-                .into_iter()
-                .filter_map(|(name, is_given)| is_given.then_some(name))
-                .collect(),
+            given: given.collect(),
             begins_as_standby: options.standby_of.is_some(),
-            standby_cluster: options
-                .standby_cluster
-                .as_deref()
-                .map(|id| cluster_id("standby_cluster", id))
-                .transpose()?,
-            start_anew_after: options
-                .start_anew_after
-                .iter()
-                .flatten()
-                .filter(|id| !id.is_empty())
-                .map(|id| cluster_id("start_anew_after", id))
-                .collect::<Result<_, _>>()?,
+            standby_cluster: primary.transpose()?,
+            start_anew_after: earlier.collect::<Result<_, _>>()?,
             witness: options.witness.iter().flatten().map(endpoint).collect::<Result<_, _>>()?,
             witness_user_file: options.witness_user_file.clone(),
             failover,
-            permit_ttl: milliseconds("permit_ttl_ms", options.permit_ttl_ms, PERMIT_TTL_MS)?,
+            permit_ttl: permit_ttl(options.permit_ttl_ms)?,
             ack,
             drills: schedule(
                 "switchover_drills",
@@ -105,53 +86,55 @@ impl SitesConfig {
 
     /// Refuses options that need another one, or contradict it.
     fn check(&self, options: &Options) -> Result<(), ConfigError> {
-        const NO_ARCHIVE: &str = "it needs archive, or standby_of at the standby";
-        let has_archive = options.archive.is_some() || self.begins_as_standby;
-        let (option, value, why) = match (self.witness.first(), &self.drills) {
-            _ if self.begins_as_standby
-                && options.archive.is_some()
-                && options.archive != options.standby_of =>
-            {
-                (
-                    "standby_of",
-                    "another URL".to_owned(),
-                    "both sites use one archive, so leave archive out",
-                )
-            }
-            (Some(witness), _) if !has_archive => ("witness", witness.to_string(), NO_ARCHIVE),
-            _ if !has_archive && self.ack != ArchiveAck::Before => {
-                ("archive_ack", options.archive_ack.clone().unwrap_or_default(), NO_ARCHIVE)
-            }
-            _ if !has_archive && let Some(days) = options.archive_days => {
-                ("archive_days", days.to_string(), NO_ARCHIVE)
-            }
-            _ if !has_archive && let Some(days) = options.archive_daily_days => {
-                ("archive_daily_days", days.to_string(), NO_ARCHIVE)
-            }
-            (None, _) if self.failover == FailoverMode::On => {
-                ("failover", "on".to_owned(), "it needs witness")
-            }
-            (None, Some(drills)) => ("switchover_drills", drills.clone(), "it needs witness"),
-            (None, _) if self.permit_ttl.is_some() => (
-                "permit_ttl_ms",
-                options.permit_ttl_ms.unwrap_or(0).to_string(),
-                "it needs witness",
+        let needs_archive = [
+            ("witness", self.witness.first().map(ToString::to_string)),
+            (
+                "archive_ack",
+                options.archive_ack.clone().filter(|_ack| self.ack != ArchiveAck::Before),
             ),
-            (witness, _)
-                if (witness.is_some() || self.ack == ArchiveAck::Bounded)
-                    && options.archive_interval_ms.map(Duration::from_millis)
-                        > Some(BOUNDED_INTERVAL_MAX) =>
-            {
-                (
-                    "archive_interval_ms",
-                    options.archive_interval_ms.unwrap_or(0).to_string(),
-                    "it is at most 2000 with witness or archive_ack = bounded, which lose 5 s at most",
-                )
+            ("archive_days", options.archive_days.map(|days| days.to_string())),
+            ("archive_daily_days", options.archive_daily_days.map(|days| days.to_string())),
+        ];
+        let needs_witness = [
+            ("failover", (self.failover == FailoverMode::On).then(|| "on".to_owned())),
+            ("switchover_drills", self.drills.clone()),
+            ("permit_ttl_ms", options.permit_ttl_ms.map(|ms| ms.to_string())),
+        ];
+        match (&options.archive, &options.standby_of) {
+            (Some(archive), Some(standby_of)) if archive != standby_of => {
+                let why = "both sites use one archive, so leave archive out";
+                return Err(ConfigError::invalid("standby_of", "another URL", why));
             }
-            _ => return Ok(()),
-        };
-        Err(ConfigError::invalid(option, &value, why))
+            (None, None) => {
+                refuse_any(&needs_archive, "it needs archive, or standby_of at the standby")?
+            }
+            _ => {}
+        }
+        if self.witness.is_empty() {
+            refuse_any(&needs_witness, "it needs witness")?;
+        }
+        if !self.witness.is_empty() || self.ack == ArchiveAck::Bounded {
+            let why =
+                "it is at most 2000 with witness or archive_ack = bounded, which lose 5 s at most";
+            let range = ..=whole_ms(BOUNDED_INTERVAL_MAX);
+            within("archive_interval_ms", options.archive_interval_ms, range, why)?;
+        }
+        Ok(())
     }
+}
+
+/// Refuses the first of these options that has a value.
+fn refuse_any(
+    options: &[(&'static str, Option<String>)],
+    why: &'static str,
+) -> Result<(), ConfigError> {
+    let given = options.iter().find_map(|(option, value)| Some((*option, value.as_ref()?)));
+    given.map_or(Ok(()), |(option, value)| Err(ConfigError::invalid(option, value, why)))
+}
+
+/// A shorter time to live would not outlast an election.
+fn permit_ttl(given: Option<u64>) -> Result<Option<Duration>, ConfigError> {
+    milliseconds("permit_ttl_ms", given, PairRules::PERMIT_TTL_MS, "it is 3000 to 20000")
 }
 
 fn cluster_id(option: &'static str, text: &str) -> Result<u64, ConfigError> {

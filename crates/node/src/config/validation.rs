@@ -1,11 +1,12 @@
-//! Checks of numbers and paths that many options share.
+//! Checks of numbers, words and paths that many options share.
 
 use std::{
     ops::RangeBounds,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
-use super::{ConfigError, Options};
+use super::{ConfigError, Options, choices::normalize};
 
 /// Refuses a number outside of `range`; `why` states the range.
 pub(super) fn within(
@@ -20,6 +21,27 @@ pub(super) fn within(
         }
         given => Ok(given),
     }
+}
+
+/// As [`within`], for a time in milliseconds.
+pub(super) fn milliseconds(
+    option: &'static str,
+    given: Option<u64>,
+    range: impl RangeBounds<u64>,
+    why: &'static str,
+) -> Result<Option<Duration>, ConfigError> {
+    Ok(within(option, given, range, why)?.map(Duration::from_millis))
+}
+
+/// The choice that `parse` finds for the normalized word; `why` lists the words.
+pub(super) fn choice<T>(
+    option: &'static str,
+    given: Option<&str>,
+    parse: impl Fn(&str) -> Option<T>,
+    why: &'static str,
+) -> Result<Option<T>, ConfigError> {
+    let parse = |word: String| parse(&word).ok_or_else(|| ConfigError::invalid(option, &word, why));
+    given.map(normalize).map(parse).transpose()
 }
 
 /// Refuses a path that [`Options::check_path`] refuses.
