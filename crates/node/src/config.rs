@@ -58,6 +58,7 @@ pub use choices::{
     UnknownChoice,
 };
 pub use error::ConfigError;
+pub use file::read_text_within;
 pub use listen::{ListenConfig, ListenUrl};
 pub use options::{
     ListenOptions, Options, ReliabilityOptions, StoreOptions,

@@ -44,13 +44,13 @@ mod tls;
 mod wiring;
 
 pub use check::{check, was_removed};
-pub use config::check_name;
 pub use config::{
     ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
     EtcdData, JOIN_TIMEOUT_DEFAULT, ListenConfig, ListenOptions, ListenUrl, LogFormat,
     MetricsAccess, OptionFlags, Options, PEER_ADDR_DEFAULT, Percent, Profile, ReliabilityConfig,
     ReliabilityOptions, RuntimeKind, Security, SecurityOptions, SitesConfig, StoreOptions, TlsMode,
-    TlsOptions, UnknownChoice, WATCH_PROGRESS_INTERVAL_DEFAULT, parse_duration, parse_size,
+    TlsOptions, UnknownChoice, WATCH_PROGRESS_INTERVAL_DEFAULT, check_name, parse_duration,
+    parse_size, read_text_within,
 };
 pub use join::JoinError;
 pub use lifecycle::{

@@ -3,9 +3,9 @@
 //! Its keys are the names of flags, except those in sections. etcd skips the keys that it does not
 //! know; here they are warnings, and errors in the sections for TLS.
 
-use std::{fs::File, io::Read as _};
+use std::path::Path;
 
-use mainstay_world::decode_text;
+use mainstay_node::read_text_within;
 
 use super::{
     settings::{Setting, Settings},
@@ -35,13 +35,9 @@ const CLIENT_KEYS: [&str; 7] = [
 
 /// Reads the file at `path`.
 pub(super) fn read(path: &str, warnings: &mut Vec<String>) -> Result<Settings, UsageError> {
-    let unreadable = |why| UsageError(format!("the file {path} cannot be read: {why}"));
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| unreadable(error.to_string()))? as u64 > BYTES_MAX {
-        return Err(unreadable(format!("it has more than {BYTES_MAX} bytes")));
-    }
-    let text = decode_text(&bytes).map_err(|error| unreadable(error.to_string()))?;
+    let too_large = format!("it has more than {BYTES_MAX} bytes");
+    let text = read_text_within(Path::new(path), BYTES_MAX, &too_large)
+        .map_err(|why| UsageError(format!("the file {path} cannot be read: {why}")))?;
     parse(&text, path, warnings)
 }
 

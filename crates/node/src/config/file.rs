@@ -85,17 +85,25 @@ impl TomlValueType {
     }
 }
 
+/// Reads a text file of at most `bytes_max` bytes.
+///
+/// # Errors
+/// If it cannot be read or decoded. The error for a larger file is the text `too_large`.
+pub fn read_text_within(path: &Path, bytes_max: u64, too_large: &str) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(bytes_max + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > bytes_max {
+        return Err(io::Error::other(too_large));
+    }
+    Ok(String::from(decode_text(&bytes).map_err(io::Error::other)?))
+}
+
 /// The largest file of options, or of a user.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Reads a small text file.
 pub(super) fn read_text(path: &Path) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(io::Error::other("it has more than 1 MiB, so it is probably another file"));
-    }
-    Ok(String::from(decode_text(&bytes).map_err(io::Error::other)?))
+    read_text_within(path, FILE_BYTES_MAX, "it has more than 1 MiB, so it is probably another file")
 }
 
 impl Options {
@@ -161,11 +169,7 @@ fn describe(value: &DeValue<'_>) -> String {
 
 /// The line and column of the byte offset `at`, both from 1.
 fn line_and_column(text: &str, at: usize) -> (usize, usize) {
-    let mut end = at.min(text.len());
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    let before = &text[..end];
+    let before = &text[..text.floor_char_boundary(at)];
     let line = before.matches('\n').count() + 1;
     let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
     (line, column)

@@ -1,10 +1,6 @@
 //! Reads a scenario file with the configuration that it names, and checks it.
 
-use std::{
-    fs,
-    io::{self, Read as _},
-    path::Path,
-};
+use std::path::Path;
 
 use crate::scenario::{
     bounds::{self, Preconditions},
@@ -195,15 +191,8 @@ fn invalid(path: &Path) -> impl Fn(LineError) -> ScenarioError {
 }
 
 fn read_text(path: &Path) -> Result<String, ScenarioError> {
-    let read = || {
-        let mut bytes = Vec::new();
-        fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(io::Error::other("it is larger than 1 MiB"));
-        }
-        Ok(mainstay_world::decode_text(&bytes).map_err(io::Error::other)?.into_owned())
-    };
-    read().map_err(|source| ScenarioError::Unreadable { path: path.to_owned(), source })
+    let read = mainstay_node::read_text_within(path, FILE_BYTES_MAX, "it is larger than 1 MiB");
+    read.map_err(|source| ScenarioError::Unreadable { path: path.to_owned(), source })
 }
 
 fn read_config(path: &Path) -> Result<Vec<GivenOption>, ScenarioError> {

@@ -1,6 +1,6 @@
 //! Tests of what a scenario file may contain, and of the errors for everything else.
 
-use std::assert_matches;
+use std::{assert_matches, fs};
 
 use mainstay_world::{Rng, with_causes};
 
