@@ -85,7 +85,7 @@ async fn open_all(config: &Config) -> Result<(), RunError> {
         snapshot_disk: disk,
         net: client_net(config, net)?,
         history: Arc::new(MemoryHistory::default()),
-        archive: archive::open_store(config, None)?,
+        archive: archive::open_store(config, None, None)?,
         buggify: Buggify::none(),
     };
     Reliability::open(config.name.clone(), config.reliability.clone(), &mut world)?;

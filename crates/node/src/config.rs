@@ -71,10 +71,10 @@ pub use sources::OptionFlags;
 pub(crate) use user_file::read_user;
 
 /// The default address for clients.
-pub const CLIENT_ADDR_DEFAULT: &str = "127.0.0.1:2379";
+const CLIENT_ADDR_DEFAULT: &str = "127.0.0.1:2379";
 
 /// The default address for peers.
-pub const PEER_ADDR_DEFAULT: &str = "127.0.0.1:2380";
+const PEER_ADDR_DEFAULT: &str = "127.0.0.1:2380";
 
 /// The default and the minimum interval of progress notifications to watchers; the default is
 /// etcd's.

@@ -45,12 +45,11 @@ mod wiring;
 
 pub use check::{check, was_removed};
 pub use config::{
-    ArchiveConfig, AuditDetail, AuditLog, CLIENT_ADDR_DEFAULT, CertAuth, Config, ConfigError,
-    EtcdData, JOIN_TIMEOUT_DEFAULT, ListenConfig, ListenOptions, ListenUrl, LogFormat,
-    MetricsAccess, OptionFlags, Options, PEER_ADDR_DEFAULT, Percent, Profile, ReliabilityConfig,
-    ReliabilityOptions, RuntimeKind, Security, SecurityOptions, SitesConfig, StoreOptions, TlsMode,
-    TlsOptions, UnknownChoice, WATCH_PROGRESS_INTERVAL_DEFAULT, check_name, parse_duration,
-    parse_size, read_text_within,
+    ArchiveConfig, AuditDetail, AuditLog, CertAuth, Config, ConfigError, EtcdData,
+    JOIN_TIMEOUT_DEFAULT, ListenConfig, ListenOptions, ListenUrl, LogFormat, MetricsAccess,
+    OptionFlags, Options, Percent, Profile, ReliabilityConfig, ReliabilityOptions, RuntimeKind,
+    Security, SecurityOptions, SitesConfig, StoreOptions, TlsMode, TlsOptions, UnknownChoice,
+    WATCH_PROGRESS_INTERVAL_DEFAULT, check_name, parse_duration, parse_size, read_text_within,
 };
 pub use join::JoinError;
 pub use lifecycle::{
@@ -59,7 +58,6 @@ pub use lifecycle::{
     start::StartedNode,
 };
 pub use listeners::Listeners;
-pub use mainstay_client::doctor;
 pub use mainstay_monitoring::{ReceiverError, WebhookFormat};
 pub use mainstay_repair::{RepairMode, ScrubOptions};
 pub use mainstay_service::{AUDIT_TARGET, FIXED_MEMORY_PERCENT, Protection};

@@ -56,27 +56,25 @@ impl Link {
 
     /// What opening a connection takes besides its round trip.
     pub(crate) fn connect_delay(&self) -> Duration {
-        let ms =
-            |effect: &LinkEffect| if let LinkEffect::SlowConnect(ms) = effect { *ms } else { 0 };
-        let faults = self.faults.borrow();
-        Duration::from_millis(
-            faults.effects(&self.from, &self.to).map(ms).fold(0, u64::saturating_add),
-        )
+        self.total(|effect| if let LinkEffect::SlowConnect(ms) = effect { *ms } else { 0 })
     }
 
     /// The delay of the next message.
     pub(crate) fn delay(&self) -> Duration {
-        let ms = |effect: &LinkEffect| match effect {
+        self.total(|effect| match effect {
             LinkEffect::Delay(ms) => {
                 let width = ms.end().saturating_sub(*ms.start()).saturating_add(1);
                 ms.start() + random_u64() % width
             }
             _ => 0,
-        };
+        })
+    }
+
+    /// The sum of the milliseconds that the effects on this link add.
+    fn total(&self, ms: impl Fn(&LinkEffect) -> u64) -> Duration {
         let faults = self.faults.borrow();
-        Duration::from_millis(
-            faults.effects(&self.from, &self.to).map(ms).fold(0, u64::saturating_add),
-        )
+        let each_ms = faults.effects(&self.from, &self.to).map(ms);
+        Duration::from_millis(each_ms.fold(0, u64::saturating_add))
     }
 
     /// Waits until the link is not cut.

@@ -1,21 +1,22 @@
 //! The ways in which a node ends.
 
-use std::fmt;
-
 use mainstay_replica::shared_store::AppliedPosition;
 use tokio::sync::watch;
 
 /// Why a node ended in an orderly way.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
 pub enum ExitReason {
     /// It was told to stop.
+    #[display("it was told to stop")]
     Requested,
     /// Its storage failed. A supervisor should restart it.
+    #[display("its storage failed: {why}")]
     StorageFailed {
         /// The error.
         why: String,
     },
     /// The cluster removed it. Restarting it with the same directory has no use.
+    #[display("the cluster removed it")]
     Removed,
 }
 
@@ -27,16 +28,6 @@ impl ExitReason {
         match self {
             Self::Requested | Self::Removed => 0,
             Self::StorageFailed { .. } => 74,
-        }
-    }
-}
-
-impl fmt::Display for ExitReason {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Requested => formatter.write_str("it was told to stop"),
-            Self::StorageFailed { why } => write!(formatter, "its storage failed: {why}"),
-            Self::Removed => formatter.write_str("the cluster removed it"),
         }
     }
 }

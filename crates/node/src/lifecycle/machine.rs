@@ -66,7 +66,7 @@ pub(super) async fn run(
         snapshot_disk,
         net: client_net(&config, net)?,
         history: Arc::clone(&history) as _,
-        archive: archive::open_store_of_node(&config, Some(&node_dir), faults.as_ref())?,
+        archive: archive::open_store(&config, Some(&node_dir), faults.as_ref())?,
         buggify: Buggify::none(),
     };
     let listeners = Listeners::bind_with_tls(world.net.as_ref(), &config, &tls).await?;

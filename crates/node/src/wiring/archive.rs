@@ -18,15 +18,8 @@ use crate::{config::Config, fault_injection::FaultInjector};
 
 /// Opens the object store that `config` names, with the credentials that this process has. Makes no
 /// call, so an unreachable store does not prevent the node from starting.
+/// A node that holds the lock of `node_dir` records the archive's file system there.
 pub(crate) fn open_store(
-    config: &Config,
-    faults: Option<&FaultInjector>,
-) -> Result<Option<Arc<dyn ObjectStore>>, OpenError> {
-    open_store_of_node(config, None, faults)
-}
-
-/// The same for a node that holds the lock of `node_dir`, and keeps the archive's file system there.
-pub(crate) fn open_store_of_node(
     config: &Config,
     node_dir: Option<&Path>,
     faults: Option<&FaultInjector>,

@@ -1,6 +1,6 @@
 //! One socket to listen on, and the URL that describes it.
 
-use std::{fmt, net::SocketAddr, path::Path};
+use std::{net::SocketAddr, path::Path};
 
 use mainstay_world::{EVERY_HOST, UNIX_PREFIX};
 
@@ -13,7 +13,8 @@ use crate::config::{
 const UNIX_PATH_BYTES_MAX: usize = 107;
 
 /// A socket to listen on. It serves both TLS and plain text if it was given with both schemes.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display)]
+#[display("{}", Self::written(address, *serves_tls))]
 pub struct ListenUrl {
     /// The option that asks for it.
     pub(crate) option: &'static str,
@@ -131,11 +132,5 @@ impl ListenUrl {
 
     pub(super) fn refusal(&self, why: &'static str) -> ConfigError {
         ConfigError::invalid(self.option, &self.to_string(), why)
-    }
-}
-
-impl fmt::Display for ListenUrl {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&Self::written(&self.address, self.serves_tls))
     }
 }
