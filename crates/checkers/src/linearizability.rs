@@ -77,7 +77,7 @@ fn by_key(history: &History) -> BTreeMap<&Bytes, Vec<&Operation>> {
 /// The calls on one key, converted for the search.
 struct KeyHistory<'a> {
     operations: Vec<&'a Operation>,
-    calls: Vec<CallInterval<KeyCall>>,
+    calls: Vec<CallInterval>,
     values: Vec<&'a Bytes>,
 }
 
@@ -147,7 +147,7 @@ fn interval<'a>(
     operation: &'a Operation,
     origin: Option<u32>,
     numbers: &mut ValueIds<'a>,
-) -> CallInterval<KeyCall> {
+) -> CallInterval {
     let op = match &operation.call {
         Call::Put { value, lease, .. } => KeyOp::Put { value: numbers.of(value), lease: *lease },
         Call::CompareAndSet { expected, value, lease, .. } => {

@@ -83,7 +83,7 @@ impl Store {
 }
 
 /// Whether some order of the remaining calls explains all responses.
-fn explains(store: &Store, calls: &[CallInterval<KeyCall>], left: &[usize]) -> bool {
+fn explains(store: &Store, calls: &[CallInterval], left: &[usize]) -> bool {
     let unplaced = left.iter().filter_map(|at| calls[*at].settled_us);
     let Some(latest_us) = unplaced.min() else { return true };
     let may_end = store.present.is_some_and(|(_, _, lease)| lease == LEASE)
@@ -105,12 +105,7 @@ fn explains(store: &Store, calls: &[CallInterval<KeyCall>], left: &[usize]) -> b
 }
 
 /// Whether some order that starts with the call `next` explains all responses.
-fn explains_with(
-    store: &Store,
-    calls: &[CallInterval<KeyCall>],
-    left: &[usize],
-    next: usize,
-) -> bool {
+fn explains_with(store: &Store, calls: &[CallInterval], left: &[usize], next: usize) -> bool {
     let call = &calls[next].call;
     let left: Vec<usize> = left.iter().copied().filter(|at| *at != next).collect();
     // Writes to other keys may increase the revision before the call. This matters only if the
@@ -194,7 +189,7 @@ fn steps() -> impl Strategy<Value = Vec<GeneratedCall>> {
 
 /// Executes the steps in order, ten microseconds apart, and removes the responses that the clients
 /// did not receive. All steps with an origin are the same request.
-fn history(mut steps: Vec<GeneratedCall>) -> Vec<CallInterval<KeyCall>> {
+fn history(mut steps: Vec<GeneratedCall>) -> Vec<CallInterval> {
     let first = steps.iter().find(|step| step.origin.is_some()).map(|step| step.op);
     for step in steps.iter_mut().filter(|step| step.origin.is_some()) {
         step.op = first.expect("this step is one of them");
@@ -229,7 +224,7 @@ fn history(mut steps: Vec<GeneratedCall>) -> Vec<CallInterval<KeyCall>> {
 }
 
 /// Changes one response.
-fn spoil(calls: &mut [CallInterval<KeyCall>], at: usize, how: u32) {
+fn spoil(calls: &mut [CallInterval], at: usize, how: u32) {
     let Some(interval) = calls.get_mut(at) else { return };
     match &mut interval.call.reply {
         Some(KeyResponse::Wrote { revision, did }) => match how {
@@ -250,7 +245,7 @@ fn spoil(calls: &mut [CallInterval<KeyCall>], at: usize, how: u32) {
 
 /// Sets the ranks as [`super::interval`] does; none for calls whose response may repeat an earlier
 /// one.
-fn rank(calls: &mut [CallInterval<KeyCall>]) {
+fn rank(calls: &mut [CallInterval]) {
     for interval in calls {
         interval.rank = match (interval.call.origin, interval.call.reply) {
             (Some(_), _) | (_, None) => None,
@@ -263,7 +258,7 @@ fn rank(calls: &mut [CallInterval<KeyCall>]) {
     }
 }
 
-fn found_by_search(calls: &[CallInterval<KeyCall>]) -> bool {
+fn found_by_search(calls: &[CallInterval]) -> bool {
     let model = KeyModel { lease_ends_us: &BTreeMap::from([(LEASE, LEASE_END_US)]) };
     let verdict = search(&model, calls, 1_000_000);
     assert_ne!(verdict, LinearizationResult::GaveUp, "a few calls are few steps");

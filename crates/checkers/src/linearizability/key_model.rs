@@ -11,8 +11,6 @@
 
 use std::collections::BTreeMap;
 
-use super::search::SequentialModel;
-
 /// The model of one key.
 pub(super) struct KeyModel<'a> {
     /// The earliest possible end of each lease in microseconds. Leases that are not listed may end
@@ -21,7 +19,9 @@ pub(super) struct KeyModel<'a> {
 }
 
 /// A possible state of the key.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+///
+/// The default is the state before the first call. Equal states behave equally.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ModelKeyState {
     /// The value, if the key exists.
     pub(super) present: Option<ModelKeyValue>,
@@ -118,15 +118,10 @@ pub(super) enum KeyResponse {
     },
 }
 
-impl SequentialModel for KeyModel<'_> {
-    type State = ModelKeyState;
-    type Call = KeyCall;
-
-    fn initial(&self) -> ModelKeyState {
-        ModelKeyState { present: None, revision: 0, kept: BTreeMap::new() }
-    }
-
-    fn step(
+impl KeyModel<'_> {
+    /// Adds to `after` every possible state after the call, which took effect at `latest_us` at the
+    /// latest. Adds none if the response is impossible in `state`.
+    pub(super) fn step(
         &self,
         state: &ModelKeyState,
         call: &KeyCall,

@@ -15,32 +15,13 @@
 
 use std::collections::BTreeSet;
 
-/// Defines the effect of calls on a state.
-pub(super) trait SequentialModel {
-    /// The state. Equal states must behave equally.
-    type State: Clone + Ord;
-    /// A call and its response, if known.
-    type Call;
-
-    /// The state before the first call.
-    fn initial(&self) -> Self::State;
-
-    /// Adds to `after` every possible state after the call, which took effect at `latest_us` at the
-    /// latest. Adds none if the response is impossible in `state`.
-    fn step(
-        &self,
-        state: &Self::State,
-        call: &Self::Call,
-        latest_us: u64,
-        after: &mut Vec<Self::State>,
-    );
-}
+use super::key_model::{KeyCall, KeyModel, ModelKeyState};
 
 /// A call and the period in which it may have taken effect.
 #[derive(Debug, Clone)]
-pub(super) struct CallInterval<C> {
+pub(super) struct CallInterval {
     /// The call.
-    pub(super) call: C,
+    pub(super) call: KeyCall,
     /// The time of the invocation.
     pub(super) invoked_us: u64,
     /// The time of the response; `None` if the outcome is unknown, so that the call may never take
@@ -52,7 +33,7 @@ pub(super) struct CallInterval<C> {
 
 /// The result of a search.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum LinearizationResult<S> {
+pub(super) enum LinearizationResult {
     /// A valid order exists.
     Linearizable,
     /// No valid order exists.
@@ -60,46 +41,46 @@ pub(super) enum LinearizationResult<S> {
         /// The call that could not be placed in the longest partial order.
         stuck: usize,
         /// The possible states before that call.
-        states: Vec<S>,
+        states: Vec<ModelKeyState>,
     },
     /// Unknown, because the limit on the number of steps was reached.
     GaveUp,
 }
 
 /// Searches for an order of `calls`, which must be sorted by invocation.
-pub(super) fn search<M: SequentialModel>(
-    model: &M,
-    calls: &[CallInterval<M::Call>],
+pub(super) fn search(
+    model: &KeyModel<'_>,
+    calls: &[CallInterval],
     steps_max: u64,
-) -> LinearizationResult<M::State> {
+) -> LinearizationResult {
     LinearizationSearch::new(model, calls).run(steps_max)
 }
 
-struct LinearizationSearch<'a, M: SequentialModel> {
-    model: &'a M,
-    calls: &'a [CallInterval<M::Call>],
+struct LinearizationSearch<'a> {
+    model: &'a KeyModel<'a>,
+    calls: &'a [CallInterval],
     waiting: UnlinearizedCalls,
     /// All ranks in ascending order. The placed calls are a prefix of it.
     ranks: Vec<u64>,
     ranked_placed: usize,
     /// The number of completed calls that are not placed yet.
     unplaced: usize,
-    states: Vec<M::State>,
-    tried: BTreeSet<(Vec<u64>, Vec<M::State>)>,
-    deepest: Option<LongestLinearization<M::State>>,
+    states: Vec<ModelKeyState>,
+    tried: BTreeSet<(Vec<u64>, Vec<ModelKeyState>)>,
+    deepest: Option<LongestLinearization>,
 }
 
 /// The longest partial order found.
-struct LongestLinearization<S> {
+struct LongestLinearization {
     unplaced: usize,
     stuck: usize,
-    states: Vec<S>,
+    states: Vec<ModelKeyState>,
 }
 
 /// A placed call, and the alternatives to it.
-struct BacktrackingFrame<S> {
+struct BacktrackingFrame {
     placed: usize,
-    states_before: Vec<S>,
+    states_before: Vec<ModelKeyState>,
     siblings: CandidateCalls,
 }
 
@@ -109,8 +90,8 @@ struct CandidateCalls {
     latest_us: u64,
 }
 
-impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
-    fn new(model: &'a M, calls: &'a [CallInterval<M::Call>]) -> Self {
+impl<'a> LinearizationSearch<'a> {
+    fn new(model: &'a KeyModel<'a>, calls: &'a [CallInterval]) -> Self {
         let mut ranks: Vec<u64> = calls.iter().filter_map(|call| call.rank).collect();
         ranks.sort_unstable();
         Self {
@@ -120,14 +101,14 @@ impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
             ranks,
             ranked_placed: 0,
             unplaced: calls.iter().filter(|call| call.settled_us.is_some()).count(),
-            states: vec![model.initial()],
+            states: vec![ModelKeyState::default()],
             tried: BTreeSet::new(),
             deepest: None,
         }
     }
 
-    fn run(mut self, steps_max: u64) -> LinearizationResult<M::State> {
-        let mut path: Vec<BacktrackingFrame<M::State>> = Vec::new();
+    fn run(mut self, steps_max: u64) -> LinearizationResult {
+        let mut path: Vec<BacktrackingFrame> = Vec::new();
         let mut choices = self.choices();
         let mut steps = 0;
         while self.unplaced > 0 {
@@ -197,7 +178,7 @@ impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
 
     /// Places a call next and returns the previous states. `None` if its response is impossible, or
     /// if the resulting state was visited before.
-    fn place(&mut self, index: usize, latest_us: u64) -> Option<Vec<M::State>> {
+    fn place(&mut self, index: usize, latest_us: u64) -> Option<Vec<ModelKeyState>> {
         let call = &self.calls[index];
         let mut after = Vec::new();
         for state in &self.states {
@@ -218,7 +199,7 @@ impl<'a, M: SequentialModel> LinearizationSearch<'a, M> {
         Some(std::mem::replace(&mut self.states, after))
     }
 
-    fn take_back(&mut self, index: usize, states_before: Vec<M::State>) {
+    fn take_back(&mut self, index: usize, states_before: Vec<ModelKeyState>) {
         let call = &self.calls[index];
         self.waiting.put_back(index);
         self.unplaced += usize::from(call.settled_us.is_some());
