@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::scenario::{
     reader::{Field, MS_MAX, Parsed, Table},
     topology::Topology,
-    units::{quoted_time, quoted_times},
+    units::{quoted_time, quoted_times, write_keys},
 };
 
 /// The longest round trip within a cluster, and the longest sync, that the product supports.
@@ -34,18 +34,8 @@ pub struct Simulation {
 
 impl Simulation {
     pub(crate) fn read(file: &Table<'_>, topology: &Topology) -> Parsed<Self> {
-        let table = file.section(
-            "simulation",
-            &[
-                "snapshot_after",
-                "cold_values",
-                "compression",
-                "task_delays",
-                "start_delay",
-                "slow_takeover",
-                "sync_times",
-            ],
-        )?;
+        let keys = Self::default().entries().map(|(key, _value)| key);
+        let table = file.section("simulation", &[&keys[..], &["sync_times"]].concat())?;
         let places = topology.places();
         let names: Vec<_> = places.iter().map(|place| place.name.as_str()).collect();
         let sync_times = table.section("sync_times", &names)?.fields.into_iter();
@@ -61,6 +51,19 @@ impl Simulation {
             sync_times_ms: sync_times_ms.collect::<Parsed<_>>()?,
         })
     }
+
+    /// The keys except `sync_times`, with their values as TOML unless they have their defaults.
+    fn entries(&self) -> [(&'static str, Option<String>); 6] {
+        let switch = |is_on: bool| is_on.then(|| "true".to_owned());
+        [
+            ("snapshot_after", self.snapshot_after_bytes.map(|bytes| bytes.to_string())),
+            ("cold_values", switch(self.has_cold_values)),
+            ("compression", switch(self.has_compression)),
+            ("task_delays", switch(self.has_task_delays)),
+            ("start_delay", self.start_delay_ms.map(quoted_time)),
+            ("slow_takeover", self.has_slow_takeover.map(|is_slow| is_slow.to_string())),
+        ]
+    }
 }
 
 impl fmt::Display for Simulation {
@@ -68,24 +71,7 @@ impl fmt::Display for Simulation {
         if *self != Self::default() {
             writeln!(out, "\n[simulation]")?;
         }
-        if let Some(bytes) = self.snapshot_after_bytes {
-            writeln!(out, "snapshot_after = {bytes}")?;
-        }
-        if self.has_cold_values {
-            writeln!(out, "cold_values = true")?;
-        }
-        if self.has_compression {
-            writeln!(out, "compression = true")?;
-        }
-        if self.has_task_delays {
-            writeln!(out, "task_delays = true")?;
-        }
-        if let Some(ms) = self.start_delay_ms {
-            writeln!(out, "start_delay = {}", quoted_time(ms))?;
-        }
-        if let Some(is_slow) = self.has_slow_takeover {
-            writeln!(out, "slow_takeover = {is_slow}")?;
-        }
+        write_keys(out, &self.entries())?;
         let mut sync_times = self.sync_times_ms.iter();
         sync_times
             .try_for_each(|(node, ms)| writeln!(out, "sync_times.{node} = {}", quoted_times(ms)))

@@ -8,7 +8,7 @@ use crate::scenario::{
     fault::Fault,
     reader::{Field, MS_MAX, Parsed, Table, unknown},
     topology::{ROLES, Target, Topology},
-    units::{quoted_times, quoted_words},
+    units::{quoted_times, quoted_words, write_keys},
 };
 
 /// The most steps in a file, and the most repetitions of anything.
@@ -224,25 +224,16 @@ impl fmt::Display for Step {
             Start::After(ms) if *ms.end() > 0 => writeln!(out, "after = {}", quoted_times(ms))?,
             Start::After(_at_once) => {}
         }
-        if !self.faults.is_empty() {
-            writeln!(out, "fault = {}", quoted_words(&self.faults))?;
-        }
-        if !self.on.is_empty() {
-            writeln!(out, "on = {}", quoted_words(&self.on))?;
-        }
-        if let Some(by) = self.by.as_ref().and_then(|by| self.faults.first()?.show_amount(by)) {
-            writeln!(out, "by = \"{by}\"")?;
-        }
-        if let Some(ms) = &self.for_ms {
-            writeln!(out, "for = {}", quoted_times(ms))?;
-        }
-        if self.writes > 0 {
-            writeln!(out, "writes = {}", self.writes)?;
-        }
-        if self.repeat > 1 {
-            writeln!(out, "repeat = {}", self.repeat)?;
-        }
-        Ok(())
+        let by = self.by.as_ref().and_then(|by| self.faults.first()?.show_amount(by));
+        let keys = [
+            ("fault", (!self.faults.is_empty()).then(|| quoted_words(&self.faults))),
+            ("on", (!self.on.is_empty()).then(|| quoted_words(&self.on))),
+            ("by", by.map(|by| format!("\"{by}\""))),
+            ("for", self.for_ms.as_ref().map(quoted_times)),
+            ("writes", (self.writes > 0).then(|| self.writes.to_string())),
+            ("repeat", (self.repeat > 1).then(|| self.repeat.to_string())),
+        ];
+        write_keys(out, &keys)
     }
 }
 

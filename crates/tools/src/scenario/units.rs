@@ -1,6 +1,6 @@
 //! Times, percentages, sizes, bandwidths and ranges of them, as they are written in a file.
 
-use std::ops::RangeInclusive;
+use std::{fmt, ops::RangeInclusive};
 
 use mainstay_world::whole_ms;
 
@@ -105,6 +105,15 @@ pub(crate) fn quoted_words<T: ToString>(words: &[T]) -> String {
         [one] => one.to_string(),
         _ => toml::Value::Array(words).to_string(),
     }
+}
+
+/// Writes a line of TOML for each key that has a value.
+pub(crate) fn write_keys(
+    out: &mut fmt::Formatter<'_>,
+    keys: &[(&str, Option<String>)],
+) -> fmt::Result {
+    let mut set = keys.iter().filter_map(|(key, value)| Some((key, value.as_ref()?)));
+    set.try_for_each(|(key, value)| writeln!(out, "{key} = {value}"))
 }
 
 #[cfg(test)]
