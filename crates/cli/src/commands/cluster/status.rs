@@ -20,6 +20,7 @@ use mainstay_client::{
     doctor::{EndpointProbe, Examination},
 };
 use mainstay_world::{Instant, timeout, wall_clock_ms};
+use serde::Serialize;
 
 use crate::{
     commands::{
@@ -64,12 +65,9 @@ pub(crate) async fn run(
     if output == Output::Json {
         let mut document = json(&cluster, &states);
         document["diagnosis"] = serde_json::json!(diagnosis.report());
-        document["warnings"] = warnings(&examination, &cluster);
-        let reports = site.iter().flat_map(|site| &site.integrity);
-        document["integrity"] =
-            reports.map(|(id, report)| (id.to_string(), serde_json::json!(report))).collect();
-        let times = site.iter().flat_map(|site| &site.times);
-        document["times"] = times.map(|(id, it)| (id.to_string(), serde_json::json!(it))).collect();
+        document["warnings"] = by_member(site.map(|site| &site.warnings));
+        document["integrity"] = by_member(site.map(|site| &site.integrity));
+        document["times"] = by_member(site.map(|site| &site.times));
         stdio::show_json(&document)?;
         return Ok(Exit::Done);
     }
@@ -201,11 +199,9 @@ fn states(examination: &Examination, cluster: &Cluster) -> BTreeMap<u64, NodeSta
     views.map(|view| (view.node.id, view.node.clone())).collect()
 }
 
-/// The response of `GET /v1/warnings` of each member that gave one, by its id.
-fn warnings(examination: &Examination, cluster: &Cluster) -> serde_json::Value {
-    let sites = examination.deployment.sites.iter();
-    let all = sites.filter(|it| it.cluster_id == cluster.cluster_id).flat_map(|it| &it.warnings);
-    all.map(|(id, warnings)| (id.to_string(), serde_json::json!(warnings))).collect()
+/// What each member has reported, as a JSON object by the members' ids.
+fn by_member<T: Serialize>(reports: Option<&BTreeMap<u64, T>>) -> serde_json::Value {
+    reports.map_or_else(|| serde_json::json!({}), |reports| serde_json::json!(reports))
 }
 
 /// The numbers of the cluster; nothing for a node that is in none. A leader without a quorum is named

@@ -2,10 +2,10 @@
 
 use std::{path::Path, sync::Arc};
 
-use mainstay_client::diagnosis::text::count;
-use mainstay_client::doctor::Finding;
+use mainstay_client::{diagnosis::text::count, doctor::Finding};
 use mainstay_disaster_recovery::{OfflineCheck, ProgressReporter};
 use mainstay_etcd_migration::data_dir::layout::find_node_dir;
+use mainstay_node::LogPosition;
 
 use crate::commands::recovery::progress_bar::RecoveryProgressBar;
 
@@ -34,70 +34,42 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
 }
 
 fn findings(subject: &str, examination: &OfflineCheck) -> Vec<Finding> {
-    let OfflineCheck { directory, members, .. } = examination;
-    let mut findings = vec![Finding::ok(
-        "directory",
-        subject,
-        format!(
-            "node {} ({}) of cluster {} in epoch {}, with {}",
-            directory.name,
-            directory.node_id,
-            examination.cluster_id,
-            examination.epoch,
-            count(*members, "member")
-        ),
-    )];
-    if directory.removed {
-        findings.push(Finding::warn(
-            "directory",
-            subject,
-            "its node was removed from the cluster".to_owned(),
-            "start it with an empty directory to join again as a new node",
-        ));
-    }
-    let place = |position: Option<mainstay_node::LogPosition>| {
+    let OfflineCheck {
+        directory, members, cluster_id, epoch, log_bytes, revision, entries, ..
+    } = examination;
+    let ok = |check, found: String| Finding::ok(check, subject, found);
+    let place = |position: Option<LogPosition>| {
         position.map_or_else(|| "nothing".to_owned(), |position| position.to_string())
     };
-    findings.push(Finding::ok(
-        "log",
-        subject,
-        format!(
-            "{} bytes, sound up to {}; saved commit {}",
-            examination.log_bytes,
-            place(directory.last),
-            place(directory.committed)
-        ),
-    ));
+    let (name, id, members) = (&directory.name, directory.node_id, count(*members, "member"));
+    let found =
+        format!("node {name} ({id}) of cluster {cluster_id} in epoch {epoch}, with {members}");
+    let mut findings = vec![ok("directory", found)];
+    if directory.removed {
+        let found = "its node was removed from the cluster";
+        let remedy = "start it with an empty directory to join again as a new node";
+        findings.push(Finding::warn("directory", subject, found.to_owned(), remedy));
+    }
+    let (last, committed) = (place(directory.last), place(directory.committed));
+    let found = format!("{log_bytes} bytes, sound up to {last}; saved commit {committed}");
+    findings.push(ok("log", found));
     if directory.torn {
-        findings.push(Finding::warn(
-            "log",
-            subject,
-            "the last write was cut short by a loss of power, and is cut off at the next start"
-                .to_owned(),
-            "nothing, unless the machine did not lose power: then look at its disk",
-        ));
+        let found =
+            "the last write was cut short by a loss of power, and is cut off at the next start";
+        let remedy = "nothing, unless the machine did not lose power: then look at its disk";
+        findings.push(Finding::warn("log", subject, found.to_owned(), remedy));
     }
-    findings.push(Finding::ok(
-        "snapshot",
-        subject,
-        match examination.snapshot_bytes {
-            Some(bytes) => format!("{bytes} bytes, sound, up to {}", place(examination.snapshot)),
-            None => "there is none yet".to_owned(),
-        },
-    ));
+    let found = match examination.snapshot_bytes {
+        Some(bytes) => format!("{bytes} bytes, sound, up to {}", place(examination.snapshot)),
+        None => "there is none yet".to_owned(),
+    };
+    findings.push(ok("snapshot", found));
     if let (files @ 1.., bytes) = examination.value_files {
-        let found = format!("{bytes} bytes in {}, sound", count(files, "file"));
-        findings.push(Finding::ok("values", subject, found));
+        findings.push(ok("values", format!("{bytes} bytes in {}, sound", count(files, "file"))));
     }
-    findings.push(Finding::ok(
-        "store",
-        subject,
-        format!(
-            "{} at revision {}; log entries on top of the snapshot: {}",
-            count(examination.keys, "key"),
-            examination.revision,
-            examination.entries
-        ),
-    ));
+    let keys = count(examination.keys, "key");
+    let found =
+        format!("{keys} at revision {revision}; log entries on top of the snapshot: {entries}");
+    findings.push(ok("store", found));
     findings
 }
