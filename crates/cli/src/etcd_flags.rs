@@ -169,10 +169,7 @@ fn resolve(
     warnings: &mut Vec<String>,
 ) -> Result<Config, ConfigError> {
     let Translation { given, defaults, peer_urls } = translation;
-    let text = |(name, value): &(OsString, OsString)| {
-        Some((name.to_str()?.to_owned(), value.to_str()?.to_owned()))
-    };
-    let variables: Vec<_> = environment.iter().filter_map(text).collect();
+    let variables = node_variables::as_text(environment);
     let mut own_file = Options::default();
     for (name, value) in &variables {
         if name == OWN_FILE && !value.trim().is_empty() {

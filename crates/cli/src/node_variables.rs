@@ -15,6 +15,14 @@ pub(crate) fn option_variables() -> Vec<String> {
         .collect()
 }
 
+/// The variables that are valid UTF-8. The others belong to other programs.
+pub(crate) fn as_text(environment: &[(OsString, OsString)]) -> Vec<(String, String)> {
+    let text = |(name, value): &(OsString, OsString)| {
+        Some((name.to_str()?.to_owned(), value.to_str()?.to_owned()))
+    };
+    environment.iter().filter_map(text).collect()
+}
+
 /// Whether Kubernetes sets such a variable for a service, as `MAINSTAY_PEER_PORT` for `mainstay-peer`.
 pub(crate) fn is_from_kubernetes(name: &str) -> bool {
     let is_port =

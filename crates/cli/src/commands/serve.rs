@@ -98,12 +98,8 @@ pub(crate) fn configuration(
     variables: impl Iterator<Item = (OsString, OsString)>,
 ) -> Result<Config, ConfigError> {
     let file = file.map(Options::from_file).transpose()?.unwrap_or_default();
-    // Variables that are not valid UTF-8 belong to other programs and are ignored.
-    let text = |(name, value): (OsString, OsString)| {
-        Some((name.into_string().ok()?, value.into_string().ok()?))
-    };
     let variables: Vec<_> = variables.collect();
-    let environment = Options::from_environment(variables.iter().cloned().filter_map(text))?;
+    let environment = Options::from_environment(node_variables::as_text(&variables))?;
     node_variables::check_empty_flags(&flags)?;
     let config = Config::resolve(flags, environment, file)?;
     config.check_certificates_are_demanded()?;

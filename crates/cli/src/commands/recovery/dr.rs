@@ -8,12 +8,14 @@ mod router;
 
 use std::time::Duration;
 
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use mainstay_admin::tables::{self, site_name};
 use mainstay_client::{
     Client, FailoverState, PauseRequest, SiteCommand, SitePlan, SiteRequest, SiteRole, SiteStatus,
 };
 use mainstay_world::whole_ms;
+use serde::Serialize;
 use serde_json::json;
 
 use self::router::{Recipient, SiteRouter};
@@ -211,8 +213,8 @@ async fn fail_over(
     if request.force && !request.dry_run {
         let rehearsal = SiteRequest { dry_run: true, ..request };
         note(&preview(&site.client.order_site(SiteCommand::Failover, rehearsal).await?.value));
-        if !is_confirmed_already && !is_confirmed("Fail over")? {
-            return Err(CommandRefused("not confirmed: nothing was done".to_owned()).into());
+        if !is_confirmed_already {
+            confirm_order("Fail over")?;
         }
     }
     let plan = site.client.order_site(SiteCommand::Failover, request).await?.value;
@@ -220,7 +222,12 @@ async fn fail_over(
     print_plan(&plan, &describe(&plan, &primary), output)
 }
 
-fn print_plan(plan: &SitePlan, text: &str, output: Output) -> anyhow::Result<Exit> {
+fn confirm_order(question: &str) -> anyhow::Result<()> {
+    ensure!(is_confirmed(question)?, CommandRefused("not confirmed: nothing was done".to_owned()));
+    Ok(())
+}
+
+fn print_plan(plan: &impl Serialize, text: &str, output: Output) -> anyhow::Result<Exit> {
     line(&if output == Output::Json { json!(plan).to_string() } else { text.to_owned() })?;
     Ok(Exit::Done)
 }

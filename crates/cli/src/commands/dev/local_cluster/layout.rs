@@ -40,7 +40,7 @@ pub(super) const DIRECTORY: &str = "./mainstay-dev";
 pub(super) const PLACES: [&str; 3] = ["a", "b", "c"];
 
 /// The nodes of a cluster and the directory with their data.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct DevClusterLayout {
     pub(super) directory: PathBuf,
     pub(super) nodes: Vec<NodeConfig>,
@@ -71,7 +71,7 @@ pub(super) struct Certificates {
 }
 
 /// One node: its name and addresses.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct NodeConfig {
     pub(super) name: String,
     /// `host:port` for clients.
@@ -173,17 +173,7 @@ impl DevClusterLayout {
                 return Err(error).with_context(|| format!("read {}", file.display()));
             }
         };
-        Ok(Self {
-            directory: directory.to_owned(),
-            nodes,
-            removed: BTreeSet::new(),
-            first_leaders: Vec::new(),
-            archive: None,
-            options: None,
-            certificates: None,
-            hidden_addresses: BTreeMap::new(),
-            is_new,
-        })
+        Ok(Self { directory: directory.to_owned(), nodes, is_new, ..Self::default() })
     }
 
     /// Writes a new layout to the directory, which binds the directory to these ports. Called only
@@ -350,9 +340,7 @@ fn plan(nodes: u16, base_port: u16) -> anyhow::Result<Vec<NodeConfig>> {
         name: format!("n{}", index + 1),
         client_addr: format!("127.0.0.1:{client}"),
         peer_addr: format!("127.0.0.1:{peer}"),
-        site: String::new(),
-        is_witness: false,
-        zone: String::new(),
+        ..NodeConfig::default()
     };
     Ok(ports.into_iter().enumerate().map(node).collect())
 }

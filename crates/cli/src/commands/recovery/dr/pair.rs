@@ -7,13 +7,12 @@ use mainstay_client::{
 };
 use serde_json::{Value, json};
 
-use super::{DryRunArguments, label, numbered, router::SiteRouter};
+use super::{DryRunArguments, confirm_order, label, numbered, router::SiteRouter};
 use crate::{
     commands::node_timeout::ask_each_endpoint,
     exit::{CommandRefused, Exit},
     output::{
         Output,
-        confirmation::is_confirmed,
         format::{legible_line, show_ms},
         stdio::{line, note},
         table::Table,
@@ -95,9 +94,7 @@ pub(super) async fn run(
             if !yes && !dry_run {
                 let plan = client.leave_pair(SiteRequest { dry_run: true, force }).await?;
                 note(numbered(&plan.value.steps).trim_end());
-                if !is_confirmed("Leave the pair")? {
-                    return Err(CommandRefused("not confirmed: nothing was done".to_owned()).into());
-                }
+                confirm_order("Leave the pair")?;
             }
             client.leave_pair(SiteRequest { dry_run, force }).await?
         }
@@ -181,9 +178,7 @@ fn parse_rule(text: &str) -> Result<(String, Value), String> {
 
 pub(super) fn print_plan(plan: &PairPlan, output: Output) -> anyhow::Result<Exit> {
     let result = if plan.dry_run { "Nothing was changed." } else { "Done." };
-    let text = format!("{}{result}", numbered(&plan.steps));
-    line(&if output == Output::Json { json!(plan).to_string() } else { text })?;
-    Ok(Exit::Done)
+    super::print_plan(plan, &format!("{}{result}", numbered(&plan.steps)), output)
 }
 
 /// A node, and the rules as it has them.

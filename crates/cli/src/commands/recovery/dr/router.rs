@@ -61,6 +61,10 @@ impl SiteRouter {
         Ok(router)
     }
 
+    fn site(&self, cluster_id: u64) -> Option<&ProbedSite> {
+        self.sites.iter().find(|site| site.status.cluster_id == cluster_id)
+    }
+
     pub(super) fn statuses(&self) -> Vec<&SiteStatus> {
         self.sites.iter().map(|site| &site.status).collect()
     }
@@ -85,14 +89,14 @@ impl SiteRouter {
 
     /// Whether this cluster takes itself for the primary, although another site is in a later epoch.
     pub(super) fn is_replaced(&self, cluster_id: u64) -> bool {
-        let site = self.sites.iter().find(|site| site.status.cluster_id == cluster_id);
+        let site = self.site(cluster_id);
         site.is_some_and(|site| successor_of(&site.status, &self.statuses()).is_some())
     }
 
     /// Refuses a command for a primary that has been replaced. If that primary has lost its permit, the
     /// other site is asked even if it is not among the endpoints.
     pub(super) async fn check_not_replaced(&self, cluster_id: u64) -> Result<(), CommandRefused> {
-        let Some(site) = self.sites.iter().find(|site| site.status.cluster_id == cluster_id) else {
+        let Some(site) = self.site(cluster_id) else {
             return Ok(());
         };
         let unnamed = self.ask_unnamed_other_site(site).await;
@@ -111,7 +115,7 @@ impl SiteRouter {
 
     async fn ask_unnamed_other_site(&self, site: &ProbedSite) -> Option<SiteStatus> {
         let other = site.status.other.as_ref().filter(|_other| site.status.permit_ms == Some(0))?;
-        if self.sites.iter().any(|named| named.status.cluster_id == other.cluster_id) {
+        if self.site(other.cluster_id).is_some() {
             return None;
         }
         let endpoints = vec![other.endpoint.parse().ok()?];
