@@ -6,14 +6,10 @@
 //!
 //! Only the node that dials knows both ends of a connection, so it applies the faults of both
 //! directions. A cut holds bytes back and closes nothing, as a network does that drops packets.
-//!
-//! This crate is internal: its interface may change in any version.
 
 mod faults;
 mod injector;
 mod link;
-mod net;
-mod store;
 mod stream;
 
 pub use faults::{InjectedFault, InjectedFaults, LinkEffect, LinkFault, Party};

@@ -5,8 +5,7 @@
 //! chooses where the file leaves the choice open. Afterwards [`measure`] computes from the calls of the
 //! clients what the bounds are compared with.
 //!
-//! `docs/reference/scenarios.md` describes the format. This crate is internal: its interface may
-//! change in any version.
+//! `docs/reference/scenarios.md` describes the format.
 
 mod bounds;
 mod error;

@@ -1,16 +1,19 @@
-//! Follows the file of faults, and hands out the wrappers that apply them.
+//! Follows the file of faults, and wraps the network and the object store in them.
 
-use std::{fs, path::PathBuf, sync::Arc, time::Duration};
+use std::{fs, io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
-use mainstay_world::{Net, ObjectStore, sleep, spawn};
+use bytes::Bytes;
+use mainstay_world::{
+    BoxFuture, Listener, Net, NetFuture, ObjectError, ObjectErrorKind, ObjectStore, Stream, sleep,
+    spawn,
+};
 use tokio::sync::watch;
 use tracing::warn;
 
 use crate::fault_injection::{
     faults::{InjectedFaults, Party},
     link::Link,
-    net::FaultyNet,
-    store::FaultyStore,
+    stream::FaultyStream,
 };
 
 /// How often a node reads the file.
@@ -78,5 +81,113 @@ impl FaultInjector {
             to,
             is_reversed: false,
         }
+    }
+}
+
+/// A network whose connections to nodes and from clients can be cut and delayed.
+struct FaultyNet {
+    net: Arc<dyn Net>,
+    to_clients: Link,
+    client_address: String,
+}
+
+impl Net for FaultyNet {
+    fn connect<'a>(&'a self, address: &'a str) -> NetFuture<'a, Stream> {
+        Box::pin(async move {
+            let name = self.to_clients.faults.borrow().addresses.get(address).cloned();
+            let Some(name) = name else { return self.net.connect(address).await };
+            let outgoing = Link { to: Party::Node(name), ..self.to_clients.clone() };
+            if !outgoing.connect_delay().is_zero() {
+                sleep(outgoing.connect_delay()).await;
+            }
+            // The handshake of TCP.
+            for link in [&outgoing, &outgoing.reversed()] {
+                link.open().await;
+                let delay = link.delay();
+                if !delay.is_zero() {
+                    sleep(delay).await;
+                }
+            }
+            Ok(FaultyStream::around(self.net.connect(address).await?, outgoing))
+        })
+    }
+
+    fn bind<'a>(&'a self, address: &'a str) -> NetFuture<'a, Box<dyn Listener>> {
+        Box::pin(async move {
+            let listener = self.net.bind(address).await?;
+            if address != self.client_address {
+                return Ok(listener);
+            }
+            let outgoing = self.to_clients.clone();
+            Ok(Box::new(FaultyListener { listener, outgoing }) as Box<dyn Listener>)
+        })
+    }
+
+    fn connections_max(&self) -> usize {
+        self.net.connections_max()
+    }
+}
+
+struct FaultyListener {
+    listener: Box<dyn Listener>,
+    outgoing: Link,
+}
+
+impl Listener for FaultyListener {
+    fn accept(&mut self) -> NetFuture<'_, (Stream, SocketAddr)> {
+        Box::pin(async move {
+            let (stream, peer) = self.listener.accept().await?;
+            Ok((FaultyStream::around(stream, self.outgoing.clone()), peer))
+        })
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.listener.local_addr()
+    }
+}
+
+/// An object store that can be out of reach, or far away.
+struct FaultyStore {
+    store: Arc<dyn ObjectStore>,
+    link: Link,
+}
+
+type Call<'a, T> = BoxFuture<'a, Result<T, ObjectError>>;
+
+impl FaultyStore {
+    fn call<'a, T: 'a>(&'a self, call: impl FnOnce() -> Call<'a, T> + Send + 'a) -> Call<'a, T> {
+        Box::pin(async move {
+            let delay = self.link.delay();
+            if !delay.is_zero() {
+                sleep(delay).await;
+            }
+            if self.link.is_cut() {
+                let why = "`mainstay dev` has cut this node off from the store";
+                return Err(ObjectError::new(ObjectErrorKind::Temporary, why));
+            }
+            call().await
+        })
+    }
+}
+
+impl ObjectStore for FaultyStore {
+    fn location(&self) -> &str {
+        self.store.location()
+    }
+
+    fn create<'a>(&'a self, name: &'a str, bytes: Bytes) -> Call<'a, ()> {
+        self.call(move || self.store.create(name, bytes))
+    }
+
+    fn get<'a>(&'a self, name: &'a str, bytes_max: usize) -> Call<'a, Bytes> {
+        self.call(move || self.store.get(name, bytes_max))
+    }
+
+    fn list<'a>(&'a self, prefix: &'a str, after: &'a str) -> Call<'a, Vec<String>> {
+        self.call(move || self.store.list(prefix, after))
+    }
+
+    fn delete<'a>(&'a self, name: &'a str) -> Call<'a, ()> {
+        self.call(move || self.store.delete(name))
     }
 }
