@@ -6,7 +6,7 @@
 //! excluded: if one took effect nevertheless, a read that returns its value has no matching write.
 
 #[cfg(test)]
-mod brute_force;
+mod brute_force_tests;
 mod key_model;
 mod search;
 
