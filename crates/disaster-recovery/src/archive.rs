@@ -48,7 +48,7 @@ pub(crate) mod survey;
 pub(crate) mod tail;
 pub(crate) mod write_text;
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, iter::repeat_with, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_resilience::Backoff;
@@ -129,6 +129,17 @@ impl ArchiveError {
     /// object is missing or damaged, or a key or a permission for it is.
     pub(crate) fn is_outage(&self) -> bool {
         matches!(self, Self::Store { source, .. } if source.kind != ObjectErrorKind::Refused)
+    }
+}
+
+/// What a read gave that the store has responded to: the object, or why it cannot be used.
+pub(crate) type Readable<T> = Result<T, ArchiveError>;
+
+/// Fails only if the store does not respond.
+pub(crate) fn readable<T>(read: Result<T, ArchiveError>) -> Result<Readable<T>, ArchiveError> {
+    match read {
+        Err(error) if error.is_outage() => Err(error),
+        read => Ok(read),
     }
 }
 
@@ -304,10 +315,7 @@ impl Archive {
     /// needs another key.
     pub(crate) async fn newest_base(&self) -> Result<Option<BaseSnapshot>, ArchiveError> {
         let Some(name) = self.bases().await?.pop() else { return Ok(None) };
-        match self.base(&name).await {
-            Err(error) if error.is_outage() => Err(error),
-            read => Ok(read.ok()),
-        }
+        Ok(readable(self.base(&name).await)?.ok())
     }
 
     /// Reads the content of a base.
@@ -399,10 +407,8 @@ impl Archive {
     ) -> Result<(), ObjectError> {
         let upload = Duration::from_secs((bytes.len() / SLOW_BYTES_PER_SECOND) as u64);
         let (delay, deadline) = (HEDGE_AFTER + upload / 16, deadline + upload);
-        let created = self.hedged(delay, deadline, || self.store.create(name, bytes.clone())).await;
-        created.unwrap_or_else(|| {
-            Err(ObjectError::new(ObjectErrorKind::OutcomeUnknown, no_response(deadline)))
-        })
+        let attempt = || self.store.create(name, bytes.clone());
+        self.hedged(delay, deadline, ObjectErrorKind::OutcomeUnknown, attempt).await
     }
 
     /// One attempt to create an object whose name determines its content, so that an existing one
@@ -435,16 +441,23 @@ impl Archive {
         &self.buggify
     }
 
-    /// One hedged call; `None` if it has no response within `deadline`.
+    /// One hedged call. Without a response within `deadline`, its error is of the kind `unanswered`.
     async fn hedged<'a, T: Send>(
         &self,
         delay: Duration,
         deadline: Duration,
+        unanswered: ObjectErrorKind,
         attempt: impl Fn() -> BoxFuture<'a, Result<T, ObjectError>> + Send + Sync,
-    ) -> Option<Result<T, ObjectError>> {
+    ) -> Result<T, ObjectError> {
         let mut delay = delay;
         planted!(self.buggify, WaitForHangingCall, delay = deadline);
-        Box::pin(self.hedging.call(delay, deadline, attempt)).await
+        let response = Box::pin(self.hedging.call(delay, deadline, attempt)).await;
+        response.unwrap_or_else(|| Err(ObjectError::new(unanswered, no_response(deadline))))
+    }
+
+    /// The error for the segment `number`, which should exist.
+    pub(crate) fn missing_segment(&self, number: u64) -> ArchiveError {
+        ArchiveError::Missing { name: self.names.segment(number) }
     }
 
     pub(crate) fn store_error(&self, source: ObjectError) -> ArchiveError {
@@ -458,18 +471,11 @@ impl Archive {
     ) -> Result<T, ObjectError> {
         let started = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
-        loop {
-            let response =
-                self.hedged(HEDGE_AFTER, CALL_TIMEOUT, &call).await.unwrap_or_else(|| {
-                    Err(ObjectError::new(ObjectErrorKind::Temporary, no_response(CALL_TIMEOUT)))
-                });
-            match response {
-                Err(error) if error.is_retryable() && started.elapsed() < self.retry_for => {
-                    world::sleep(backoff.wait(world::random_u64())).await;
-                }
-                response => return response,
-            }
-        }
+        let pauses = repeat_with(|| backoff.wait(world::random_u64()));
+        let may_pass =
+            |error: &ObjectError| error.is_retryable() && started.elapsed() < self.retry_for;
+        let attempt = || self.hedged(HEDGE_AFTER, CALL_TIMEOUT, ObjectErrorKind::Temporary, &call);
+        world::retry(pauses, may_pass, attempt).await
     }
 }
 

@@ -26,11 +26,11 @@ use mainstay_consensus::Cluster;
 use mainstay_kv::{Site, Store};
 use mainstay_storage::Identity;
 use mainstay_world::{self as world, BoxFuture, Instant};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tracing::warn;
 
 use self::{
-    base_writer::{BaseSnapshotWriter, BaseWriteError},
+    base_writer::BaseWriteError,
     main_loop::{ArchiverLoop, FINAL_FLUSH_TIMEOUT},
     shared_state::{ArchiverOptions, ArchiverShared, FORK_ALARM, PublishedArchiverState},
     status::ArchiveStatus,
@@ -67,12 +67,8 @@ impl Archiver {
     #[must_use]
     pub fn start(options: ArchiverOptions) -> Self {
         let shared = Arc::new(ArchiverShared {
-            bases: BaseSnapshotWriter::new(
-                options.log.clone(),
-                options.replica.clone(),
-                options.cluster.clone(),
-            ),
             options,
+            last_base_name: Mutex::default(),
             state: watch::Sender::default(),
             inputs: watch::Sender::default(),
             reported_segment: watch::Sender::default(),
@@ -173,14 +169,13 @@ impl Archiver {
             if replica.primary_epoch().is_err() {
                 return Err(BaseWriteError::NotPrimary);
             }
-            let tail_of = |state: &PublishedArchiverState| {
-                state.tail.clone().filter(|_tail| state.status.chain == identity.cluster_id)
-            };
+            let tail_of =
+                |state: &PublishedArchiverState| state.tail_of(identity.cluster_id).cloned();
             let mut changes = state.subscribe();
             let has_tail = async { drop(changes.wait_for(|state| tail_of(state).is_some()).await) };
             let _checked_below = world::timeout(FIRST_SEGMENT_WAIT_MAX, has_tail).await;
             let tail = tail_of(&state.borrow()).ok_or(BaseWriteError::NoSegment)?;
-            let base = self.shared.write_base(identity, &tail).await?;
+            let base = self.shared.write_base_after(identity, &tail).await?;
             self.take_inventory().await;
             Ok(base)
         })

@@ -19,15 +19,6 @@ use crate::{
 /// No upload takes longer than this.
 const UPLOAD_DAYS_MAX: u64 = 2;
 
-/// What was deleted.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct DeletedObjectCounts {
-    /// Segments.
-    pub(crate) segments: u64,
-    /// Bases.
-    pub(crate) bases: u64,
-}
-
 /// Deletes the objects that `rule` does not keep at `now_ms`. `newest` is the number of a segment
 /// that is known to exist; none from there on is deleted.
 pub(crate) async fn clean_up(
@@ -35,19 +26,16 @@ pub(crate) async fn clean_up(
     rule: RetentionRule,
     now_ms: u64,
     newest: u64,
-) -> Result<DeletedObjectCounts, ArchiveError> {
+) -> Result<(), ArchiveError> {
     let bases = archive.bases().await?;
-    let mut done = DeletedObjectCounts::default();
     if let Some((expired, needed)) = expired_before(archive, rule, bases.clone(), now_ms).await? {
         for base in &expired {
             delete_base(archive, base).await?;
-            done.bases += 1;
         }
-        done.segments = delete_segments(archive, needed.next_segment.min(newest)).await?;
+        delete_segments(archive, needed.next_segment.min(newest)).await?;
         delete_initial(archive).await?;
     }
-    delete_unfinished(archive, &bases, now_ms).await?;
-    Ok(done)
+    delete_unfinished(archive, &bases, now_ms).await
 }
 
 /// The expired ones of `bases`, and the base from which the oldest retained point is restored. One
@@ -101,36 +89,33 @@ pub(crate) async fn clean_up_ended(
 async fn delete_base(archive: &Archive, base: &BaseSnapshotName) -> Result<(), ArchiveError> {
     info!(%base, "a base of the archive has reached its age and is deleted");
     archive.delete(&archive.names().base(base)).await?;
-    delete_parts(archive, base).await
+    delete_directory(archive, &archive.names().parts(base)).await
 }
 
 /// Deletes the initial base of a chain, if it has one. Its description sorts before its parts.
 async fn delete_initial(archive: &Archive) -> Result<(), ArchiveError> {
-    for name in archive.list_all(&archive.names().initial().directory()).await? {
-        archive.delete(&name).await?;
-    }
-    Ok(())
+    delete_directory(archive, &archive.names().initial().directory()).await
 }
 
 /// Deletes the segments before `end`.
-async fn delete_segments(archive: &Archive, end: u64) -> Result<u64, ArchiveError> {
-    let (mut deleted, mut after) = (0, 0);
+async fn delete_segments(archive: &Archive, end: u64) -> Result<(), ArchiveError> {
+    let mut after = 0;
     loop {
         let mut page = archive.segments_after(after).await?;
         page.retain(|number| *number < end);
-        let (Some(first), Some(last)) = (page.first(), page.last()) else { return Ok(deleted) };
+        let (Some(first), Some(last)) = (page.first(), page.last()) else { return Ok(()) };
         for number in &page {
             archive.delete(&archive.names().segment(*number)).await?;
-            deleted += 1;
         }
         info!(first, last, "segments of the archive have reached their age and are deleted");
         after = *last;
     }
 }
 
-async fn delete_parts(archive: &Archive, base: &BaseSnapshotName) -> Result<(), ArchiveError> {
-    for part in archive.list_all(&archive.names().parts(base)).await? {
-        archive.delete(&part).await?;
+/// Deletes all objects in a directory, in the order of their names.
+async fn delete_directory(archive: &Archive, directory: &str) -> Result<(), ArchiveError> {
+    for name in archive.list_all(directory).await? {
+        archive.delete(&name).await?;
     }
     Ok(())
 }
@@ -148,7 +133,7 @@ async fn delete_unfinished(
             && matches!(archive.base(&base).await, Err(ArchiveError::Missing { .. }))
         {
             info!(%base, "an unfinished base of the archive is deleted");
-            delete_parts(archive, &base).await?;
+            delete_directory(archive, &archive.names().parts(&base)).await?;
         }
     }
     Ok(())
@@ -226,9 +211,8 @@ mod tests {
         let (store, archive) = chain(50).await;
         let rule = RetentionRule { every_point_days: 7, daily_base_days: 30 };
         let now = 50 * DAY_MS;
-        let done = clean_up(&archive, rule, now, 50).await.expect("it cleans up");
+        clean_up(&archive, rule, now, 50).await.expect("it cleans up");
         // Base 43 and everything since; of the days before, the bases from 20 on.
-        assert_eq!(done, DeletedObjectCounts { segments: 42, bases: 19 });
         let days: Vec<u64> = archive
             .bases()
             .await
@@ -239,8 +223,8 @@ mod tests {
         assert_eq!(days, (20..=50).collect::<Vec<_>>());
         assert_eq!(archive.segments_after(0).await.expect("lists"), (43..=50).collect::<Vec<_>>());
         let before = store.names();
-        let again = clean_up(&archive, rule, now, 50).await.expect("it cleans up");
-        assert_eq!((again, store.names()), (DeletedObjectCounts::default(), before));
+        clean_up(&archive, rule, now, 50).await.expect("it cleans up");
+        assert_eq!(store.names(), before);
         // Years later without a write.
         clean_up(&archive, rule, now * 100, 50).await.expect("it cleans up");
         let (last, _digest) = archive.segment(50).await.expect("reads").expect("it is kept");

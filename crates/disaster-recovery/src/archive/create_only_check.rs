@@ -25,7 +25,7 @@ impl Archive {
     /// [`ArchiveError`]: the store overwrites objects, or cannot be used.
     pub fn check_create_only(&self) -> BoxFuture<'_, Result<(), ArchiveError>> {
         Box::pin(async move {
-            let name = self.names().probe(0);
+            let name = self.names().probe();
             if self.is_taken(&name).await? {
                 return Ok(());
             }

@@ -9,7 +9,8 @@ use std::collections::BTreeSet;
 use crate::{
     Archive, ArchiveError,
     archive::{
-        base::BaseSnapshot, object_names::BaseSnapshotName, point::RestorePoint, tail::ChainTail,
+        base::BaseSnapshot, object_names::BaseSnapshotName, point::RestorePoint, readable,
+        tail::ChainTail,
     },
 };
 
@@ -36,7 +37,7 @@ impl ChainInventory {
         names.retain(|base| tail.end.is_none() || base.index <= tail.to.position.index);
         let mut inventory = Self { lacks_tail: hole == Some(tail.number), ..Self::default() };
         if inventory.lacks_tail {
-            inventory.damage = Some(missing_segment(archive, tail.number));
+            inventory.damage = Some(archive.missing_segment(tail.number));
             return Ok(inventory);
         }
         let mut newest = None;
@@ -115,11 +116,8 @@ async fn lies_before_a_gap(
     if base.next_segment != tail.unbroken_since {
         return Ok(false);
     }
-    match archive.segment(base.next_segment).await {
-        Ok(Some((next, _digest))) => Ok(next.from.position.index > base.at.position.index),
-        Err(error) if error.is_outage() => Err(error),
-        Ok(None) | Err(_) => Ok(true),
-    }
+    let next = readable(archive.segment(base.next_segment).await)?.ok().flatten();
+    Ok(next.is_none_or(|(next, _digest)| next.from.position.index > base.at.position.index))
 }
 
 /// The base `name`, if it has all its parts and needs no segment before `first`.
@@ -130,7 +128,7 @@ pub(super) async fn usable(
 ) -> Result<BaseSnapshot, ArchiveError> {
     let base = archive.base(name).await?;
     if base.next_segment < first {
-        return Err(missing_segment(archive, first - 1));
+        return Err(archive.missing_segment(first - 1));
     }
     let (directory, mut listed) = (archive.names().parts(name), BTreeSet::new());
     for number in 0..base.parts.len() {
@@ -168,8 +166,4 @@ async fn last_missing(
         }
     }
     Ok(None)
-}
-
-fn missing_segment(archive: &Archive, number: u64) -> ArchiveError {
-    ArchiveError::Missing { name: archive.names().segment(number) }
 }

@@ -1,7 +1,6 @@
 //! Follows a chain to its end, and from there to the chain that continues it.
 
 use mainstay_kv::{Chain, HighWaterMarks, SeenChain, Site};
-pub(crate) use mainstay_site_roles::chain_after;
 use mainstay_site_roles::{REPLACEMENT_EPOCHS, chain_id};
 use mainstay_storage::Identity;
 use mainstay_world::{BoxFuture, wall_clock_ms};
@@ -13,6 +12,7 @@ use crate::{
         digest::Digest,
         object_names::BaseSnapshotName,
         point::RestorePoint,
+        readable,
         segment::{ChainEnd, ChainEndKind, Segment},
         site_record::SiteRecord,
         tail::ChainTail,
@@ -109,7 +109,7 @@ impl Archive {
             match last.ending().await? {
                 ChainEnding::Unknown(error) => Err(error),
                 ChainEnding::Open { number, epoch, .. } if self.has_chain_after(epoch).await? => {
-                    Err(ArchiveError::Missing { name: last.names().segment(number + 1) })
+                    Err(last.missing_segment(number + 1))
                 }
                 _known => Ok(()),
             }
@@ -120,7 +120,7 @@ impl Archive {
     /// nothing about the segment, so that is an error.
     pub(crate) async fn read_newest(&self) -> Result<Option<NewestSegment>, ArchiveError> {
         let Some(number) = self.newest_segment(0).await? else { return Ok(None) };
-        let missing = || ArchiveError::Missing { name: self.names().segment(number) };
+        let missing = || self.missing_segment(number);
         let bytes = self.fetch_expected_segment(number).await;
         match bytes.and_then(|bytes| self.open_segment(number, &bytes.ok_or_else(missing)?)) {
             Err(error @ ArchiveError::Store { .. }) => Err(error),
@@ -170,10 +170,7 @@ impl Archive {
         last: u64,
         successor: Option<(Identity, HighWaterMarks)>,
     ) -> Result<(), ArchiveError> {
-        let previous = match self.segment(last).await {
-            Err(error) if error.is_outage() => return Err(error),
-            read => read.ok().flatten(),
-        };
+        let previous = readable(self.segment(last).await)?.ok().flatten();
         let base = self.newest_base().await?.map(|base| (base.at, base.written_by.epoch));
         let of_segment = previous.as_ref().map(|(it, _digest)| (it.to, it.written_by.epoch));
         let newest = base.into_iter().chain(of_segment).max_by_key(|(at, _)| at.position.index);

@@ -138,8 +138,8 @@ impl ObjectNames {
     }
 
     /// The name of a short-lived object that tests create-only puts.
-    pub(crate) fn probe(&self, random: u64) -> String {
-        format!("{}/probe/{random:016x}", self.cluster)
+    pub(crate) fn probe(&self) -> String {
+        format!("{}/probe/0000000000000000", self.cluster)
     }
 
     /// The base that the part with this name belongs to.

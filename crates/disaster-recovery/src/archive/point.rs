@@ -1,6 +1,6 @@
 //! A point of a cluster's history: the store after one entry of the log.
 
-use mainstay_kv::{SiteLogPosition, WALL_SKEW_MS_MAX};
+use mainstay_kv::{SiteLogPosition, Store, WALL_SKEW_MS_MAX};
 use mainstay_storage::LogPosition;
 use serde::{Deserialize, Serialize};
 
@@ -27,8 +27,14 @@ pub struct RestorePoint {
 pub struct StoreFingerprint {
     /// The store's revision.
     pub revision: u64,
-    /// Its hash, [`Store::hash`](mainstay_kv::Store::hash).
+    /// Its hash, [`Store::hash`].
     pub hash: u128,
+}
+
+impl StoreFingerprint {
+    pub(crate) fn of(store: &Store) -> Self {
+        Self { revision: store.revision(), hash: store.hash() }
+    }
 }
 
 impl From<SiteLogPosition> for RestorePoint {
@@ -43,6 +49,17 @@ impl RestorePoint {
     /// The point before the first entry.
     pub(crate) const BEFORE_ALL: Self =
         Self { position: LogPosition { index: 0, term: 0 }, sequence: 0, wall_ms: 0, state: None };
+
+    /// The point of `store`, whose last entry is at `position`.
+    pub(crate) fn of_store(store: &Store, position: LogPosition) -> Self {
+        let state = Some(StoreFingerprint::of(store));
+        Self { position, sequence: store.sequence(), wall_ms: store.wall_ms(), state }
+    }
+
+    /// The store's revision, if its state is known.
+    pub(crate) fn revision(&self) -> Option<u64> {
+        self.state.map(|state| state.revision)
+    }
 
     /// Whether `self` and `other` are the same entry. Only one of them may know the store's state.
     #[must_use]

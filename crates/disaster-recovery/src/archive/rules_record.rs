@@ -6,8 +6,6 @@
 //!
 //! Release 0.1.3 writes and reads it without the inherited rules. Earlier ones ignore it.
 
-use std::fmt;
-
 use mainstay_kv::{ArchiveAck, FailoverMode, PairRules, PairWitness};
 use serde::{Deserialize, Serialize};
 
@@ -31,7 +29,10 @@ pub(crate) struct RulesRecord {
 }
 
 /// The stored rules that a restored or recovered cluster inherits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// Its text has the rules that protect data, as `mainstay dr pair set` takes them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("archive_ack={} archive_days={archive_days} archive_daily_days={archive_daily_days}", archive_ack.as_str())]
 pub struct InheritedRules {
     archive_ack: ArchiveAck,
     archive_days: u64,
@@ -54,18 +55,6 @@ impl InheritedRules {
             ..
         } = *rules;
         Self { archive_ack, archive_days, archive_daily_days, failover, permit_ttl_ms }
-    }
-}
-
-/// The rules that protect data, as `mainstay dr pair set` takes them.
-impl fmt::Display for InheritedRules {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { archive_ack, archive_days, archive_daily_days, .. } = self;
-        write!(
-            formatter,
-            "archive_ack={} archive_days={archive_days} archive_daily_days={archive_daily_days}",
-            archive_ack.as_str()
-        )
     }
 }
 

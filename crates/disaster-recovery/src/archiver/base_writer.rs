@@ -2,16 +2,14 @@
 //!
 //! Any node can do it. Memory is bounded by a few parts, whatever the size of the store.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, iter::repeat_with, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{Cluster, Log, Replica};
 use mainstay_kv::{RestoreError, SnapshotPosition, StoreRestorer};
 use mainstay_replica::values::snapshots::PortableSnapshot;
 use mainstay_resilience::Backoff;
 use mainstay_storage::{Identity, LogPosition, SnapshotReadError};
 use mainstay_world::{self as world, BoxFuture, Instant};
-use tokio::sync::Mutex;
 use tracing::{info, warn};
 
 use crate::{
@@ -20,8 +18,9 @@ use crate::{
         base::{BaseSnapshot, BaseSnapshotPart, SnapshotPartBuffer},
         object_names::BaseSnapshotName,
         point::{RestorePoint, StoreFingerprint},
+        tail::ChainTail,
     },
-    archiver::chain_writer,
+    archiver::{chain_writer, shared_state::ArchiverShared},
 };
 
 /// How long a part is tried again while the store cannot take it.
@@ -56,33 +55,29 @@ pub enum BaseWriteError {
     NotPrimary,
 }
 
-/// Writes one base at a time.
-#[derive(Clone)]
-pub(crate) struct BaseSnapshotWriter {
-    log: Log,
-    replica: Replica,
-    cluster: Cluster,
-    /// The name of this node's last base. It is locked while a base is written.
-    last_name: Arc<Mutex<Option<BaseSnapshotName>>>,
-}
-
-impl BaseSnapshotWriter {
-    pub(crate) fn new(log: Log, replica: Replica, cluster: Cluster) -> Self {
-        Self { log, replica, cluster, last_name: Arc::default() }
+impl ArchiverShared {
+    /// Writes a base that the segments after `tail` continue.
+    pub(crate) fn write_base_after(
+        self: &Arc<Self>,
+        written_by: Identity,
+        tail: &ChainTail,
+    ) -> BoxFuture<'static, Result<BaseSnapshot, BaseWriteError>> {
+        let archive = self.archive(written_by.cluster_id);
+        self.write_base(archive, written_by, tail.number + 1, Some(tail.to.position))
     }
 
     /// Writes a base of the present state. `next_segment` is a number that was free when the chain
     /// ended with the entry `archived`.
-    pub(crate) fn write(
-        &self,
+    pub(crate) fn write_base(
+        self: &Arc<Self>,
         archive: Archive,
         written_by: Identity,
         next_segment: u64,
         archived: Option<LogPosition>,
     ) -> BoxFuture<'static, Result<BaseSnapshot, BaseWriteError>> {
-        let own = self.clone();
+        let own = Arc::clone(self);
         Box::pin(async move {
-            let mut last_name = own.last_name.lock().await;
+            let mut last_name = own.last_base_name.lock().await;
             if let Some(archived) = archived {
                 own.catch_up(archived).await?;
             }
@@ -90,9 +85,8 @@ impl BaseSnapshotWriter {
             own.check_chain(written_by)?;
             let reader = own.snapshot().await?;
             own.check_chain(written_by)?;
-            let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
-            let wall_ms = own.replica.read(mainstay_kv::Store::wall_ms);
-            let upload = BaseSnapshotUpload { archive, reader, last, wall_ms };
+            let wall_ms = own.options.replica.read(mainstay_kv::Store::wall_ms);
+            let upload = BaseSnapshotUpload { archive, reader, wall_ms };
             let base = upload.run(written_by, next_segment, &mut last_name).await?;
             info!(
                 base = %base.name,
@@ -106,17 +100,15 @@ impl BaseSnapshotWriter {
 
     /// Takes a snapshot of a closed site that is about to replace the primary. The result uploads it
     /// as the initial base of the chain of `archive`, for the points before its first ordinary base.
-    pub(crate) async fn prepare_initial(
+    pub(crate) async fn prepare_initial_base(
         &self,
         archive: &Archive,
         written_by: Identity,
     ) -> BoxFuture<'static, ()> {
         let (archive, reader) = (archive.initial(), self.snapshot().await);
-        let wall_ms = self.replica.read(mainstay_kv::Store::wall_ms);
+        let wall_ms = self.options.replica.read(mainstay_kv::Store::wall_ms);
         let upload = async move {
-            let reader = reader?;
-            let last = reader.info().last.ok_or(BaseWriteError::Behind)?;
-            BaseSnapshotUpload { archive, reader, last, wall_ms }
+            BaseSnapshotUpload { archive, reader: reader?, wall_ms }
                 .run(written_by, 1, &mut None)
                 .await
         };
@@ -132,7 +124,7 @@ impl BaseSnapshotWriter {
     /// before the state that the base will have.
     async fn catch_up(&self, position: LogPosition) -> Result<(), BaseWriteError> {
         let started = Instant::now();
-        while self.log.raft_position().applied < Some(position.index) {
+        while self.options.log.raft_position().applied < Some(position.index) {
             if started.elapsed() > CATCH_UP_TIMEOUT {
                 return Err(BaseWriteError::Behind);
             }
@@ -143,18 +135,18 @@ impl BaseSnapshotWriter {
 
     /// Checks that this node's state belongs to the chain that the base will be written to.
     fn check_chain(&self, written_by: Identity) -> Result<(), BaseWriteError> {
-        let site = self.replica.site();
-        let facts = self.replica.gate().facts(site.chain.epoch);
-        let is_own = self.replica.gate().rules().is_primary(&site)
+        let site = self.options.replica.site();
+        let facts = self.options.replica.gate().facts(site.chain.epoch);
+        let is_own = self.options.replica.gate().rules().is_primary(&site)
             && !facts.is_fenced
             && !facts.is_forked
-            && chain_writer(&self.cluster, &site) == Some(written_by);
+            && chain_writer(&self.options.cluster, &site) == Some(written_by);
         if is_own { Ok(()) } else { Err(BaseWriteError::NotPrimary) }
     }
 
     async fn snapshot(&self) -> Result<PortableSnapshot, BaseWriteError> {
-        self.log.take_snapshot().await.map_err(BaseWriteError::Snapshot)?;
-        let storage = self.log.storage().ok_or(BaseWriteError::Behind)?;
+        self.options.log.take_snapshot().await.map_err(BaseWriteError::Snapshot)?;
+        let storage = self.options.log.storage().ok_or(BaseWriteError::Behind)?;
         storage.snapshot_reader().await?.map(PortableSnapshot::from).ok_or(BaseWriteError::Behind)
     }
 }
@@ -163,7 +155,6 @@ impl BaseSnapshotWriter {
 struct BaseSnapshotUpload {
     archive: Archive,
     reader: PortableSnapshot,
-    last: LogPosition,
     /// The time of the newest entry after the snapshot, which states only the highest time.
     wall_ms: u64,
 }
@@ -176,10 +167,11 @@ impl BaseSnapshotUpload {
         next_segment: u64,
         last_name: &mut Option<BaseSnapshotName>,
     ) -> Result<BaseSnapshot, BaseWriteError> {
+        let position = self.reader.info().last.ok_or(BaseWriteError::Behind)?;
         let first = self.reader.next().await?.unwrap_or_default();
         let stated = stated(&first)?;
         let at = RestorePoint {
-            position: self.last,
+            position,
             sequence: stated.sequence,
             wall_ms: stated.wall_ms.min(self.wall_ms),
             state: Some(StoreFingerprint { revision: stated.revision, hash: stated.hash }),
@@ -219,16 +211,12 @@ impl BaseSnapshotUpload {
     async fn write(&self, name: &str, bytes: &Bytes) -> Result<(), ArchiveError> {
         let started = Instant::now();
         let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
-        loop {
-            match self.archive.create_once(name, bytes.clone()).await {
-                Err(ArchiveError::Store { source, .. })
-                    if source.is_retryable() && started.elapsed() < RETRY_FOR =>
-                {
-                    world::sleep(backoff.wait(world::random_u64())).await;
-                }
-                written => return written,
-            }
-        }
+        let pauses = repeat_with(|| backoff.wait(world::random_u64()));
+        let may_pass = |error: &ArchiveError| {
+            matches!(error, ArchiveError::Store { source, .. } if source.is_retryable())
+                && started.elapsed() < RETRY_FOR
+        };
+        world::retry(pauses, may_pass, || self.archive.create_once(name, bytes.clone())).await
     }
 }
 

@@ -236,7 +236,7 @@ impl ChainMaintenance {
             && (self.is_broken || needs_base(inventory, context.tail, self.grown_at.elapsed()))
         {
             self.writing =
-                Some(world::spawn(self.shared.write_base(context.written_by, context.tail)));
+                Some(world::spawn(self.shared.write_base_after(context.written_by, context.tail)));
         } else if let Some(oldest) = inventory.bases.as_ref().map(|(oldest, _newest)| oldest.name)
             && is_due(self.cleaning_at)
             && self.cleaning.is_none()

@@ -5,24 +5,20 @@ use std::{sync::Arc, time::Duration};
 use mainstay_consensus::{ArchiveFloor, Cluster, Log, Replica};
 use mainstay_kv::{ArchiveAck, Site};
 use mainstay_storage::Identity;
-use mainstay_world::{BoxFuture, Buggify, Instant, ObjectStore};
-use tokio::sync::watch;
+use mainstay_world::{Buggify, Instant, ObjectStore};
+use tokio::sync::{Mutex, watch};
 use tracing::{info, warn};
 
 use crate::{
     Archive,
     archive::{
-        base::BaseSnapshot,
         hedging::StoreLatency,
         lineage::chain_of,
+        object_names::BaseSnapshotName,
         site_record::{SiteRecord, fingerprint},
         tail::ChainTail,
     },
-    archiver::{
-        BOUNDED_INTERVAL_MAX,
-        base_writer::{BaseSnapshotWriter, BaseWriteError},
-        status::ArchiveStatus,
-    },
+    archiver::{BOUNDED_INTERVAL_MAX, status::ArchiveStatus},
 };
 
 /// The alarm of a cluster whose log does not continue its chain.
@@ -120,7 +116,9 @@ pub(crate) struct ArchiverInputs {
 /// What the task and its handles share.
 pub(crate) struct ArchiverShared {
     pub(crate) options: ArchiverOptions,
-    pub(crate) bases: BaseSnapshotWriter,
+    /// The name of this node's last base. It is locked while a base is written, so that there is one at a
+    /// time.
+    pub(crate) last_base_name: Mutex<Option<BaseSnapshotName>>,
     pub(crate) state: watch::Sender<PublishedArchiverState>,
     pub(crate) inputs: watch::Sender<ArchiverInputs>,
     /// A chain, and the number of its newest segment as the witness has it.
@@ -137,14 +135,13 @@ impl ArchiverShared {
             .with_buggify(self.options.buggify.clone())
     }
 
-    /// Writes a base that the segments after `tail` continue.
-    pub(crate) fn write_base(
-        &self,
-        written_by: Identity,
-        tail: &ChainTail,
-    ) -> BoxFuture<'static, Result<BaseSnapshot, BaseWriteError>> {
-        let archive = self.archive(written_by.cluster_id);
-        self.bases.write(archive, written_by, tail.number + 1, Some(tail.to.position))
+    /// Changes the inputs, and wakes the task if that makes a difference.
+    pub(crate) fn change_inputs(&self, change: impl FnOnce(&mut ArchiverInputs)) {
+        self.inputs.send_if_modified(|inputs| {
+            let before = *inputs;
+            change(inputs);
+            *inputs != before
+        });
     }
 
     /// The stored name of this site, or else this node's option.

@@ -49,17 +49,12 @@ impl fmt::Debug for MasterKey {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum KeyFileEntry {
-    Clear,
-    Key(MasterKey),
-}
-
 /// The entries of a key file; cheap to clone. The default stands for no key file: it writes and
 /// reads in the clear.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct EncryptionKeys {
-    entries: Arc<[KeyFileEntry]>,
+    /// `None` for [`CLEAR_ENTRY`].
+    entries: Arc<[Option<MasterKey>]>,
 }
 
 /// A text that is not a key file.
@@ -75,7 +70,7 @@ pub enum KeyParseError {
 
 impl Default for EncryptionKeys {
     fn default() -> Self {
-        Self { entries: Arc::new([KeyFileEntry::Clear]) }
+        Self { entries: Arc::new([None]) }
     }
 }
 
@@ -89,10 +84,10 @@ impl EncryptionKeys {
         for (line, number) in text.lines().zip(1..) {
             match line.split('#').next().unwrap_or_default().trim() {
                 "" => {}
-                CLEAR_ENTRY => entries.push(KeyFileEntry::Clear),
-                key => entries.push(KeyFileEntry::Key(
-                    MasterKey::parse(key).ok_or(KeyParseError::Line(number))?,
-                )),
+                CLEAR_ENTRY => entries.push(None),
+                key => {
+                    entries.push(Some(MasterKey::parse(key).ok_or(KeyParseError::Line(number))?))
+                }
             }
         }
         let keys = Self { entries: entries.into() };
@@ -111,9 +106,9 @@ impl EncryptionKeys {
     /// The entries in their order: the id of each key, and [`CLEAR_ENTRY`].
     #[must_use]
     pub fn names(&self) -> Vec<String> {
-        let name = |entry: &KeyFileEntry| match entry {
-            KeyFileEntry::Clear => CLEAR_ENTRY.to_owned(),
-            KeyFileEntry::Key(key) => key.id.to_string(),
+        let name = |entry: &Option<MasterKey>| match entry {
+            None => CLEAR_ENTRY.to_owned(),
+            Some(key) => key.id.to_string(),
         };
         self.entries.iter().map(name).collect()
     }
@@ -121,12 +116,12 @@ impl EncryptionKeys {
     /// Whether data that is not encrypted, and thus not authenticated, may be read.
     #[must_use]
     pub fn accepts_clear(&self) -> bool {
-        self.entries.contains(&KeyFileEntry::Clear)
+        self.entries.contains(&None)
     }
 
     /// The key for new objects; `None` if they are written in the clear.
     pub(super) fn writing_key(&self) -> Option<&MasterKey> {
-        self.entries.first().and_then(KeyFileEntry::key)
+        self.entries.first()?.as_ref()
     }
 
     pub(super) fn first_key(&self) -> Option<&MasterKey> {
@@ -134,16 +129,7 @@ impl EncryptionKeys {
     }
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &MasterKey> {
-        self.entries.iter().filter_map(KeyFileEntry::key)
-    }
-}
-
-impl KeyFileEntry {
-    const fn key(&self) -> Option<&MasterKey> {
-        match self {
-            Self::Clear => None,
-            Self::Key(key) => Some(key),
-        }
+        self.entries.iter().flatten()
     }
 }
 

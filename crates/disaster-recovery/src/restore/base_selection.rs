@@ -8,13 +8,13 @@ use mainstay_world::with_causes;
 use crate::{
     archive::{
         Archive, ArchiveError, base::BaseSnapshot, object_names::BaseSnapshotName,
-        point::RestorePoint,
+        point::RestorePoint, readable,
     },
     restore::{
         RestoreTarget,
         clock_skew::GAP_MS_MAX,
         failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause},
-        history::{HistoryChain, readable},
+        history::HistoryChain,
         target::LocatedTime,
     },
 };

@@ -12,18 +12,13 @@ use crate::{
 };
 
 /// Why a point cannot be restored, with the nearest points that can.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("{failure}; {nearest}")]
 pub struct RestoreFailure {
     /// The cause.
     pub failure: Box<RestoreFailureCause>,
     /// What can be restored.
     pub nearest: Box<NearestRestorePoints>,
-}
-
-impl fmt::Display for RestoreFailure {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{}; {}", self.failure, self.nearest)
-    }
 }
 
 impl std::error::Error for RestoreFailure {

@@ -15,10 +15,11 @@ use tokio::sync::OnceCell;
 
 use crate::{
     archive::{
-        Archive, ArchiveError,
+        Archive, ArchiveError, Readable,
         lineage::ChainEnding,
         object_names::BaseSnapshotName,
         point::RestorePoint,
+        readable,
         survey::{ArchiveSurvey, CHAINS_AT_ONCE},
     },
     restore::{RestoreTarget, RestoredState},
@@ -30,17 +31,6 @@ const NEWEST_TRIED_MAX: usize = 100;
 /// The search for a time goes back until this many chains in a row have ended before it. The sites
 /// write their chains in turns, so one site with a wrong clock does not end the search.
 const CHAINS_BEFORE_TIME: usize = 4;
-
-/// What a read gave that the store has responded to: the object, or why it cannot be used.
-pub(crate) type Readable<T> = Result<T, ArchiveError>;
-
-/// Fails only if the store does not respond.
-pub(crate) fn readable<T>(read: Result<T, ArchiveError>) -> Result<Readable<T>, ArchiveError> {
-    match read {
-        Err(error) if error.is_outage() => Err(error),
-        read => Ok(read),
-    }
-}
 
 /// A chain and all that continue it, the oldest first. It has at least one chain.
 pub(crate) struct History {
@@ -181,9 +171,7 @@ impl HistoryChain {
         };
         let (ending, mut bases, opening) =
             try_join3(archive.ending(), archive.bases(), opening).await?;
-        let lost_end = |number| {
-            ChainEnding::Unknown(ArchiveError::Missing { name: archive.names().segment(number) })
-        };
+        let lost_end = |number| ChainEnding::Unknown(archive.missing_segment(number));
         let ending = match ending {
             ChainEnding::Open { number, .. } if !is_last => lost_end(number + 1),
             ChainEnding::Empty if !is_last => lost_end(1),
@@ -257,17 +245,13 @@ impl NewestPoints {
     pub(super) fn raise(self, restored: &mut RestoredState) {
         let own = restored.store.high_water_marks();
         for point in self.points {
-            let revision = point.state.map_or_else(
-                || {
-                    // An upper bound: each entry adds one revision, and one for each lease that
-                    // ends, which was granted by an entry or is in the store.
-                    let entries = point.sequence.saturating_sub(own.sequence);
-                    let more =
-                        entries.saturating_mul(2).saturating_add(restored.store.lease_count());
-                    own.revision.saturating_add(more)
-                },
-                |state| state.revision,
-            );
+            let revision = point.revision().unwrap_or_else(|| {
+                // An upper bound: each entry adds one revision, and one for each lease that
+                // ends, which was granted by an entry or is in the store.
+                let entries = point.sequence.saturating_sub(own.sequence);
+                let more = entries.saturating_mul(2).saturating_add(restored.store.lease_count());
+                own.revision.saturating_add(more)
+            });
             restored.reached =
                 restored.reached.max(HighWaterMarks { sequence: point.sequence, revision });
             if point.sequence > restored.newest.sequence {

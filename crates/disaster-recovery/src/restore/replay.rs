@@ -11,12 +11,13 @@ use crate::{
         Archive, ArchiveError,
         lineage::ChainEnding,
         point::{RestorePoint, StoreFingerprint},
+        readable,
         segment::Segment,
         site_record::SiteRecord,
     },
     restore::{
         ProgressCallback, RestoreFailureCause, RestoreProgress, RestoreTarget, RestoredState,
-        history::{HistoryChain, readable},
+        history::HistoryChain,
         read_ahead::{DecodedEntry, DecodedSegment, SegmentReadAhead},
         scratch::ValueScratch,
         target::ReplayAction,
@@ -36,17 +37,6 @@ pub(super) struct SegmentReplay<'a> {
     versions: Versions,
 }
 
-/// The point of a restored state.
-fn point_of(state: &RestoredState) -> RestorePoint {
-    let store = &state.store;
-    RestorePoint {
-        position: state.last,
-        sequence: store.sequence(),
-        wall_ms: store.wall_ms(),
-        state: Some(StoreFingerprint { revision: store.revision(), hash: store.hash() }),
-    }
-}
-
 impl<'a> SegmentReplay<'a> {
     /// Begins with the state of a base, or that with which a chain began.
     pub(super) fn begin(
@@ -54,7 +44,8 @@ impl<'a> SegmentReplay<'a> {
         target: RestoreTarget,
         scratch: &'a mut ValueScratch,
     ) -> Self {
-        Self { point: point_of(&state), state, scratch, target, versions: Versions::default() }
+        let point = RestorePoint::of_store(&state.store, state.last);
+        Self { point, state, scratch, target, versions: Versions::default() }
     }
 
     /// The last point whose state is known to be the cluster's.
@@ -203,7 +194,8 @@ impl<'a> SegmentReplay<'a> {
 
     /// The restored state, as if nothing followed it.
     pub(super) fn finish(self) -> RestoredState {
-        let (newest, reached) = (point_of(&self.state), self.state.store.high_water_marks());
+        let newest = RestorePoint::of_store(&self.state.store, self.state.last);
+        let reached = self.state.store.high_water_marks();
         RestoredState { newest, reached, ..self.state }
     }
 
@@ -227,10 +219,7 @@ impl<'a> SegmentReplay<'a> {
                 }
             }
         }
-        let state = StoreFingerprint {
-            revision: self.state.store.revision(),
-            hash: self.state.store.hash(),
-        };
+        let state = StoreFingerprint::of(&self.state.store);
         if let Some(recorded) = to.state {
             if recorded != state {
                 return Err(RestoreFailureCause::Diverged { segment: number });

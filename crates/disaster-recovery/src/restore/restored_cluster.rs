@@ -3,7 +3,7 @@
 //! [`RestoredCluster`] has the state and says what it is. A [`NewClusterPlan`](crate::NewClusterPlan)
 //! makes a new cluster of it.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, mem::discriminant, path::Path, sync::Arc};
 
 use mainstay_kv::{KeyRange, KeyValue, RangeQuery, Store};
 use mainstay_replica::values::load::load_pairs;
@@ -95,8 +95,7 @@ pub async fn verify_archive(
     archive: &Archive,
     progress: &Arc<dyn ProgressReporter>,
 ) -> Result<ArchiveVerification, ArchiveError> {
-    let adapter = ProgressAdapter::new(progress);
-    let on_progress = |step| adapter.step(step);
+    let on_progress = report_steps(progress);
     let verified = Scope::production().run(verify(archive, &on_progress)).await;
     progress.end();
     verified
@@ -114,8 +113,7 @@ impl RestoredCluster {
         scratch: ValueScratch,
         progress: &Arc<dyn ProgressReporter>,
     ) -> Result<Self, RestoreFailure> {
-        let adapter = ProgressAdapter::new(progress);
-        let on_progress = |step| adapter.step(step);
+        let on_progress = report_steps(progress);
         let restored = Self::read_archive(lines, archive, target, scratch, &on_progress).await;
         progress.end();
         restored
@@ -251,34 +249,28 @@ pub(crate) struct StateSource {
 }
 
 /// Turns the steps of a restore into progress of one task after the other.
-struct ProgressAdapter<'a> {
-    progress: &'a Arc<dyn ProgressReporter>,
-    /// The present task and how far it is: 0 none, 1 the base, 2 the entries.
-    done: Mutex<(u8, u64)>,
-}
-
-impl<'a> ProgressAdapter<'a> {
-    fn new(progress: &'a Arc<dyn ProgressReporter>) -> Self {
-        Self { progress, done: Mutex::new((0, 0)) }
-    }
-
-    fn step(&self, step: RestoreProgress) {
-        let mut done = self.done.lock();
-        let (task, reached, of) = match step {
-            RestoreProgress::BaseSnapshot { bytes, of } => (1, bytes, of),
-            RestoreProgress::Segments { count, of } => (2, count, of),
-        };
-        if done.0 != task || done.1 > reached {
-            if done.0 != 0 {
-                self.progress.end();
+fn report_steps(progress: &Arc<dyn ProgressReporter>) -> impl Fn(RestoreProgress) + Send + Sync {
+    // The kind of the present task, if there is one, and how far it is.
+    let present = Mutex::new((None, 0));
+    move |step| {
+        let (task, done) = &mut *present.lock();
+        let (RestoreProgress::BaseSnapshot { bytes: reached, of }
+        | RestoreProgress::Segments { count: reached, of }) = step;
+        if *task != Some(discriminant(&step)) || *done > reached {
+            if task.replace(discriminant(&step)).is_some() {
+                progress.end();
             }
-            match task {
-                1 => self.progress.begin("reading the base".to_owned(), of),
-                _ => self.progress.begin_steps("applying segments".to_owned(), of),
+            match step {
+                RestoreProgress::BaseSnapshot { .. } => {
+                    progress.begin("reading the base".to_owned(), of)
+                }
+                RestoreProgress::Segments { .. } => {
+                    progress.begin_steps("applying segments".to_owned(), of)
+                }
             }
-            *done = (task, 0);
+            *done = 0;
         }
-        self.progress.advance(reached - done.1);
-        done.1 = reached;
+        progress.advance(reached - *done);
+        *done = reached;
     }
 }

@@ -5,10 +5,11 @@
 //! which it archived as the chain's initial base. The first segment has the hash of the result.
 
 use mainstay_kv::{Chain, EPOCH_JUMP, HighWaterMarks, Store};
+use mainstay_site_roles::chain_after;
 
 use crate::{
     archive::{
-        lineage::{ChainEnding, chain_after},
+        lineage::ChainEnding,
         point::{RestorePoint, StoreFingerprint},
         segment::{ChainEnd, ChainEndKind},
     },
@@ -53,5 +54,5 @@ fn open(store: &mut Store, ended: u64, end: &ChainEnd, opening: &RestorePoint) -
     let chain = store.site().chain;
     let chain = if chain.id == 0 { Chain { home: ended, ..chain } } else { chain };
     store.replay_opening(chain_after(chain, end), jump);
-    wanted == StoreFingerprint { revision: store.revision(), hash: store.hash() }
+    wanted == StoreFingerprint::of(store)
 }

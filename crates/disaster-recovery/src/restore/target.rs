@@ -115,7 +115,6 @@ impl RestoreTarget {
         at: &RestorePoint,
         opening: Option<&RestorePoint>,
     ) -> bool {
-        let revision = |point: &RestorePoint| point.state.map(|state| state.revision);
         match (self, self.time()) {
             (_, Some(time)) => {
                 let is_after_end = time.wall_ms >= end.wall_ms && time.wall_ms > at.wall_ms;
@@ -123,8 +122,8 @@ impl RestoreTarget {
                     || is_after_end && !time.excludes(at.sequence.saturating_add(1))
             }
             (Self::Revision(wanted), None) => {
-                revision(at).is_none_or(|last| wanted > last)
-                    && opening.and_then(revision).is_none_or(|first| wanted >= first)
+                at.revision().is_none_or(|last| wanted > last)
+                    && opening.and_then(RestorePoint::revision).is_none_or(|first| wanted >= first)
             }
             (_newest, None) => true,
         }
@@ -135,7 +134,7 @@ impl RestoreTarget {
         match (self, self.time()) {
             (_, Some(time)) => time.last_before > opening.sequence,
             (Self::Revision(wanted), None) => {
-                opening.state.is_some_and(|state| wanted >= state.revision)
+                opening.revision().is_some_and(|first| wanted >= first)
             }
             (_newest, None) => true,
         }

@@ -18,12 +18,14 @@ use mainstay_world::BoxFuture;
 use crate::{
     Archive, ArchiveError, ArchiveSurvey, RestoreTarget, UsedNumbers,
     archive::{
+        Readable,
         lineage::ChainEnding,
         point::RestorePoint,
+        readable,
         rules_record::RulesRecord,
         survey::{CHAINS_AT_ONCE, ListedHistory},
     },
-    restore::history::{History, NewestPoints, Readable, readable},
+    restore::history::{History, NewestPoints},
 };
 
 /// The most clusters in a row that are followed although they have archived nothing.
@@ -136,11 +138,8 @@ impl TimeLines {
             // A point without a time is that of a cluster without any entry.
             let points = line.end().into_iter().chain(line.last_point());
             for point in points.filter(|point| point.wall_ms > 0) {
-                let revision = point.state.map_or(0, |state| state.revision);
-                used.add_point(
-                    HighWaterMarks { sequence: point.sequence, revision },
-                    point.wall_ms,
-                );
+                let (sequence, revision) = (point.sequence, point.revision().unwrap_or(0));
+                used.add_point(HighWaterMarks { sequence, revision }, point.wall_ms);
                 // Each later cluster has begun one jump higher, even if it has archived nothing.
                 let later = line.points.epoch.saturating_sub(line.newest_epoch());
                 used.add_term(point.position.term.saturating_add(later.saturating_mul(EPOCH_JUMP)));

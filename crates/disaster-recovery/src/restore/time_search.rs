@@ -14,11 +14,11 @@ use mainstay_kv::Envelope;
 use mainstay_world as world;
 
 use crate::{
-    archive::{Archive, ArchiveError, point::RestorePoint, segment::Segment},
+    archive::{Archive, ArchiveError, point::RestorePoint, readable, segment::Segment},
     restore::{
         NearestRestorePoints, RestoreFailure, RestoreFailureCause, RestoreTarget,
         clock_skew::{ClockReading, TimeBounds, WallAndReplicatedTime, locate_in_readings},
-        history::{History, readable},
+        history::History,
         target::LocatedTime,
     },
 };

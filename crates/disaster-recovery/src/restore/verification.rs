@@ -24,6 +24,8 @@ use crate::{
 /// The most problems that are reported.
 const PROBLEMS_MAX: usize = 100;
 
+const NO_BASE: &str = "it has no base, so none of its points can be restored";
+
 /// The result of a verification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ArchiveVerification {
@@ -125,7 +127,7 @@ impl ArchiveVerification {
         if opening.is_some_and(|opening| is_before_bases(opening.position.index)) {
             self.check_opening(restorer, at, end_before(bases.first())).await?;
         } else if own.bases.is_empty() && has_entries {
-            self.note(chain, "it has no base, so none of its points can be restored".to_owned());
+            self.note(chain, NO_BASE.to_owned());
         }
         for (number, base) in bases.iter().enumerate() {
             let next = bases.get(number + 1);
@@ -168,10 +170,7 @@ impl ArchiveVerification {
             // Earlier releases archive no initial base; the chain then begins with its first one.
             Ok(None) if !own.bases.is_empty() => return Ok(()),
             Ok(None) => {
-                self.note(
-                    chain,
-                    "it has no base, so none of its points can be restored".to_owned(),
-                );
+                self.note(chain, NO_BASE.to_owned());
                 return Ok(());
             }
             Err(failure) => return self.report(chain, *failure.failure),

@@ -13,9 +13,9 @@ use tracing::info;
 use crate::{
     ArchiveSurvey,
     archive::{
-        lineage::ChainEnding, rules_record::RulesRecord, succession_record::SuccessionRecord,
+        lineage::ChainEnding, readable, rules_record::RulesRecord,
+        succession_record::SuccessionRecord,
     },
-    restore::history::readable,
     sites::{SiteStepError, SiteView, Sites},
 };
 

@@ -16,7 +16,7 @@ use crate::{
     ArchiveError, TimeLines,
     archive::{
         lineage::reachable_in,
-        point::{RestorePoint, StoreFingerprint, elapsed_at_most},
+        point::{RestorePoint, elapsed_at_most},
         rules_record::Heir,
         segment::Segment,
         succession_record::SuccessionRecord,
@@ -104,7 +104,7 @@ impl Decision<'_> {
         }
         let written_by = Identity { cluster_id: id, epoch, ..self.view.identity };
         // The snapshot is taken now, before the first write, and is uploaded in the background.
-        let upload = archiver.bases.prepare_initial(&self.sites.archive(id), written_by).await;
+        let upload = archiver.prepare_initial_base(&self.sites.archive(id), written_by).await;
         self.sites.change(change).await?;
         #[expect(clippy::disallowed_methods, reason = "a task for one upload")]
         world::spawn(upload);
@@ -388,19 +388,15 @@ impl Decision<'_> {
         let segment_end = last_applied.as_ref().map(|segment| segment.to.position);
         let base_end = site.base.map(|base| LogPosition { index: base.index, term: base.term });
         let position = segment_end.into_iter().chain(base_end).max_by_key(|end| end.index);
-        let at = self.sites.replica().read(|store| RestorePoint {
-            position: position.unwrap_or(RestorePoint::BEFORE_ALL.position),
-            sequence: store.sequence(),
-            wall_ms: store.wall_ms(),
-            state: Some(StoreFingerprint { revision: store.revision(), hash: store.hash() }),
-        });
+        let position = position.unwrap_or(RestorePoint::BEFORE_ALL.position);
+        let at = self.sites.replica().read(|store| RestorePoint::of_store(store, position));
         let matches_archive = match &last_applied {
             Some(segment) => segment.to.sequence <= at.sequence,
             // Segments are numbered from 1, so 0 means that there is no segment to be found.
             None => last_number == 0,
         };
         if !matches_archive && site.takeover != Some(Takeover::Forced) {
-            let missing = ArchiveError::Missing { name: archive.names().segment(last_number) };
+            let missing = archive.missing_segment(last_number);
             return Err(SiteStepError::Blocked(format!(
                 "{missing}, or is not the one that was applied"
             )));

@@ -212,8 +212,7 @@ impl Decision<'_> {
             return Err(obstacle);
         }
         let applied = self.sites.replica().read(Store::revision);
-        let end_of_archive = self.tail.as_ref().map(|tail| tail.to);
-        let archived_revision = end_of_archive.and_then(|end| Some(end.state?.revision));
+        let archived_revision = self.tail.as_ref().and_then(|tail| tail.to.revision());
         let lost = match archived_revision {
             Some(archived) if archived > applied => format!(
                 "after revision {archived}, and those after revision {applied} that it cannot read from the archive"

@@ -248,13 +248,8 @@ impl LeaseRenewalLoop {
             seen.witness_error = None;
             seen.compaction_error = None;
         });
-        let inputs = &self.sites.archiver().shared.inputs;
         // Only a witness can tell the archiver that this site has used another object store before.
-        inputs.send_if_modified(|inputs| {
-            let was_set = inputs.is_other_store;
-            inputs.is_other_store = false;
-            was_set
-        });
+        self.sites.archiver().shared.change_inputs(|inputs| inputs.is_other_store = false);
     }
 
     /// Tells the archiver task that the witness has been queried, which it awaits before its first
@@ -269,15 +264,13 @@ impl LeaseRenewalLoop {
         if let Some(newest) = own_report.and_then(|report| report.newest) {
             archiver.reported_segment.send_replace((view.chain.id, newest.number));
         }
-        archiver.inputs.send_if_modified(|inputs| {
-            let before = *inputs;
+        archiver.change_inputs(|inputs| {
             inputs.has_queried_witness = true;
             if state.is_some() {
                 let reported_store = own_report.and_then(|report| report.store);
                 inputs.is_other_store =
                     reported_store.is_some_and(|store| store != self.sites.store_fingerprint());
             }
-            *inputs != before
         });
     }
 

@@ -14,7 +14,7 @@ use object_store::{
 
 use crate::store_url::{
     cloud_setup::{Bucket, Client},
-    error_mapping::{ErrorResponse, ObjectOperationKind, already_exists, translate},
+    error_mapping::{CallKind, ErrorResponse, already_exists, translate},
     listing::ListingPage,
     location::CloudLocation,
 };
@@ -22,7 +22,7 @@ use crate::store_url::{
 /// The most responses that are read for one page of a listing; each has up to 1,000 names.
 const RESPONSES_MAX: usize = 250;
 
-fn failed(call: ObjectOperationKind) -> impl Fn(object_store::Error) -> ObjectError {
+fn failed(call: CallKind) -> impl Fn(object_store::Error) -> ObjectError {
     move |error| translate(&error, call)
 }
 
@@ -82,7 +82,7 @@ impl CloudObjects {
 fn demands_checksum(error: &object_store::Error) -> bool {
     ErrorResponse::of(error).is_some_and(|response| {
         response.status == 400
-            && translate(error, ObjectOperationKind::Create).kind == ObjectErrorKind::Refused
+            && translate(error, CallKind::Create).kind == ObjectErrorKind::Refused
     })
 }
 
@@ -118,7 +118,7 @@ impl ObjectStore for CloudObjects {
             if is_unclear_conflict(&error) && self.bucket.client.head(&path).await.is_ok() {
                 return Err(already_exists());
             }
-            Err(translate(&error, ObjectOperationKind::Create))
+            Err(translate(&error, CallKind::Create))
         })
     }
 
@@ -130,12 +130,12 @@ impl ObjectStore for CloudObjects {
         catch_panic(async move {
             let path = self.path(name)?;
             let found = self.bucket.client.get_opts(&path, GetOptions::default()).await;
-            let found = found.map_err(failed(ObjectOperationKind::Read))?;
+            let found = found.map_err(failed(CallKind::Read))?;
             if found.meta.size > bytes_max as u64 {
                 let why = format!("{name} has {} bytes, more than {bytes_max}", found.meta.size);
                 return Err(ObjectError::new(ObjectErrorKind::Refused, why));
             }
-            found.bytes().await.map_err(failed(ObjectOperationKind::Read))
+            found.bytes().await.map_err(failed(CallKind::Read))
         })
     }
 
@@ -156,7 +156,7 @@ impl ObjectStore for CloudObjects {
             let mut page = ListingPage::new(prefix, after, *is_unordered);
             for _response in 0..RESPONSES_MAX {
                 let listed = client.list_paginated(below.as_deref(), options.clone()).await;
-                let listed = listed.map_err(failed(ObjectOperationKind::List))?;
+                let listed = listed.map_err(failed(CallKind::List))?;
                 let objects = listed.result.objects.iter().filter_map(|object| {
                     Some((object.location.as_ref().strip_prefix(&self.directory)?, object.size))
                 });
@@ -178,13 +178,7 @@ impl ObjectStore for CloudObjects {
     fn delete<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<(), ObjectError>> {
         catch_panic(async move {
             let path = self.path(name)?;
-            match self
-                .bucket
-                .client
-                .delete(&path)
-                .await
-                .map_err(failed(ObjectOperationKind::Delete))
-            {
+            match self.bucket.client.delete(&path).await.map_err(failed(CallKind::Delete)) {
                 Err(error) if error.kind == ObjectErrorKind::NotFound => Ok(()),
                 outcome => outcome,
             }

@@ -38,25 +38,17 @@ const TEMPORARY_CODES: [&str; 8] = [
     "XAmzContentSHA256Mismatch",
 ];
 
-/// The kinds of calls.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ObjectOperationKind {
+/// The kinds of calls; messages have them as verbs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "lowercase")]
+pub(crate) enum CallKind {
     Create,
     Read,
     List,
     Delete,
 }
 
-impl ObjectOperationKind {
-    const fn verb(self) -> &'static str {
-        match self {
-            Self::Create => "create",
-            Self::Read => "read",
-            Self::List => "list",
-            Self::Delete => "delete",
-        }
-    }
-
+impl CallKind {
     /// The kind of error if it is unknown whether the service executed the call.
     const fn without_response(self) -> ObjectErrorKind {
         match self {
@@ -99,7 +91,7 @@ impl ErrorResponse {
 }
 
 /// Translates the error of a call. The sentence continues "the archive cannot be used: ...".
-pub(crate) fn translate(error: &Error, call: ObjectOperationKind) -> ObjectError {
+pub(crate) fn translate(error: &Error, call: CallKind) -> ObjectError {
     let refused = |why: String| ObjectError::new(ObjectErrorKind::Refused, why);
     if let Some(response) = ErrorResponse::of(error) {
         return of_response(error, &response, call);
@@ -134,10 +126,9 @@ fn not_found() -> ObjectError {
     ObjectError::new(ObjectErrorKind::NotFound, "there is no such object")
 }
 
-fn of_response(error: &Error, response: &ErrorResponse, call: ObjectOperationKind) -> ObjectError {
+fn of_response(error: &Error, response: &ErrorResponse, call: CallKind) -> ObjectError {
     let of_kind = |kind, what: &str| ObjectError::new(kind, format!("it {what} ({response})"));
     let refused = |what: &str| of_kind(ObjectErrorKind::Refused, what);
-    let verb = call.verb();
     // The variant shows that the response is the bucket's, and not that of a token service.
     let is_missing = matches!(error, Error::NotFound { .. });
     let is_conflict = matches!(error, Error::AlreadyExists { .. } | Error::Precondition { .. });
@@ -147,19 +138,12 @@ fn of_response(error: &Error, response: &ErrorResponse, call: ObjectOperationKin
         (_, code) if CREDENTIAL_CODES.contains(&code) => {
             refused("refuses the credentials: renew them where this node takes them from")
         }
-        (404, _)
-            if is_missing
-                && matches!(call, ObjectOperationKind::Read | ObjectOperationKind::Delete) =>
-        {
-            not_found()
-        }
-        (304 | 412, _) | (409, "BlobAlreadyExists")
-            if is_conflict && call == ObjectOperationKind::Create =>
-        {
+        (404, _) if is_missing && matches!(call, CallKind::Read | CallKind::Delete) => not_found(),
+        (304 | 412, _) | (409, "BlobAlreadyExists") if is_conflict && call == CallKind::Create => {
             already_exists()
         }
         (409, code) if code.starts_with("BlobImmutable") => {
-            refused(&format!("has a retention policy that does not let it {verb} the object"))
+            refused(&format!("has a retention policy that does not let it {call} the object"))
         }
         // S3 means "try again" by it; the other write may fail, too.
         (409, _) => of_kind(ObjectErrorKind::Temporary, "is busy with another call for the object"),
@@ -172,16 +156,16 @@ fn of_response(error: &Error, response: &ErrorResponse, call: ObjectOperationKin
             None => refused("is served elsewhere: check region and endpoint in the URL"),
         },
         (401 | 403, _) => refused(&format!(
-            "does not permit the credentials to {verb} objects: check their rights to the bucket"
+            "does not permit the credentials to {call} objects: check their rights to the bucket"
         )),
         (405 | 501, _) => {
-            refused(&format!("does not support the call to {verb} objects: check the endpoint"))
+            refused(&format!("does not support the call to {call} objects: check the endpoint"))
         }
         (status @ 400..=499, code)
             if ![408, 429, 499].contains(&status) && !TEMPORARY_CODES.contains(&code) =>
         {
             refused(&format!(
-                "refuses the call to {verb} objects: check bucket, region and endpoint"
+                "refuses the call to {call} objects: check bucket, region and endpoint"
             ))
         }
         _ => of_kind(call.without_response(), "cannot serve the call"),
@@ -214,7 +198,7 @@ fn tls_refusal(error: &rustls::Error) -> Option<String> {
 }
 
 /// A call without a usable response.
-fn interrupted(error: &Error, call: ObjectOperationKind) -> ObjectError {
+fn interrupted(error: &Error, call: CallKind) -> ObjectError {
     let what = match cause::<HttpError>(error).map(HttpError::kind) {
         Some(HttpErrorKind::Connect) => {
             let why = cause::<io::Error>(error).map(|why| format!(" ({why})")).unwrap_or_default();

@@ -41,9 +41,8 @@ const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 impl ArchiverLoop {
     /// Whether this node has applied writes that the known chain lacks.
     pub(super) fn is_behind(&self) -> bool {
-        let revision = |point: &RestorePoint| point.state.map(|state| state.revision);
-        let archived = self.chain.state.tail().and_then(|tail| revision(&tail.to));
-        self.checkpoints.newest().and_then(revision) > archived
+        let archived = self.chain.state.tail().and_then(|tail| tail.to.revision());
+        self.checkpoints.newest().and_then(RestorePoint::revision) > archived
     }
 
     /// Whether this node is about to write a segment. That also reads the end of the chain and the

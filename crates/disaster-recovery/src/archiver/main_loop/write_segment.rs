@@ -282,7 +282,7 @@ impl ArchiverLoop {
         });
         let base = match usable {
             Some(base) => base,
-            None => self.shared.bases.write(archive.clone(), identity, next, archived).await?,
+            None => self.shared.write_base(archive.clone(), identity, next, archived).await?,
         };
         if let Some(archived) = archived {
             warn!(

@@ -20,7 +20,7 @@ use mainstay_world::{BoxFuture, random_u64, wall_clock_ms, whole_ms};
 use tracing::{info, warn};
 
 use super::{restore_process::RestoreProcess, schedule::next_time};
-use crate::{RestorePoint, Sites, jobs::restore_obstacle};
+use crate::{Sites, jobs::restore_obstacle};
 
 /// What restore drills need of the node's monitoring.
 pub trait DrillMonitor: Send + Sync {
@@ -140,8 +140,7 @@ impl RestoreDrills {
     /// node does not know it yet.
     fn random_revision(&self) -> Option<u64> {
         let status = self.sites.archiver().status();
-        let revision = |point: Option<RestorePoint>| Some(point?.state?.revision);
-        let (from, to) = (revision(status.oldest)?, revision(status.newest)?);
+        let (from, to) = (status.oldest?.revision()?, status.newest?.revision()?);
         let span = to.checked_sub(from).filter(|span| *span > 0)?;
         Some(from + random_u64() % span)
     }

@@ -7,9 +7,11 @@ use mainstay_storage::LogEntry;
 
 use crate::{
     Archive, ArchiveError, Segment, TimeLines,
-    archive::{lineage::ChainEnding, log_copy::first_segment_where_not, point::RestorePoint},
+    archive::{
+        lineage::ChainEnding, log_copy::first_segment_where_not, point::RestorePoint, readable,
+    },
     offline::quorum_loss::QuorumRecovery,
-    restore::{history::readable, time_line::TimeLine},
+    restore::time_line::TimeLine,
 };
 
 /// How a state and a time line differ.

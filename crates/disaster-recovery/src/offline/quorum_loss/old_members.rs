@@ -115,18 +115,13 @@ impl OldMembers<'_> {
 }
 
 /// Whether something listens at `address`, or why that is not known.
-async fn connect(net: &Arc<dyn Net>, address: &str) -> Result<bool, String> {
+pub(super) async fn connect(net: &Arc<dyn Net>, address: &str) -> Result<bool, String> {
     match timeout(PROBE_TIMEOUT, net.connect(address)).await {
         Ok(Ok(_stream)) => Ok(true),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Ok(false),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_elapsed) => Err("no response".to_owned()),
     }
-}
-
-/// Why it is not known whether something listens at `address`.
-pub(crate) async fn why_unreachable(net: &Arc<dyn Net>, address: &str) -> Option<String> {
-    connect(net, address).await.err()
 }
 
 #[cfg(test)]
@@ -143,6 +138,6 @@ mod tests {
         assert_eq!(connect(&net, &address).await, Ok(true));
         drop(listener);
         assert_eq!(connect(&net, &address).await, Ok(false));
-        assert!(why_unreachable(&net, "127.0.0.1:no-port").await.is_some());
+        assert!(connect(&net, "127.0.0.1:no-port").await.err().is_some());
     }
 }

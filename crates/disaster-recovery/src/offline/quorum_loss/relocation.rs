@@ -20,8 +20,10 @@ use mainstay_peer::{
 use mainstay_storage::{ADDRESS_CHANGES_FILE, AddressChange, Identity, NODE_RECORD_FILE};
 use mainstay_world::{Disk, Net, RealDisk};
 
-use super::QuorumRecovery;
-use super::old_members::{PROBE_TIMEOUT, why_unreachable};
+use super::{
+    QuorumRecovery,
+    old_members::{PROBE_TIMEOUT, connect},
+};
 
 /// The new addresses for one directory, which stays locked meanwhile.
 #[derive(Debug)]
@@ -120,7 +122,7 @@ impl Relocation {
                     format!("something takes connections at {from}, where {name} was")
                 }
                 PeerProbe::Nobody => {
-                    let why = why_unreachable(net, from).await;
+                    let why = connect(net, from).await.err();
                     return Ok(why.map(|why| format!("{name} at {from} ({why})")));
                 }
             };

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use mainstay_kv::{
     Chain, ClockStamp, Command, ENVELOPE_FORMAT, HighWaterMarks, Proposal, Put, Store,
 };
+use mainstay_site_roles::chain_after;
 use mainstay_storage::{Identity, LogEntry, LogPosition};
 use mainstay_world::MemoryObjectStore;
 
 use crate::{
     archive::{
         base::{BaseSnapshot, BaseSnapshotPart, SnapshotPartBuffer},
-        lineage::chain_after,
         object_names::BaseSnapshotName,
         point::StoreFingerprint,
         segment::{ChainEnd, ChainEndKind},

@@ -195,11 +195,9 @@ impl PrimaryReporter {
             gate.note(view.gate_epoch(), |facts| facts.unbounded_in = Some(view.term));
         }
         // After a move to another object store, the archiver waits until that has been reported.
-        self.sites.archiver().shared.inputs.send_if_modified(|inputs| {
-            let before = *inputs;
+        self.sites.archiver().shared.change_inputs(|inputs| {
             inputs.reported_change = store_change;
             inputs.is_other_store = false;
-            *inputs != before
         });
         log_changes(last, &report);
         Ok(Some(report.rules_version))
@@ -408,9 +406,7 @@ impl PrimaryReporter {
     /// What this node remembers of its current leadership; it starts anew in each epoch and Raft term.
     fn leadership(&mut self, view: &SiteView) -> &mut Leadership {
         let term = LeaderTerm::of(view);
-        if self.leadership.as_ref().is_some_and(|leadership| leadership.term != term) {
-            self.leadership = None;
-        }
+        self.leadership.take_if(|leadership| leadership.term != term);
         self.leadership.get_or_insert(Leadership {
             term,
             since: Instant::now(),
