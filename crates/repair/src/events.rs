@@ -18,8 +18,9 @@ pub(crate) const REPAIR_EVENTS: EventLog<RepairEvent> = EventLog {
 const RECORD_BYTES_MAX: usize = 8 * 1024;
 const TEXT_BYTES_MAX: usize = 4 * 1024;
 
-/// What an event reports.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What an event reports. The names of the variants are stored and shown, so they never change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "snake_case")]
 pub(crate) enum RepairStep {
     /// Damage was found.
     Found,
@@ -43,24 +44,6 @@ pub(crate) enum RepairStep {
     GaveUp,
 }
 
-impl RepairStep {
-    /// The step in one word, as it is stored and shown.
-    const fn as_str(self) -> &'static str {
-        match self {
-            Self::Found => "found",
-            Self::Observed => "observed",
-            Self::Waiting => "waiting",
-            Self::Kept => "kept",
-            Self::Fetched => "fetched",
-            Self::Restarting => "restarting",
-            Self::Rejoining => "rejoining",
-            Self::Repaired => "repaired",
-            Self::Failed => "failed",
-            Self::GaveUp => "gave_up",
-        }
-    }
-}
-
 /// One step of a repair.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairEvent {
@@ -75,14 +58,14 @@ pub struct RepairEvent {
 /// Logs a step of a repair, and appends it to the node's local `history`. The history stores at
 /// most [`TEXT_BYTES_MAX`] bytes of `text`.
 pub(crate) fn record_repair_event(history: &dyn History, step: RepairStep, text: &str) {
-    let word = step.as_str();
+    let word = step.to_string();
     match step {
         RepairStep::GaveUp => error!(step = word, "repair: {text}"),
         RepairStep::Fetched | RepairStep::Repaired => info!(step = word, "repair: {text}"),
         _ => warn!(step = word, "repair: {text}"),
     }
     let text = text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned();
-    let event = RepairEvent { wall_ms: world::wall_clock_ms(), step: word.to_owned(), text };
+    let event = RepairEvent { wall_ms: world::wall_clock_ms(), step: word, text };
     REPAIR_EVENTS.append(history, &event);
 }
 

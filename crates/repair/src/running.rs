@@ -83,7 +83,7 @@ impl RunningNode {
             PeerRequest::Hashes(request) => {
                 comparison::respond(&self.store, &self.buggify, peer, request)
             }
-            PeerRequest::Repair(request) => self.grants().respond(peer, request).await,
+            PeerRequest::Repair(request) => self.respond_about_grant(peer, request).await,
             PeerRequest::Copies(request) => self
                 .serve_copy(request)
                 .await

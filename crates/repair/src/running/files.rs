@@ -39,16 +39,11 @@ const PURGE_WAIT_MAX: Duration = Duration::from_secs(30);
 /// How often these conditions are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Repairs the files of a running node.
-pub(crate) struct FileRepair<'a> {
-    pub(crate) node: &'a RunningNode,
-}
-
-impl FileRepair<'_> {
+impl RunningNode {
     /// Whether the damaged file is no longer in use, because a newer snapshot, a purge of the log
     /// or a rewrite of the values has replaced it in the ordinary way.
-    pub(crate) fn is_gone(&self, damage: &Damage) -> bool {
-        let storage = &self.node.storage;
+    pub(crate) fn is_file_gone(&self, damage: &Damage) -> bool {
+        let storage = &self.storage;
         match damage {
             Damage::Snapshot(FileDamage { file, .. }) => {
                 storage.snapshot().is_none_or(|newest| newest.file_name != *file)
@@ -67,22 +62,22 @@ impl FileRepair<'_> {
     /// limited time for both. With `may_seal`, the segment is first closed to further entries; if
     /// that fails, it counts as needed.
     pub(crate) async fn is_segment_needed(&self, file: &str, may_seal: bool) -> bool {
-        if may_seal && self.node.storage.seal_segment(file).await.is_err() {
+        if may_seal && self.storage.seal_segment(file).await.is_err() {
             return true;
         }
-        let end = self.node.storage.segment_end(file).unwrap_or(0);
+        let end = self.storage.segment_end(file).unwrap_or(0);
         let is_archived =
-            || self.node.member.archive_floor.archived().is_none_or(|archived| archived >= end);
-        let is_applied = || *self.node.store.applied_index().borrow() >= end;
+            || self.member.archive_floor.archived().is_none_or(|archived| archived >= end);
+        let is_applied = || *self.store.applied_index().borrow() >= end;
         // Asks for these entries to be archived without the usual delay.
-        self.node.member.archive_floor.hurry(end);
+        self.member.archive_floor.hurry(end);
         let may_purge = wait_until_true(APPLY_WAIT_MAX, is_applied).await
             && wait_until_true(ARCHIVE_WAIT_MAX, is_archived).await;
         !may_purge
     }
 
     /// Repairs the damaged file. Returns a description of what was done, for the log of repairs.
-    pub(crate) async fn repair(&self, damage: &Damage) -> io::Result<String> {
+    pub(crate) async fn repair_file(&self, damage: &Damage) -> io::Result<String> {
         match damage {
             Damage::Snapshot(FileDamage { file, .. }) => self.rewrite_snapshot(file).await,
             Damage::Log(FileDamage { file, .. }) => self.purge_segment(file).await,
@@ -97,7 +92,7 @@ impl FileRepair<'_> {
     /// for a deleted file, because the node still has it open. Returns a description of what was
     /// done.
     async fn empty_value_file(&self, file: &str) -> io::Result<String> {
-        let files = self.node.storage.value_files();
+        let files = self.storage.value_files();
         let damaged_id = value_file_id(file);
         for value_file in files.all() {
             if Some(value_file.id()) == damaged_id {
@@ -105,12 +100,12 @@ impl FileRepair<'_> {
                 value_file.retire();
             }
         }
-        let mut mover = ValueMover::new(files.clone(), self.node.storage.value_options());
-        let mut store = self.node.store.clone();
+        let mut mover = ValueMover::new(files.clone(), self.storage.value_options());
+        let mut store = self.store.clone();
         // The 0 means that there is no pause between batches.
         mover.rewrite(&mut store, |value_file| Some(value_file.id()) == damaged_id, 0).await?;
-        let index = self.node.member.take_snapshot().await?;
-        self.verify(ScrubbedFiles::Snapshot, None).await?;
+        let index = self.member.take_snapshot().await?;
+        self.read_back(ScrubbedFiles::Snapshot, None).await?;
         Ok(format!("the snapshot of entry {index} needs no value of {file}"))
     }
 
@@ -118,16 +113,16 @@ impl FileRepair<'_> {
     /// the damaged file aside. Returns a description of what was done.
     async fn rewrite_snapshot(&self, file: &str) -> io::Result<String> {
         // The pin keeps the new snapshot from deleting the damaged one.
-        let damaged = self.node.storage.pin_snapshot().filter(|pin| pin.file_name() == file);
+        let damaged = self.storage.pin_snapshot().filter(|pin| pin.file_name() == file);
         let index = self.snapshot_of_verified_memory().await?;
         // The damaged snapshot is still the newest if it covers more entries than the store has
         // applied. It must then stay in place, since Raft stops if it cannot open its newest
         // snapshot.
-        if self.node.storage.snapshot().is_some_and(|newest| newest.file_name == file) {
+        if self.storage.snapshot().is_some_and(|newest| newest.file_name == file) {
             return Err(io::Error::other(format!("{file} is ahead of the store")));
         }
         if let Some(damaged) = damaged {
-            match set_aside(&self.node.disk, damaged.file_name()).await {
+            match set_aside(&self.disk, damaged.file_name()).await {
                 Ok(kept_name) => self.note_kept(file, &kept_name),
                 // The damage may be that the file is missing.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -142,17 +137,17 @@ impl FileRepair<'_> {
     /// description of what was done.
     async fn purge_segment(&self, file: &str) -> io::Result<String> {
         self.keep_copy(file).await?;
-        let end = self.node.storage.segment_end(file).unwrap_or(0);
+        let end = self.storage.segment_end(file).unwrap_or(0);
         let index = self.snapshot_of_verified_memory().await?;
         if index < end {
             return Err(io::Error::other(format!("entry {end} of {file} is not applied yet")));
         }
         let is_replicated =
-            || self.node.member.index_needed_by_members().is_none_or(|needed| needed >= end);
+            || self.member.index_needed_by_members().is_none_or(|needed| needed >= end);
         // A timeout is no error: a follower that is still behind gets a snapshot instead.
         wait_until_true(FOLLOWERS_WAIT_MAX, is_replicated).await;
-        self.node.member.purge_log(end).await;
-        let is_purged = || self.node.storage.segment_end(file).is_none();
+        self.member.purge_log(end).await;
+        let is_purged = || self.storage.segment_end(file).is_none();
         if !wait_until_true(PURGE_WAIT_MAX, is_purged).await {
             return Err(io::Error::other(format!("{file} was not purged in time")));
         }
@@ -163,13 +158,13 @@ impl FileRepair<'_> {
     /// again from memory, and reads it back. Returns a description of what was done.
     async fn rewrite_small_file(&self, file: &str) -> io::Result<String> {
         self.keep_copy(file).await?;
-        let own = &self.node.member.identity;
+        let own = &self.member.identity;
         if file == NODE_RECORD_FILE {
             let Identity { cluster_id, node_id, epoch } = own.owner();
-            let removed = self.node.store.is_removed(node_id);
+            let removed = self.store.is_removed(node_id);
             let record = NodeRecord { node_id, cluster_id, epoch, name: own.name.clone(), removed };
-            record.save(&self.node.disk).await?;
-            self.verify(ScrubbedFiles::Small, Some(file)).await?;
+            record.save(&self.disk).await?;
+            self.read_back(ScrubbedFiles::Small, Some(file)).await?;
         } else if file == PEER_SECRET_FILE {
             own.secret.rewrite_file().await?;
             if own.secret.is_file_damaged().await {
@@ -177,8 +172,8 @@ impl FileRepair<'_> {
             }
         } else {
             // Any other small file holds the Raft vote.
-            self.node.storage.rewrite_vote().await.map_err(io::Error::other)?;
-            self.verify(ScrubbedFiles::Small, Some("vote-")).await?;
+            self.storage.rewrite_vote().await.map_err(io::Error::other)?;
+            self.read_back(ScrubbedFiles::Small, Some("vote-")).await?;
         }
         Ok(format!("{file} was written again from memory"))
     }
@@ -186,17 +181,17 @@ impl FileRepair<'_> {
     /// Checks the store in memory against its hash, takes a snapshot of it, and reads that back
     /// from the device. Returns the last log index in the snapshot.
     async fn snapshot_of_verified_memory(&self) -> io::Result<u64> {
-        let verified = self.node.store.verify_memory().await;
+        let verified = self.store.verify_memory().await;
         verified.map_err(|damage| io::Error::other(damage.to_string()))?;
-        let index = self.node.member.take_snapshot().await?;
-        self.verify(ScrubbedFiles::Snapshot, None).await?;
+        let index = self.member.take_snapshot().await?;
+        self.read_back(ScrubbedFiles::Snapshot, None).await?;
         Ok(index)
     }
 
     /// Reads `files` back from the device, and fails if one is damaged. With a `prefix`, damage to
     /// files whose names do not begin with it is ignored. An interrupted read is restarted once.
-    async fn verify(&self, files: ScrubbedFiles, prefix: Option<&str>) -> io::Result<()> {
-        let mut scrub = self.node.storage.scrub(files);
+    async fn read_back(&self, files: ScrubbedFiles, prefix: Option<&str>) -> io::Result<()> {
+        let mut scrub = self.storage.scrub(files);
         let mut may_repeat = true;
         loop {
             match scrub.step().await {
@@ -206,7 +201,7 @@ impl FileRepair<'_> {
                     if prefix.is_some_and(|prefix| !file.starts_with(prefix)) => {}
                 // A newer snapshot may have replaced the one that was read.
                 Err(FileScrubError::Interrupted(_)) if may_repeat => {
-                    scrub = self.node.storage.scrub(files);
+                    scrub = self.storage.scrub(files);
                     may_repeat = false;
                 }
                 Err(error) => return Err(io::Error::other(format!("after the repair, {error}"))),
@@ -217,10 +212,10 @@ impl FileRepair<'_> {
     /// Keeps the count of set-aside damaged files up to date. It counts whenever the known damage
     /// changes, and periodically while there are such files, since an operator may remove them.
     pub(crate) async fn count_kept_files(&self) {
-        let mut reports = self.node.store.damage().subscribe();
+        let mut reports = self.store.damage().subscribe();
         loop {
-            let count = count_kept_files(&self.node.disk).await.unwrap_or(0);
-            self.node.state.kept_files.store(count, Relaxed);
+            let count = count_kept_files(&self.disk).await.unwrap_or(0);
+            self.state.kept_files.store(count, Relaxed);
             tokio::select! {
                 biased;
                 changed = reports.changed() => if changed.is_err() { return },
@@ -232,16 +227,16 @@ impl FileRepair<'_> {
     /// Deletes the oldest set-aside damaged files while they exceed [`KEPT_BYTES_MAX`]. Call it
     /// only after a verified repair, since until then they may hold the only copy of some data.
     pub(crate) async fn trim_kept_files(&self) {
-        let removed = trim_kept_files(&self.node.disk, KEPT_BYTES_MAX).await.unwrap_or_default();
+        let removed = trim_kept_files(&self.disk, KEPT_BYTES_MAX).await.unwrap_or_default();
         if !removed.is_empty() {
             let text = format!("1 GiB of newer files is kept; removed: {}", removed.join(", "));
-            self.node.state.event(RepairStep::Kept, &text);
+            self.state.event(RepairStep::Kept, &text);
         }
     }
 
     /// Keeps a copy of the damaged `file` as evidence. A file that is missing is no error.
     async fn keep_copy(&self, file: &str) -> io::Result<()> {
-        match keep_copy(&self.node.disk, file).await {
+        match keep_copy(&self.disk, file).await {
             Ok(kept) => self.note_kept(file, &kept),
             // The damage may be that it is missing.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -254,7 +249,7 @@ impl FileRepair<'_> {
 
     /// Keeps a copy of the damaged value `file` as evidence, unless an earlier try has made one.
     pub(crate) async fn keep_value_file(&self, file: &str) -> io::Result<()> {
-        let kept = keep_first_copy(&self.node.disk, file).await;
+        let kept = keep_first_copy(&self.disk, file).await;
         let failed = |error| io::Error::other(format!("no copy of {file} can be kept: {error}"));
         if let Some(kept) = kept.map_err(failed)? {
             self.note_kept(file, &kept);
@@ -264,7 +259,7 @@ impl FileRepair<'_> {
 
     /// Records the event that the damaged `file` is preserved under the name `kept`.
     fn note_kept(&self, file: &str, kept: &str) {
-        self.node.state.event(RepairStep::Kept, &format!("{file} is kept as {kept}"));
+        self.state.event(RepairStep::Kept, &format!("{file} is kept as {kept}"));
     }
 }
 

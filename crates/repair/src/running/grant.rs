@@ -54,31 +54,26 @@ pub(super) enum GrantDenial {
     StillRuns,
 }
 
-/// Asks for grants and responds to the requests of others.
-pub(super) struct RepairGrants<'a> {
-    node: &'a RunningNode,
-}
-
 impl RunningNode {
-    pub(super) const fn grants(&self) -> RepairGrants<'_> {
-        RepairGrants { node: self }
-    }
-}
-
-impl RepairGrants<'_> {
     /// Responds to `peer` about a repair *grant*: the permission that a member needs before a
     /// repair takes it out of the cluster.
     ///
     /// - `Grant` asks for that permission. This node decides on it only if it leads.
     /// - `Poll` comes from a node that is deciding on a grant, and `Withdraw` follows if the grant
     ///   was denied. Any node responds to both with a report of its own condition.
-    pub(crate) async fn respond(&self, peer: u64, request: RepairRequest) -> PeerResponse {
-        let leads = self.node.member.leading_term().is_some();
+    pub(crate) async fn respond_about_grant(
+        &self,
+        peer: u64,
+        request: RepairRequest,
+    ) -> PeerResponse {
+        let leads = self.member.leading_term().is_some();
         match request {
-            RepairRequest::Poll(_) | RepairRequest::Withdraw(_) => match self.report(&request) {
-                Some(report) => PeerResponse::Repair(RepairResponse::Polled(report)),
-                None => PeerResponse::Refused("this node is shutting down".to_owned()),
-            },
+            RepairRequest::Poll(_) | RepairRequest::Withdraw(_) => {
+                match self.voter_report(&request) {
+                    Some(report) => PeerResponse::Repair(RepairResponse::Polled(report)),
+                    None => PeerResponse::Refused("this node is shutting down".to_owned()),
+                }
+            }
             RepairRequest::Grant { kind, name } if leads => {
                 let decision = self.poll_and_decide(peer, &name, kind).await;
                 PeerResponse::Repair(decision.map_or_else(
@@ -96,53 +91,51 @@ impl RepairGrants<'_> {
     ///
     /// # Errors
     /// Why there is no grant now.
-    pub(super) async fn acquire(&self, kind: RepairGrantKind) -> Result<(), GrantDenial> {
-        let node = self.node;
-        let name = &node.member.identity.name;
+    pub(super) async fn acquire_grant(&self, kind: RepairGrantKind) -> Result<(), GrantDenial> {
+        let name = &self.member.identity.name;
         // This node counts as holding a grant even while it asks for one. So if two members ask at
         // the same time, at least one sees the other.
-        node.state.hold_grant();
-        let decision = match self.ask_leader(kind, name).await {
+        self.state.hold_grant();
+        let decision = match self.ask_leader_for_grant(kind, name).await {
             Some(decision) => decision,
-            None if kind == RepairGrantKind::Restart || node.member.leading_term().is_some() => {
-                self.poll_and_decide(node.peers.node_id, name, kind).await.map(drop)
+            None if kind == RepairGrantKind::Restart || self.member.leading_term().is_some() => {
+                self.poll_and_decide(self.peers.node_id, name, kind).await.map(drop)
             }
             None => Err(GrantDenial::NoLeader),
         };
         match decision {
-            Ok(()) => node.buggify.note(|| NodeEvent::RepairGranted { is_voter: self.is_voter() }),
-            Err(_) => self.release(),
+            Ok(()) => self.buggify.note(|| NodeEvent::RepairGranted { is_voter: self.is_voter() }),
+            Err(_) => self.release_grant(),
         }
         decision
     }
 
     /// Gives up this node's repair grant, or its request for one, so that other members can get
     /// one.
-    pub(super) fn release(&self) {
-        self.node.state.release_grant();
-        self.node.buggify.note(|| NodeEvent::RepairGrantReleased);
+    pub(super) fn release_grant(&self) {
+        self.state.release_grant();
+        self.buggify.note(|| NodeEvent::RepairGrantReleased);
     }
 
     fn is_voter(&self) -> bool {
-        self.node.peers.membership.borrow().is_voter(self.node.peers.node_id)
+        self.peers.membership.borrow().is_voter(self.peers.node_id)
     }
 
     /// Asks the leader for a repair grant, and returns its decision. `None` if there is no other
     /// node that leads and responds.
-    async fn ask_leader(
+    async fn ask_leader_for_grant(
         &self,
         kind: RepairGrantKind,
         name: &str,
     ) -> Option<Result<(), GrantDenial>> {
-        let leader = self.node.member.leader()?;
-        let link = self.node.peers.links.find(leader)?;
+        let leader = self.member.leader()?;
         let request = PeerRequest::Repair(RepairRequest::Grant { kind, name: name.to_owned() });
-        match link.forward.call(&request).await {
-            Ok(PeerResponse::Repair(RepairResponse::Granted(_peers))) => Some(Ok(())),
-            Ok(PeerResponse::Repair(RepairResponse::Denied(why))) => {
+        match self.call(leader, &request).await? {
+            PeerResponse::Repair(RepairResponse::Granted(_peers)) => Some(Ok(())),
+            PeerResponse::Repair(RepairResponse::Denied(why)) => {
                 Some(Err(GrantDenial::ByLeader(why)))
             }
-            Ok(_) | Err(_) => None,
+            _ => None,
         }
     }
 
@@ -158,7 +151,7 @@ impl RepairGrants<'_> {
         name: &str,
         kind: RepairGrantKind,
     ) -> Result<Vec<String>, GrantDenial> {
-        let peers = &self.node.peers;
+        let peers = &self.peers;
         let membership = Arc::clone(&peers.membership.borrow());
         let Some(record) = membership.record(member).filter(|record| record.name == name) else {
             return Err(GrantDenial::NotMember(member, name.to_owned()));
@@ -176,7 +169,7 @@ impl RepairGrants<'_> {
         let application = Application { member, number: world::random_u64() };
         let mut reports = self.poll_all(&polled, RepairRequest::Poll(application)).await;
         planted!(
-            self.node.buggify,
+            self.buggify,
             TwoRepairsAtOnce,
             reports.values_mut().for_each(|report| report.is_repairing = false)
         );
@@ -207,10 +200,10 @@ impl RepairGrants<'_> {
     /// Sends `request` to the member `id`, which may be this node, and returns that id with the
     /// member's report; `None` if it does not respond.
     async fn poll(&self, id: u64, request: RepairRequest) -> Option<(u64, VoterReport)> {
-        if id == self.node.peers.node_id {
-            return Some((id, self.report(&request)?));
+        if id == self.peers.node_id {
+            return Some((id, self.voter_report(&request)?));
         }
-        let link = self.node.peers.links.find(id)?;
+        let link = self.peers.links.find(id)?;
         match link.control.call(&PeerRequest::Repair(request)).await {
             Ok(PeerResponse::Repair(RepairResponse::Polled(report))) => Some((id, report)),
             Ok(_) | Err(_) => None,
@@ -223,17 +216,17 @@ impl RepairGrants<'_> {
     ///
     /// Returns `None` if this node is shutting down, so that it does not count towards the quorum
     /// that must remain.
-    fn report(&self, request: &RepairRequest) -> Option<VoterReport> {
+    fn voter_report(&self, request: &RepairRequest) -> Option<VoterReport> {
         match request {
-            RepairRequest::Poll(application) => self.node.state.note(*application),
-            RepairRequest::Withdraw(application) => self.node.state.withdraw(*application),
+            RepairRequest::Poll(application) => self.state.note(*application),
+            RepairRequest::Withdraw(application) => self.state.withdraw(*application),
             RepairRequest::Grant { .. } => {}
         }
-        let is_leaving = *self.node.member.leaving.borrow();
+        let is_leaving = *self.member.leaving.borrow();
         (!is_leaving).then(|| VoterReport {
-            is_repairing: self.node.state.holds_grant(),
-            is_sound: self.node.store.is_trusted(),
-            applicants: self.node.state.applicants(),
+            is_repairing: self.state.holds_grant(),
+            is_sound: self.store.is_trusted(),
+            applicants: self.state.applicants(),
         })
     }
 }

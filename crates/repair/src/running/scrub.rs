@@ -107,26 +107,20 @@ async fn verify_next_values(
 /// the data is verified repeatedly in the background, unless the configured rate is 0, and all
 /// parts are verified on request. Also reports removed files, and damage that ordinary reads meet.
 pub(crate) async fn run(node: &RunningNode, requests: ScrubRequests) {
-    let scrubber = Scrubber { node };
-    let options = node.scrub_options;
-    let parts = if options.bytes_per_second > 0 { ScrubPart::ALL } else { &[] };
-    let passes = join_all(parts.iter().map(|part| scrubber.repeat(*part, options)));
-    join4(passes, follow_reads(node), follow_removals(node), scrubber.serve(requests)).await;
+    let parts = if node.scrub_options.bytes_per_second > 0 { ScrubPart::ALL } else { &[] };
+    let passes = join_all(parts.iter().map(|part| node.scrub_repeatedly(*part)));
+    join4(passes, follow_reads(node), follow_removals(node), node.serve_scrubs(requests)).await;
 }
 
-struct Scrubber<'a> {
-    node: &'a RunningNode,
-}
-
-impl Scrubber<'_> {
+impl RunningNode {
     /// Serves the requests for a full scrub one after the other, and abandons one whose caller has
     /// gone.
-    async fn serve(&self, mut requests: ScrubRequests) {
+    async fn serve_scrubs(&self, mut requests: ScrubRequests) {
         while let Some(mut reply) = requests.recv().await {
             let results = tokio::select! {
                 biased;
                 () = reply.closed() => continue,
-                results = Box::pin(self.run_now()) => results,
+                results = Box::pin(self.scrub_now()) => results,
             };
             drop(reply.send(results));
         }
@@ -134,12 +128,12 @@ impl Scrubber<'_> {
 
     /// Verifies all parts of the node's data at full speed. If the pass over a part is interrupted,
     /// it is tried again, up to [`ATTEMPTS_MAX`] attempts in all.
-    async fn run_now(&self) -> ScrubResults {
+    async fn scrub_now(&self) -> ScrubResults {
         let mut results = Vec::new();
         for &part in ScrubPart::ALL {
             let mut attempts = 1;
             let result = loop {
-                match self.pass(part, None).await {
+                match self.scrub_part(part, None).await {
                     Err(ScrubFailure::Interrupted(_)) if attempts < ATTEMPTS_MAX => attempts += 1,
                     result => break result,
                 }
@@ -151,17 +145,14 @@ impl Scrubber<'_> {
 
     /// Verifies `part` at the bounded rate once per interval, for ever. The first pass, and the
     /// retry of an interrupted one, come sooner.
-    async fn repeat(
-        &self,
-        part: ScrubPart,
-        ScrubOptions { bytes_per_second, interval }: ScrubOptions,
-    ) {
+    async fn scrub_repeatedly(&self, part: ScrubPart) {
+        let ScrubOptions { bytes_per_second, interval } = self.scrub_options;
         let mut next = Instant::now() + interval.min(SOON);
         loop {
             world::sleep_until(next).await;
             next = Instant::now() + interval;
             if let Err(ScrubFailure::Interrupted(why)) =
-                self.pass(part, Some(bytes_per_second)).await
+                self.scrub_part(part, Some(bytes_per_second)).await
             {
                 debug!(part = part.as_str(), why, "a scrub was interrupted");
                 next = Instant::now() + interval.min(SOON);
@@ -173,18 +164,18 @@ impl Scrubber<'_> {
     /// `bytes_per_second`, it runs at full speed. It reports all damage that it finds, and returns
     /// the first as the error. A pass that reaches the end also resolves the earlier reports of
     /// file damage in this part that it did not find again.
-    async fn pass(
+    async fn scrub_part(
         &self,
         part: ScrubPart,
         bytes_per_second: Option<u64>,
     ) -> Result<ScrubPass, ScrubFailure> {
-        let reports = self.node.store.damage();
+        let reports = self.store.damage();
         let is_of_part = |damage: &Damage| damage.kind() == part.as_str();
         let mut not_found_again = reports.all();
         not_found_again.retain(|damage| is_of_part(damage) && !damage.affects_store());
         let mut found = self.check_directory(part).await?;
         found.retain(is_of_part);
-        let mut cursor = Cursor::begin(part, self.node);
+        let mut cursor = Cursor::begin(part, self);
         let began = Instant::now();
         let mut bytes = 0;
         let mut next_slice_at = began;
@@ -203,7 +194,7 @@ impl Scrubber<'_> {
                     // Only damage to memory arrives as an error. Reporting it through `member` lets
                     // a leader finish its writes in flight before the store stops serving.
                     if let ScrubFailure::Damaged(damage) = &failure {
-                        self.node.member.report_damage(damage.clone()).await;
+                        self.member.report_damage(damage.clone()).await;
                     }
                     return Err(first_damage.map_or(failure, ScrubFailure::Damaged));
                 }
@@ -223,7 +214,7 @@ impl Scrubber<'_> {
             return Err(ScrubFailure::Damaged(damage));
         }
         let pass = ScrubPass { wall_ms: world::wall_clock_ms(), bytes, took: began.elapsed() };
-        self.node.scrub.note_verified(part, pass);
+        self.scrub.note_verified(part, pass);
         Ok(pass)
     }
 
@@ -234,12 +225,12 @@ impl Scrubber<'_> {
         if part == ScrubPart::Memory {
             return Ok(Vec::new());
         }
-        let missing = missing_files(self.node).await;
+        let missing = missing_files(self).await;
         let mut found = missing.map_err(|error| {
             ScrubFailure::Interrupted(format!("the directory cannot be listed: {error}"))
         })?;
         if part == ScrubPart::SmallFiles {
-            found.extend(damaged_secret(self.node).await);
+            found.extend(damaged_secret(self).await);
         }
         Ok(found)
     }

@@ -14,7 +14,6 @@ use crate::{
     mode::RepairMode,
     record::{Action, Pending, RepairRecord},
     running::{
-        files::FileRepair,
         lost_writes::LeaderLog,
         node::RunningNode,
         only_copy::another_voter_has_the_state,
@@ -48,7 +47,6 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(250);
 /// Repairs the damage of one node, one step at a time.
 struct RepairLoop<'a> {
     node: &'a RunningNode,
-    files: FileRepair<'a>,
     /// The content of the file `repairs`.
     record: RepairRecord,
     /// The damage that has been reported and is not repaired yet.
@@ -96,7 +94,6 @@ pub(crate) async fn run(node: RunningNode) {
         known_peers::keep_current(Arc::clone(&node.state.history), node.peers.clone());
     let mut leaving = node.member.leaving.clone();
     let mut reports = node.store.damage().subscribe();
-    let files = FileRepair { node: &node };
     let repairs = async {
         // A loss of writes is always the first item in the list of damage.
         let is_loss =
@@ -113,7 +110,7 @@ pub(crate) async fn run(node: RunningNode) {
         biased;
         _stops = leaving.wait_for(|leaving| *leaving) => {}
         () = track_peers => {}
-        () = files.count_kept_files() => {}
+        () = node.count_kept_files() => {}
         () = Box::pin(repairs) => {}
     }
 }
@@ -178,8 +175,7 @@ async fn wait_until_caught_up(node: &RunningNode, former_id: Option<u64>) {
 impl<'a> RepairLoop<'a> {
     fn new(node: &'a RunningNode) -> Self {
         let record = node.state.at_start.clone();
-        let files = FileRepair { node };
-        Self { node, files, record, items: Vec::new(), is_value_compacted: false }
+        Self { node, record, items: Vec::new(), is_value_compacted: false }
     }
 
     /// Finishes the repair that was in progress before a restart. Then keeps one *item* for each
@@ -189,7 +185,7 @@ impl<'a> RepairLoop<'a> {
         self.finish_after_restart().await;
         // A node that has restarted for a repair still holds its *grant*: the permission to be
         // away, which only one member has at a time. Giving it up lets other members be repaired.
-        self.node.grants().release();
+        self.node.release_grant();
         let mut reports = self.node.store.damage().subscribe();
         let mut failure = self.node.member.failure.clone();
         while self.node.mode != RepairMode::Off {
@@ -254,7 +250,7 @@ impl<'a> RepairLoop<'a> {
         // If this fails, the next start finishes the repair once more.
         drop(self.record.save(&self.node.disk).await);
         if is_repaired {
-            self.files.trim_kept_files().await;
+            self.node.trim_kept_files().await;
             let done = match former_id {
                 Some(_) => "has replaced its former self",
                 None => "has started again and caught up",
@@ -317,7 +313,7 @@ impl<'a> RepairLoop<'a> {
     /// this damage again.
     async fn step(&mut self, damage: &Damage, has_failed: bool) -> Progress {
         let node = self.node;
-        if !has_failed && self.files.is_gone(damage) {
+        if !has_failed && node.is_file_gone(damage) {
             node.store.damage().resolve(damage);
             return Progress::due_in(Duration::ZERO);
         }
@@ -328,7 +324,7 @@ impl<'a> RepairLoop<'a> {
             Damage::Log(FileDamage { file, .. }) if !has_failed => tokio::select! {
                 biased;
                 () = memory_unusable(node) => return Progress::due_in(Duration::ZERO),
-                is_needed = self.files.is_segment_needed(file, may_seal) => is_needed,
+                is_needed = node.is_segment_needed(file, may_seal) => is_needed,
             },
             _ => false,
         };
@@ -400,7 +396,7 @@ impl<'a> RepairLoop<'a> {
             Step::Do(action, grant) => match self.attempt(damage, action, grant).await {
                 Ok(pause) => Progress::due_in(pause),
                 Err(error) => {
-                    self.node.grants().release();
+                    self.node.release_grant();
                     let what = action.description();
                     let why = with_causes(&error);
                     let text = format!("{damage}, and this node cannot {what}: {why}");
@@ -429,7 +425,7 @@ impl<'a> RepairLoop<'a> {
             ensure_room(&node.disk, snapshot_bytes + value_bytes / 2).await?;
         }
         if let Some(kind) = grant
-            && let Err(why) = node.grants().acquire(kind).await
+            && let Err(why) = node.acquire_grant(kind).await
         {
             let what = action.description();
             let text = format!("{damage}; this node waits for a grant to {what}: {why}");
@@ -441,7 +437,7 @@ impl<'a> RepairLoop<'a> {
         }
         if let Damage::Value(place) | Damage::NeededValue(place) = damage {
             // A copy of the damaged file is kept as evidence.
-            self.files.keep_value_file(&place.file).await?;
+            node.keep_value_file(&place.file).await?;
             // Fetching values from peers changes nothing unless it succeeds, so it comes before
             // `record_attempt` and does not count towards the limit of attempts.
             if action == Action::FetchValues {
@@ -515,13 +511,13 @@ impl<'a> RepairLoop<'a> {
         let done = tokio::select! {
             biased;
             () = memory_unusable(node) => return Ok(()),
-            done = Box::pin(self.files.repair(damage)) => done?,
+            done = Box::pin(node.repair_file(damage)) => done?,
         };
         // Only failed repairs of files count towards the limit of attempts, so this one is removed
         // from the record. If saving fails, it merely counts again after a restart.
         self.record.attempts.pop();
         drop(self.record.save(&node.disk).await);
-        self.files.trim_kept_files().await;
+        node.trim_kept_files().await;
         node.store.damage().resolve(damage);
         node.state.event(RepairStep::Repaired, &done);
         node.buggify.note(|| NodeEvent::RepairDone);

@@ -25,14 +25,14 @@ use mainstay_storage::{
     DamagedDirectory, FileAction, KnownTerms, LogPosition, OpenError, RepairedLog, SurveyOptions,
     TermSpan, keep_first_copy, value_file_id,
 };
-use mainstay_world::{self as world, Instant, World, planted};
+use mainstay_world::{self as world, Instant, planted};
 
 use crate::{
     copies::{damaged_outline, is_sole_member},
-    events::{RepairStep, record_repair_event},
+    events::RepairStep,
     known_peers,
     start::{
-        StartRepair, StartRepairOptions,
+        StartRepair,
         contacts::{Contacts, Reply},
         log_repair::sources::Gap,
         proof::{LogOrder, least_end},
@@ -144,8 +144,7 @@ impl StartRepair {
 
 /// The search for what one directory lacks.
 struct LogRepair<'a> {
-    world: &'a World,
-    options: &'a StartRepairOptions,
+    start: &'a StartRepair,
     directory: &'a DamagedDirectory,
     contacts: Contacts,
     own: LogOutline,
@@ -194,8 +193,7 @@ impl<'a> LogRepair<'a> {
         let own = damaged_outline(contacts.identity.node_id, directory);
         own.members.iter().for_each(|members| contacts.add_members(members));
         Self {
-            world: &start.world,
-            options: &start.options,
+            start,
             directory,
             contacts,
             terms: own.terms.clone(),
@@ -222,15 +220,15 @@ impl<'a> LogRepair<'a> {
     /// [`StartError`]: an entry has no sound copy, this node was removed, or the disk fails.
     async fn run(mut self) -> Result<(), StartError> {
         let damage = self.directory.describe_damage().join("; ");
-        self.record(RepairStep::Found, &format!("at the start, {damage}"));
-        self.options.waiting.send_replace(Some(format!("{damage}; this node repairs that")));
+        self.start.event(RepairStep::Found, &format!("at the start, {damage}"));
+        self.start.options.waiting.send_replace(Some(format!("{damage}; this node repairs that")));
         let log = self.find_log(&damage).await?;
         if let Some(log) = log.as_ref().filter(|log| !log.fetched.is_empty()) {
             let text = format!("{} log entries from peers or the archive", log.fetched.len());
-            self.record(RepairStep::Fetched, &text);
+            self.start.event(RepairStep::Fetched, &text);
         }
         self.record_kept(&self.directory.repair(log.as_ref()).await?);
-        self.record(RepairStep::Repaired, "log and snapshot are whole again");
+        self.start.event(RepairStep::Repaired, "log and snapshot are whole again");
         Ok(())
     }
 
@@ -373,7 +371,7 @@ impl<'a> LogRepair<'a> {
             ends.push(bound);
         }
         // A deliberate bug for the simulator to catch: it prefers to cut the log off at the damage.
-        planted!(self.world.buggify, VoteAfterTruncation, {
+        planted!(self.start.world.buggify, VoteAfterTruncation, {
             let before_damage = self.directory.damage().into_iter().find_map(|range| range.after);
             ends.splice(..0, before_damage.map(Some));
         });
@@ -535,9 +533,9 @@ impl<'a> LogRepair<'a> {
              for {}; see docs/runbook/damaged-data.md",
             awaited.join(", ")
         );
-        let previous_text = self.options.waiting.send_replace(Some(text.clone()));
+        let previous_text = self.start.options.waiting.send_replace(Some(text.clone()));
         if previous_text.as_ref() != Some(&text) {
-            self.record(RepairStep::Waiting, &text);
+            self.start.event(RepairStep::Waiting, &text);
         }
     }
 
@@ -554,24 +552,19 @@ impl<'a> LogRepair<'a> {
                 unable.join(", ")
             ),
         };
-        let archive = match self.options.archive {
+        let archive = match self.start.options.archive {
             Some(_) => "the archive cannot supply one",
             None => "there is no archive",
         };
         let report = format!("{damage}. There is no sound copy of {gap}: {members}, and {archive}");
-        self.record(RepairStep::GaveUp, &report);
+        self.start.event(RepairStep::GaveUp, &report);
         StartError::Unrepaired { report }
     }
 
     /// Records an event for each of the `names` under which a damaged file is kept.
     fn record_kept(&self, names: &[String]) {
         for name in names {
-            self.record(RepairStep::Kept, &format!("the damaged file is kept as {name}"));
+            self.start.event(RepairStep::Kept, &format!("the damaged file is kept as {name}"));
         }
-    }
-
-    /// Logs a step of the repair, and appends it to the node's local history.
-    fn record(&self, step: RepairStep, text: &str) {
-        record_repair_event(self.world.history.as_ref(), step, text);
     }
 }

@@ -238,11 +238,7 @@ const REMOVED: &str = "the cluster has removed it";
 async fn owner(disk: &Arc<dyn Disk>) -> Result<Identity, RebuildError> {
     let of_secret = PeerSecret::owner(disk).await.map_err(io::Error::other)?;
     let record = NodeRecord::load(disk).await.ok().flatten();
-    let of_record = record.map(|NodeRecord { cluster_id, node_id, epoch, .. }| Identity {
-        cluster_id,
-        node_id,
-        epoch,
-    });
+    let of_record = record.map(|record| record.identity());
     of_secret
         .filter(|identity| of_record.is_none_or(|recorded| recorded == *identity))
         .ok_or(RebuildError::SecretLost)

@@ -9,10 +9,10 @@ use mainstay_storage::{
     NODE_RECORD_FILE, NodeRecord, is_segment_file, is_snapshot_file, is_state_file, keep_copy,
     set_aside,
 };
-use mainstay_world::{self as world, CrashPoint, NodeEvent, World};
+use mainstay_world::{self as world, CrashPoint, NodeEvent};
 
 use crate::{
-    events::{RepairStep, record_repair_event},
+    events::RepairStep,
     limit::RUNBOOK,
     mode::RepairMode,
     record::{Pending, RepairRecord},
@@ -46,7 +46,6 @@ impl StartRepair {
     /// files aside by renaming them: the snapshot, the log and the snapshot, or all files. Then
     /// this stores the next step, to catch up or to rejoin, and returns the updated record.
     async fn take_pending_step(&self) -> Result<RepairRecord, StartError> {
-        let world = &self.world;
         // If repairs have been switched off since the step was recorded, log and snapshot stay.
         // Giving up the whole directory is completed in any mode.
         let may_repair = self.options.mode == RepairMode::On;
@@ -54,7 +53,7 @@ impl StartRepair {
         record.pending = match record.pending.take() {
             Some(Pending::SetSnapshotAside) => {
                 if may_repair {
-                    set_files_aside(world, is_snapshot_file)
+                    self.set_files_aside(is_snapshot_file)
                         .await
                         .map_err(StartError::DirectoryWrite)?;
                 }
@@ -73,16 +72,14 @@ impl StartRepair {
                 if belongs_to_other_member {
                     None
                 } else {
-                    set_directory_aside(world, &self.node.name)
-                        .await
-                        .map_err(StartError::DirectoryWrite)?;
+                    self.set_directory_aside().await.map_err(StartError::DirectoryWrite)?;
                     Some(Pending::Rejoin(former))
                 }
             }
             // No other step involves setting files aside, so the record stays as it is.
             pending => return Ok(RepairRecord { pending, ..record }),
         };
-        record.save(&world.log_disk).await.map_err(StartError::DirectoryWrite)?;
+        record.save(&self.world.log_disk).await.map_err(StartError::DirectoryWrite)?;
         Ok(record)
     }
 
@@ -118,44 +115,42 @@ impl StartRepair {
     /// cannot follow a second leader in one term, so its vote then moves on to the next term.
     async fn set_log_aside(&self, leaves_term: bool) -> Result<(), StartError> {
         let is_log_or_snapshot = |name: &str| is_segment_file(name) || is_snapshot_file(name);
-        set_files_aside(&self.world, is_log_or_snapshot)
-            .await
-            .map_err(StartError::DirectoryWrite)?;
+        self.set_files_aside(is_log_or_snapshot).await.map_err(StartError::DirectoryWrite)?;
         if leaves_term {
             let own = self.member_identity().await?;
             self.survey(&own, None).await?.leave_term().await?;
         }
         Ok(())
     }
-}
 
-/// Turns the directory into that of a new node called `name`, with a random id and no cluster, and
-/// keeps the old files under other names. The new node record is written first, so that after a
-/// crash the directory does not look empty, and the old files cannot be used.
-async fn set_directory_aside(world: &World, name: &str) -> io::Result<()> {
-    let disk = &world.log_disk;
-    world.buggify.note(|| NodeEvent::DirectoryGivenUp);
-    match keep_copy(disk, NODE_RECORD_FILE).await {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        Ok(_) | Err(_) => {}
+    /// Turns the directory into that of a new node, with a random id and no cluster, and
+    /// keeps the old files under other names. The new node record is written first, so that after a
+    /// crash the directory does not look empty, and the old files cannot be used.
+    async fn set_directory_aside(&self) -> io::Result<()> {
+        let disk = &self.world.log_disk;
+        self.world.buggify.note(|| NodeEvent::DirectoryGivenUp);
+        match keep_copy(disk, NODE_RECORD_FILE).await {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            Ok(_) | Err(_) => {}
+        }
+        let node_id = world::random_u64().max(1);
+        let name = self.node.name.clone();
+        NodeRecord { node_id, cluster_id: 0, epoch: 0, name, removed: false }.save(disk).await?;
+        self.set_files_aside(is_state_file).await
     }
-    let node_id = world::random_u64().max(1);
-    let name = name.to_owned();
-    NodeRecord { node_id, cluster_id: 0, epoch: 0, name, removed: false }.save(disk).await?;
-    set_files_aside(world, is_state_file).await
-}
 
-/// Renames all files whose names match `is_selected`, so that they are kept but no start reads
-/// them.
-async fn set_files_aside(world: &World, is_selected: fn(&str) -> bool) -> io::Result<()> {
-    let mut kept = Vec::new();
-    for name in world.log_disk.list().await?.iter().filter(|name| is_selected(name)) {
-        world.buggify.pause(CrashPoint::BeforeSetAside).await;
-        kept.push(set_aside(&world.log_disk, name).await?);
+    /// Renames all files whose names match `is_selected`, so that they are kept but no start reads
+    /// them.
+    async fn set_files_aside(&self, is_selected: fn(&str) -> bool) -> io::Result<()> {
+        let mut kept = Vec::new();
+        for name in self.world.log_disk.list().await?.iter().filter(|name| is_selected(name)) {
+            self.world.buggify.pause(CrashPoint::BeforeSetAside).await;
+            kept.push(set_aside(&self.world.log_disk, name).await?);
+        }
+        if !kept.is_empty() {
+            let text = format!("the files are kept as {}", kept.join(", "));
+            self.event(RepairStep::Kept, &text);
+        }
+        Ok(())
     }
-    if !kept.is_empty() {
-        let text = format!("the files are kept as {}", kept.join(", "));
-        record_repair_event(world.history.as_ref(), RepairStep::Kept, &text);
-    }
-    Ok(())
 }

@@ -89,7 +89,7 @@ impl LogRepair<'_> {
     /// Asks the archive for the entries around `index`, and returns whether it has supplied any.
     /// Returns false without asking if no archive is configured, or a request is of no use now.
     pub(super) async fn ask_archive(&mut self, index: u64) -> bool {
-        let Some(archive) = self.options.archive.clone() else { return false };
+        let Some(archive) = self.start.options.archive.clone() else { return false };
         if !self.may_ask_archive(index) {
             return false;
         }
@@ -169,7 +169,7 @@ impl LogRepair<'_> {
         if !sources.is_empty() && is_first_try {
             match directory.set_snapshots_aside().await {
                 Ok(kept) => self.record_kept(&kept),
-                Err(error) => self.record(RepairStep::Failed, &with_causes(&error)),
+                Err(error) => self.start.event(RepairStep::Failed, &with_causes(&error)),
             }
         }
         for SnapshotSource { applied, address } in sources {
@@ -183,7 +183,7 @@ impl LogRepair<'_> {
                 self.fetched.retain(|(_term, index), _payload| *index > covered.index);
                 self.fetched_bytes = self.fetched.values().map(|payload| payload.len()).sum();
                 let text = format!("a snapshot up to {covered} from {address}");
-                self.record(RepairStep::Fetched, &text);
+                self.start.event(RepairStep::Fetched, &text);
                 return true;
             }
             let is_first_failure =
@@ -192,7 +192,7 @@ impl LogRepair<'_> {
                 let why =
                     fetched.map_or_else(|error| with_causes(&error), |()| "it is old".to_owned());
                 let text = format!("no snapshot could be fetched from {address}: {why}");
-                self.record(RepairStep::Failed, &text);
+                self.start.event(RepairStep::Failed, &text);
             }
         }
         false
