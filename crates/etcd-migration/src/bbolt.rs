@@ -37,6 +37,8 @@ mod writer;
 
 pub use page::PAGE_BYTES;
 pub use reader::cursor::{BucketIter, Entry};
+pub(crate) use reader::tree_page::read_u64;
 pub use reader::{FileBytes, FileReader, ReadError};
+pub(crate) use writer::BucketsBuilder;
 pub use writer::tree_builder::KEY_LEN_MAX;
 pub use writer::{FileLayout, FileLayoutPlanner, FileWriter, PlanMismatch};

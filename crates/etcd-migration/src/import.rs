@@ -28,7 +28,7 @@ use mainstay_world::Net;
 use self::{
     destination::ImportDestination,
     etcd_client::EtcdClient,
-    limit_check::ImportLimitCheck,
+    limit_check::check_limits,
     spool::{ImportSpool, KeyspaceChecksum},
 };
 pub use self::{
@@ -219,9 +219,8 @@ impl<'a> Importer<'a> {
                 data => break data.map_err(ImportError::of_source)?,
             }
         };
-        let checked = ImportLimitCheck::of(&data, self.destination.limits())?;
-        checked.verdict()?;
-        self.destination.check_revision(checked.first_revision, data.revision)?;
+        let first_revision = check_limits(&data, self.destination.limits())?;
+        self.destination.check_revision(first_revision, data.revision)?;
         Ok(data)
     }
 

@@ -11,9 +11,6 @@ use self::{
 };
 use crate::bbolt::page::{PAGE_BYTES, head};
 
-/// The length of the header of a bucket's value: its root page and its sequence.
-const BUCKET_HEADER_LEN: usize = 16;
-
 /// The length of a file and the position of its root; made by a [`FileLayoutPlanner`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileLayout {
@@ -31,13 +28,15 @@ impl FileLayout {
 
 /// The first pass: computes the layout from keys and value lengths.
 #[derive(Debug)]
-pub struct FileLayoutPlanner(BucketsBuilder);
+pub struct FileLayoutPlanner {
+    pub(crate) buckets: BucketsBuilder,
+}
 
 impl FileLayoutPlanner {
     /// A plan without buckets.
     #[must_use]
     pub const fn new() -> Self {
-        Self(BucketsBuilder::new(PageSink::counted()))
+        Self { buckets: BucketsBuilder::new(PageSink::counted()) }
     }
 
     /// Starts the next bucket.
@@ -46,7 +45,7 @@ impl FileLayoutPlanner {
     /// If the name is not greater than that of the previous bucket, is empty, or is longer than
     /// [`KEY_LEN_MAX`].
     pub fn bucket(&mut self, name: &str) {
-        self.0.begin(name);
+        self.buckets.bucket(name);
     }
 
     /// Adds an entry to the bucket.
@@ -54,13 +53,13 @@ impl FileLayoutPlanner {
     /// # Panics
     /// As [`FileLayoutPlanner::bucket`], for the key; and if no bucket was started.
     pub fn entry(&mut self, key: &[u8], value_len: usize) {
-        self.0.entry(key, EntryValue::Length(value_len));
+        self.buckets.push(key, EntryValue::Length(value_len));
     }
 
     /// The plan of the file.
     #[must_use]
     pub fn finish(self) -> FileLayout {
-        let (root, pages) = self.0.finish();
+        let (root, pages) = self.buckets.finish();
         FileLayout { pages: pages.count(), root }
     }
 }
@@ -75,7 +74,7 @@ impl Default for FileLayoutPlanner {
 #[derive(Debug)]
 pub struct FileWriter {
     plan: FileLayout,
-    buckets: BucketsBuilder,
+    pub(crate) buckets: BucketsBuilder,
 }
 
 /// The entries differ from the planned ones, so the written bytes are not a valid file.
@@ -94,7 +93,7 @@ impl FileWriter {
     /// # Panics
     /// As [`FileLayoutPlanner::bucket`].
     pub fn bucket(&mut self, name: &str) {
-        self.buckets.begin(name);
+        self.buckets.bucket(name);
     }
 
     /// Adds an entry to the bucket.
@@ -102,7 +101,7 @@ impl FileWriter {
     /// # Panics
     /// As [`FileLayoutPlanner::entry`].
     pub fn entry(&mut self, key: &[u8], value: &[u8]) {
-        self.buckets.entry(key, EntryValue::Bytes(value));
+        self.buckets.entry(key, value);
     }
 
     /// The complete pages that were not yet taken. A caller that takes them regularly keeps the
@@ -125,7 +124,7 @@ impl FileWriter {
 
 /// The buckets of a file, in either pass.
 #[derive(Debug)]
-struct BucketsBuilder {
+pub(crate) struct BucketsBuilder {
     /// The tree that maps names to buckets.
     root: Option<TreeBuilder>,
     /// The current bucket: its name, its tree, and its last key.
@@ -138,14 +137,18 @@ impl BucketsBuilder {
         Self { root: None, open: None, pages }
     }
 
-    fn begin(&mut self, name: &str) {
+    pub(crate) fn bucket(&mut self, name: &str) {
         let before = self.open.as_ref().map(|(name, ..)| &name[..]).unwrap_or_default();
         assert_follows(name.as_bytes(), before);
         self.end();
         self.open = Some((name.as_bytes().to_vec(), TreeBuilder::default(), Vec::new()));
     }
 
-    fn entry(&mut self, key: &[u8], value: EntryValue<'_>) {
+    pub(crate) fn entry(&mut self, key: &[u8], value: &[u8]) {
+        self.push(key, EntryValue::Bytes(value));
+    }
+
+    fn push(&mut self, key: &[u8], value: EntryValue<'_>) {
         let (_name, tree, last) = self.open.as_mut().expect("an entry is of a bucket");
         assert_follows(key, last);
         last.clear();
@@ -155,27 +158,14 @@ impl BucketsBuilder {
 
     fn end(&mut self) {
         let Some((name, tree, _last)) = self.open.take() else { return };
-        let root = tree.finish(true, &mut self.pages);
-        let names = self.root.get_or_insert_default();
-        let header = |page: u64| {
-            let mut header = page.to_le_bytes().to_vec();
-            header.extend(0_u64.to_le_bytes());
-            header
+        let (root, inline) = match tree.finish(true, &mut self.pages) {
+            BucketRoot::Page(root) => (root, Vec::new()),
+            BucketRoot::Inline(page) => (0, page),
         };
-        match root {
-            BucketRoot::Page(page) => {
-                names.push(BUCKET_FLAG, &name, EntryValue::Bytes(&header(page)), &mut self.pages);
-            }
-            BucketRoot::Inline(page, _len) if self.pages.are_kept() => {
-                let mut value = header(0);
-                value.extend(page);
-                names.push(BUCKET_FLAG, &name, EntryValue::Bytes(&value), &mut self.pages);
-            }
-            BucketRoot::Inline(_page, len) => {
-                let value = EntryValue::Length(BUCKET_HEADER_LEN + len);
-                names.push(BUCKET_FLAG, &name, value, &mut self.pages);
-            }
-        }
+        // The value of a bucket is its root page, its sequence, and an inline page if it has one.
+        let value = [&root.to_le_bytes()[..], &0_u64.to_le_bytes(), &inline].concat();
+        let names = self.root.get_or_insert_default();
+        names.push(BUCKET_FLAG, &name, EntryValue::Bytes(&value), &mut self.pages);
     }
 
     /// The page of the root, and all pages.

@@ -21,9 +21,9 @@ use mainstay_kv::COLD_LEN_MIN;
 use mainstay_world::Instant;
 use prost::Message as _;
 
-pub use self::speed::DiskSpeed;
 use self::{live_database::LiveDatabase, speed::Sample};
 use crate::{
+    bbolt::ReadError,
     data_dir::{
         error::ConversionError,
         fence,
@@ -35,6 +35,8 @@ use crate::{
     },
     db_file::reader::{SavedDatabaseError, entries},
 };
+
+pub use self::speed::DiskSpeed;
 
 /// What a version takes of memory besides its key, and a value below [`COLD_LEN_MIN`].
 const VERSION_BYTES: u64 = 192;
@@ -120,8 +122,8 @@ impl Survey {
             return Err(SurveyError::NoDatabase(data_dir.to_path_buf()));
         }
         let unusable = |error| match error {
-            live_database::Unread::Io(source) => SurveyError::Read { path: path.clone(), source },
-            live_database::Unread::Damaged(why) => ConversionError::damaged(&path, why).into(),
+            SavedDatabaseError::File(ReadError::Source(source)) => reading(&path)(source),
+            why => ConversionError::damaged(&path, why).into(),
         };
         let database = LiveDatabase::open(&path).map_err(reading(&path))?;
         let (position, table, alarms) = database.read(read_tables).map_err(unusable)?;

@@ -178,8 +178,7 @@ impl Log {
         for ((_sequence, first_index), name) in files.into_iter().rev() {
             let path = directory.join(name);
             let segment = Segment::parse(&read(&path)?, segments.is_empty(), applied);
-            let segment =
-                segment.map_err(|why| ConversionError::damaged(&path, why.to_string()))?;
+            let segment = segment.map_err(|why| ConversionError::damaged(&path, why))?;
             if segments.last().is_some_and(|next| next.checksums.0 != segment.checksums.1) {
                 return Err(ConversionError::damaged(&path, "the next file does not continue it"));
             }
@@ -191,7 +190,7 @@ impl Log {
             let newest = committed.max_by_key(|snapshot| snapshot.index).cloned();
             if let Some(snapshot) = newest.filter(|newest| first_index <= newest.index) {
                 return Self::join(segments, state, snapshot)
-                    .map_err(|why| ConversionError::damaged(directory, why.to_string()));
+                    .map_err(|why| ConversionError::damaged(directory, why));
             }
         }
         Err(ConversionError::damaged(

@@ -143,19 +143,7 @@ impl SavedDatabaseError {
 }
 
 impl SavedDatabase {
-    /// Reads a file of `len` bytes.
-    ///
-    /// # Errors
-    /// [`SavedDatabaseError`].
-    pub fn read(
-        mut source: impl FileBytes<Error = io::Error>,
-        len: u64,
-    ) -> Result<Self, SavedDatabaseError> {
-        let read = Self::read_trimming(&mut source, len, &mut |_store| Ok(()));
-        read.map(|(database, _omitted)| database)
-    }
-
-    /// As [`Self::read`]; also returns what was left out, as [`SnapshotUsersAndRoles::omitted`].
+    /// Reads a file of `len` bytes. Also returns what was left out, as [`SnapshotUsersAndRoles::omitted`].
     /// `trim` may move values out of memory after each step.
     ///
     /// # Errors

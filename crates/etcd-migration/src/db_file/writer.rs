@@ -35,7 +35,7 @@ use prost::{
 };
 
 use crate::{
-    bbolt::{FileLayout, FileLayoutPlanner, FileWriter, PlanMismatch},
+    bbolt::{BucketsBuilder, FileLayout, FileLayoutPlanner, FileWriter, PlanMismatch},
     db_file::{LeaseRow, RoleRow, UserRow},
 };
 
@@ -59,12 +59,6 @@ pub struct DatabaseMetadata {
     applied_index: u64,
     applied_term: u64,
     auth: Auth,
-}
-
-/// Receives the content of a file: the planner or the writer.
-trait BboltSink {
-    fn bucket(&mut self, name: &str);
-    fn entry(&mut self, key: &[u8], value: &[u8]);
 }
 
 /// The first pass over the versions, which plans the file.
@@ -96,7 +90,7 @@ impl DatabaseMetadata {
         }
     }
 
-    fn before_keys(&self, file: &mut impl BboltSink) {
+    fn before_keys(&self, file: &mut BucketsBuilder) {
         file.bucket("alarm");
         file.bucket("auth");
         let auth = &self.auth;
@@ -118,7 +112,7 @@ impl DatabaseMetadata {
     }
 
     /// Writes some leases from `first` on; returns their number.
-    fn leases(&self, first: usize, file: &mut impl BboltSink) -> usize {
+    fn leases(&self, first: usize, file: &mut BucketsBuilder) -> usize {
         if first == 0 {
             file.bucket("lease");
         }
@@ -131,7 +125,7 @@ impl DatabaseMetadata {
         some.len()
     }
 
-    fn after_leases(&self, file: &mut impl BboltSink) {
+    fn after_leases(&self, file: &mut BucketsBuilder) {
         BUCKETS_BETWEEN.iter().for_each(|name| file.bucket(name));
         file.bucket("meta");
         file.entry(b"consistent_index", &self.applied_index.to_be_bytes());
@@ -146,31 +140,11 @@ impl DatabaseMetadata {
     }
 }
 
-impl BboltSink for FileLayoutPlanner {
-    fn bucket(&mut self, name: &str) {
-        Self::bucket(self, name);
-    }
-
-    fn entry(&mut self, key: &[u8], value: &[u8]) {
-        Self::entry(self, key, value.len());
-    }
-}
-
-impl BboltSink for FileWriter {
-    fn bucket(&mut self, name: &str) {
-        Self::bucket(self, name);
-    }
-
-    fn entry(&mut self, key: &[u8], value: &[u8]) {
-        Self::entry(self, key, value);
-    }
-}
-
 impl DatabaseLayoutPlanner {
     /// A plan without versions yet.
     pub fn new(metadata: DatabaseMetadata) -> Self {
         let mut file = FileLayoutPlanner::new();
-        metadata.before_keys(&mut file);
+        metadata.before_keys(&mut file.buckets);
         Self { file, metadata }
     }
 
@@ -182,13 +156,10 @@ impl DatabaseLayoutPlanner {
     /// Returns the plan, and the content for the writer.
     pub fn finish(mut self) -> (FileLayout, DatabaseMetadata) {
         let mut leases = 0;
-        loop {
-            match self.metadata.leases(leases, &mut self.file) {
-                0 => break,
-                some => leases += some,
-            }
+        while let some @ 1.. = self.metadata.leases(leases, &mut self.file.buckets) {
+            leases += some;
         }
-        self.metadata.after_leases(&mut self.file);
+        self.metadata.after_leases(&mut self.file.buckets);
         (self.file.finish(), self.metadata)
     }
 }
@@ -197,7 +168,7 @@ impl DatabaseWriter {
     /// A writer of the file that was planned.
     pub fn new(plan: FileLayout, metadata: DatabaseMetadata) -> Self {
         let mut file = FileWriter::new(plan);
-        metadata.before_keys(&mut file);
+        metadata.before_keys(&mut file.buckets);
         Self { file, metadata, leases: 0, scratch: Vec::new() }
     }
 
@@ -210,7 +181,7 @@ impl DatabaseWriter {
 
     /// Writes some of the leases, after all versions; returns whether there were any left.
     pub fn some_leases(&mut self) -> bool {
-        let some = self.metadata.leases(self.leases, &mut self.file);
+        let some = self.metadata.leases(self.leases, &mut self.file.buckets);
         self.leases += some;
         some > 0
     }
@@ -225,7 +196,7 @@ impl DatabaseWriter {
     /// # Errors
     /// The versions differ from the planned ones.
     pub fn finish(mut self) -> Result<Vec<u8>, PlanMismatch> {
-        self.metadata.after_leases(&mut self.file);
+        self.metadata.after_leases(&mut self.file.buckets);
         self.file.finish()
     }
 }

@@ -10,9 +10,7 @@ mod auth_state;
 mod following;
 mod scan_width;
 
-use std::{
-    collections::BTreeSet, fs::File, future::Future, io::Write as _, sync::Arc, time::Duration,
-};
+use std::{collections::BTreeSet, fs::File, io::Write as _, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::HeaderValue;
@@ -21,9 +19,9 @@ use mainstay_etcd_protocol::{
     channel::Channel,
     etcdserverpb::{
         AuthRoleListRequest, AuthUserListRequest, AuthenticateRequest, LeaseLeasesRequest,
-        LeaseTimeToLiveRequest, MemberListRequest, RangeRequest, RangeResponse, ResponseHeader,
-        SnapshotRequest, StatusRequest, auth_client::AuthClient, cluster_client::ClusterClient,
-        kv_client::KvClient, lease_client::LeaseClient, maintenance_client::MaintenanceClient,
+        LeaseTimeToLiveRequest, MemberListRequest, RangeRequest, RangeResponse, SnapshotRequest,
+        StatusRequest, auth_client::AuthClient, cluster_client::ClusterClient, kv_client::KvClient,
+        lease_client::LeaseClient, maintenance_client::MaintenanceClient,
         watch_client::WatchClient,
     },
     mvccpb,
@@ -199,8 +197,7 @@ impl EtcdClient {
 
     /// The current revision.
     pub(super) async fn revision(&mut self) -> Result<u64, EtcdError> {
-        let header: ResponseHeader =
-            self.range(linearizable_probe()).await?.header.unwrap_or_default();
+        let header = self.range(linearizable_probe()).await?.header.unwrap_or_default();
         Ok(header.revision.unsigned_abs())
     }
 
@@ -296,14 +293,11 @@ impl EtcdClient {
     }
 
     /// Makes a call; `what` is a verb phrase for errors.
-    pub(super) async fn call<R, F>(
+    pub(super) async fn call<R, F: Future<Output = Result<Response<R>, Status>>>(
         &mut self,
         what: &'static str,
         call: impl Fn(GrpcServiceClients) -> F,
-    ) -> Result<R, EtcdError>
-    where
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
+    ) -> Result<R, EtcdError> {
         match self.retry(what, &call).await {
             Err(error) if self.login.is_some() && error.needs_login() => {
                 self.renew_token().await?;
@@ -313,14 +307,11 @@ impl EtcdClient {
         }
     }
 
-    async fn retry<R, F>(
+    async fn retry<R, F: Future<Output = Result<Response<R>, Status>>>(
         &mut self,
         what: &'static str,
         call: impl Fn(GrpcServiceClients) -> F,
-    ) -> Result<R, EtcdError>
-    where
-        F: Future<Output = Result<Response<R>, Status>>,
-    {
+    ) -> Result<R, EtcdError> {
         let mut last = String::new();
         for attempt in 0..ATTEMPTS_MAX {
             if attempt > 0 {
@@ -349,13 +340,8 @@ impl EtcdClient {
     pub(super) async fn switch_endpoint(&mut self) {
         for step in 1..=self.endpoints.len() {
             let at = (self.at + step) % self.endpoints.len();
-            if let Ok(clients) = GrpcServiceClients::connect(
-                self.net.as_ref(),
-                &self.endpoints[at],
-                self.token.clone(),
-            )
-            .await
-            {
+            let (endpoint, token) = (&self.endpoints[at], self.token.clone());
+            if let Ok(clients) = GrpcServiceClients::connect(&*self.net, endpoint, token).await {
                 (self.at, self.clients) = (at, clients);
                 return;
             }

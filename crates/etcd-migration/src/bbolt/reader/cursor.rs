@@ -125,16 +125,10 @@ impl<'r, S: FileBytes> BucketIter<'r, S> {
         let element = element.ok_or_else(|| damaged(*id, "an element is cut short"))?;
         let LeafElement { key, value, value_at, is_bucket } = element;
         let value_offset = (!self.is_inline).then(|| self.reader.offset_of(*id) + value_at as u64);
-        match &mut self.last {
-            Some(last) if key <= &last[..] => {
-                return Err(damaged(*id, "its keys are not in order"));
-            }
-            Some(last) => {
-                last.clear();
-                last.extend_from_slice(key);
-            }
-            none => *none = Some(key.to_vec()),
+        if self.last.as_deref().is_some_and(|last| key <= last) {
+            return Err(damaged(*id, "its keys are not in order"));
         }
+        key.clone_into(self.last.get_or_insert_default());
         Ok(Some(Entry { key, value, value_offset, is_bucket }))
     }
 

@@ -52,7 +52,7 @@ impl ElementHeader {
 #[derive(Debug, Default)]
 pub(crate) struct PageBuilder {
     elements: Vec<ElementHeader>,
-    /// Keys and values, concatenated; without the values while a file is planned.
+    /// Keys and values, concatenated; without the values of which only the length is known.
     data: Vec<u8>,
     /// The length of `data` including the values.
     data_len: usize,

@@ -9,7 +9,7 @@
 //! a single child, the branch before it gives one up.
 
 use crate::bbolt::{
-    page::{PAGE_BYTES, PAGE_HEADER_LEN, PageKind, push_header},
+    page::{PAGE_BYTES, PageKind, push_header},
     writer::{
         node::{EntryValue, PageBuilder},
         page_sink::PageSink,
@@ -44,9 +44,9 @@ struct BranchPageBuilder {
 pub(crate) enum BucketRoot {
     /// The id of the root page.
     Page(u64),
-    /// The tree is a single page that is stored inline in the bucket's value: its bytes, unless
-    /// only planned, and its length.
-    Inline(Vec<u8>, usize),
+    /// The tree is a single page that is stored inline in the bucket's value: its bytes, or as
+    /// many zeros while the file is planned.
+    Inline(Vec<u8>),
 }
 
 impl TreeBuilder {
@@ -67,9 +67,8 @@ impl TreeBuilder {
     /// Completes all pages. A small bucket is returned inline if `may_be_inline`.
     pub(crate) fn finish(mut self, may_be_inline: bool, pages: &mut PageSink) -> BucketRoot {
         if self.branches.is_empty() {
-            let len = self.leaf.whole_page_len();
-            if may_be_inline && len <= INLINE_LEN_MAX {
-                return BucketRoot::Inline(self.inline_page(pages.are_kept()), len);
+            if may_be_inline && self.leaf.whole_page_len() <= INLINE_LEN_MAX {
+                return BucketRoot::Inline(self.inline_page(pages.are_kept()));
             }
             return BucketRoot::Page(pages.push(PageKind::Leaf, &self.leaf, self.leaf.len()));
         }
@@ -126,12 +125,12 @@ impl TreeBuilder {
     }
 
     fn inline_page(&self, kept: bool) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        if kept {
-            bytes.reserve(PAGE_HEADER_LEN);
-            push_header(&mut bytes, 0, PageKind::Leaf, self.leaf.len(), 0);
-            self.leaf.write(PageKind::Leaf, self.leaf.len(), &mut bytes);
+        if !kept {
+            return vec![0; self.leaf.whole_page_len()];
         }
+        let mut bytes = Vec::new();
+        push_header(&mut bytes, 0, PageKind::Leaf, self.leaf.len(), 0);
+        self.leaf.write(PageKind::Leaf, self.leaf.len(), &mut bytes);
         bytes
     }
 }

@@ -7,7 +7,7 @@
 use std::{fs::File, io, os::unix::fs::FileExt as _, path::Path};
 
 use crate::{
-    bbolt::{BucketIter, FileReader, ReadError},
+    bbolt::{BucketIter, FileReader, ReadError, read_u64},
     db_file::reader::{SavedDatabaseError, entries},
 };
 
@@ -34,13 +34,6 @@ type Rows = Vec<(Vec<u8>, Vec<u8>)>;
 
 pub(super) struct LiveDatabase(File);
 
-/// Why a read has no result.
-pub(super) enum Unread {
-    Io(io::Error),
-    /// The file was at rest, so the fault is its own.
-    Damaged(SavedDatabaseError),
-}
-
 impl LiveDatabase {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         File::open(path).map(Self)
@@ -50,29 +43,33 @@ impl LiveDatabase {
         Ok(self.0.metadata()?.len())
     }
 
-    /// The result of `read` on one transaction.
+    /// The result of `read` on one transaction. Damage that it reports was found while the file was at
+    /// rest.
     pub(super) fn read<T>(
         &self,
         read: impl Fn(&mut Reader<'_>) -> Result<T, SavedDatabaseError>,
-    ) -> Result<T, Unread> {
+    ) -> Result<T, SavedDatabaseError> {
+        let unread = |error| SavedDatabaseError::File(ReadError::Source(error));
         for _attempt in 0..ATTEMPTS_MAX {
-            let before = self.meta_pages().map_err(Unread::Io)?;
-            let file = FileReader::open(&self.0, self.len().map_err(Unread::Io)?);
+            let before = self.meta_pages().map_err(unread)?;
+            let file = FileReader::open(&self.0, self.len().map_err(unread)?);
             let result = file.map_err(SavedDatabaseError::File).and_then(|mut it| read(&mut it));
-            if self.meta_pages().map_err(Unread::Io)? == before {
-                return result.map_err(|error| match error {
-                    SavedDatabaseError::File(ReadError::Source(source)) => Unread::Io(source),
-                    other => Unread::Damaged(other),
-                });
+            if self.meta_pages().map_err(unread)? == before {
+                return result;
             }
         }
-        Err(Unread::Io(io::Error::other("etcd changes it too fast; try again under less load")))
+        Err(unread(io::Error::other("etcd changes it too fast; try again under less load")))
     }
 
     /// The next rows of `bucket` whose keys follow `after`; none at its end.
-    pub(super) fn rows_after(&self, bucket: &'static str, after: &[u8]) -> Result<Rows, Unread> {
+    pub(super) fn rows_after(
+        &self,
+        bucket: &'static str,
+        after: &[u8],
+    ) -> Result<Rows, SavedDatabaseError> {
         self.read(|file| {
-            let root = bucket_root(file, bucket)?;
+            // The root page is 0 for a small bucket, which has its rows in its own entry.
+            let root = file.bucket_entry(bucket)?.and_then(|entry| read_u64(&entry, 0));
             let root = root.ok_or(SavedDatabaseError::Foreign { bucket })?;
             if root == 0 {
                 let rows = entries(file, bucket, |key, row| Some((key.to_vec(), row.to_vec())))?;
@@ -147,11 +144,4 @@ impl Piece<'_> {
         }
         Ok(())
     }
-}
-
-/// The root page of a bucket; 0 for a small one, which has its rows in its own entry.
-fn bucket_root(file: &mut Reader<'_>, name: &str) -> Result<Option<u64>, ReadError<io::Error>> {
-    Ok(file
-        .bucket_entry(name)?
-        .and_then(|entry| entry.first_chunk().map(|page| u64::from_le_bytes(*page))))
 }

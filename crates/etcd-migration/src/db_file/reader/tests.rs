@@ -50,7 +50,9 @@ fn file(store: &mut Store) -> Vec<u8> {
 }
 
 fn read(file: &[u8]) -> Result<SavedDatabase, SavedDatabaseError> {
-    SavedDatabase::read(Memory(file.to_vec()), file.len() as u64)
+    let (source, len) = (&mut Memory(file.to_vec()), file.len() as u64);
+    SavedDatabase::read_trimming(source, len, &mut |_store| Ok(()))
+        .map(|(database, _omitted)| database)
 }
 
 fn apply(store: &mut Store, command: Command) {
