@@ -49,7 +49,7 @@ impl AlertCondition {
 pub fn alert_conditions(view: &NodeView, now_ms: u64) -> Vec<AlertCondition> {
     let deployment = Deployment::of(slice::from_ref(view), &[], now_ms);
     let diagnosis = diagnose(&deployment);
-    let own = deployment.sites.iter().filter(|site| site.responded());
+    let own = deployment.responding_sites();
     let all = own
         .flat_map(|site| of_members(site, &diagnosis))
         .chain(view.facts.iter().filter_map(|fact| of_fact(fact, &diagnosis)))

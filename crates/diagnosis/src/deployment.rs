@@ -228,6 +228,18 @@ pub struct MissingFounder {
     pub peer_address: String,
 }
 
+impl Deployment {
+    /// The sites of which any node responded.
+    pub(crate) fn responding_sites(&self) -> impl Iterator<Item = &Site> {
+        self.sites.iter().filter(|site| site.responded())
+    }
+
+    /// The members of all sites.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.sites.iter().flat_map(|site| &site.members)
+    }
+}
+
 impl Site {
     /// Whether this site should take writes, and rejects them.
     pub(crate) fn is_closed_primary(&self) -> bool {

@@ -48,7 +48,7 @@ pub(crate) fn diagnose_with(deployment: &Deployment, failed: &[Condition]) -> Di
         conditions.push(without_cluster(deployment));
     } else {
         conditions.extend(several_clusters(deployment));
-        for site in deployment.sites.iter().filter(|site| site.responded()) {
+        for site in deployment.responding_sites() {
             conditions.extend(cluster::conditions(deployment, site));
             conditions.extend(options::conditions(site));
             repairs::add(site, &mut conditions);
@@ -120,7 +120,7 @@ fn without_cluster(deployment: &Deployment) -> Condition {
 }
 
 fn several_clusters(deployment: &Deployment) -> Option<Condition> {
-    let sites: Vec<&Site> = deployment.sites.iter().filter(|site| site.responded()).collect();
+    let sites: Vec<&Site> = deployment.responding_sites().collect();
     // A new or fenced cluster has not adopted the archive of its pair.
     let is_new = |site: &Site| matches!(site.role, SiteRole::Filling | SiteRole::Fenced);
     let is_closed = |site: &Site| site.read_only == Some(mainstay_api::ReadOnly::DisasterRecovery);
@@ -154,9 +154,9 @@ fn several_clusters(deployment: &Deployment) -> Option<Condition> {
 
 /// The outsiders that do not run at the address of a member that is down.
 fn outsiders(deployment: &Deployment) -> impl Iterator<Item = Condition> {
-    let members = || deployment.sites.iter().flat_map(|site| &site.members);
-    let is_known =
-        move |url: &str| members().any(|it| it.state == MemberState::Down && it.has_url(url));
+    let is_known = move |url: &str| {
+        deployment.members().any(|it| it.state == MemberState::Down && it.has_url(url))
+    };
     deployment.outsiders.iter().filter(move |it| !is_known(&it.endpoint)).map(|outsider| {
         let headline = format!("The node at {} is no member", outsider.endpoint);
         Condition::new(State::Outsider, Severity::Warning, headline)
@@ -222,7 +222,7 @@ fn sound(deployment: &Deployment, failed: &[Condition]) -> Condition {
             Condition::new(State::Healthy, Severity::Ok, headline)
         }
     };
-    for site in deployment.sites.iter().filter(|site| site.responded()) {
+    for site in deployment.responding_sites() {
         let leader = site.leader.and_then(|id| site.member(id)).map_or("", |it| it.name.as_str());
         let tolerance = match site.failures_tolerated {
             ..=0 => "; tolerating a failure takes three voters".to_owned(),

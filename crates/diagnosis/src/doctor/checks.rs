@@ -24,7 +24,7 @@ const SLOW_DISK: &str = "runbook/slow-disk.md";
 
 /// The subject of a check of a whole cluster: its label if there are several, or else nothing.
 pub(super) fn subject(deployment: &Deployment, site: &Site) -> String {
-    let clusters = deployment.sites.iter().filter(|site| site.responded()).count();
+    let clusters = deployment.responding_sites().count();
     if clusters > 1 { site.label() } else { String::new() }
 }
 
@@ -34,7 +34,7 @@ pub(super) fn conditions(nodes: &[&Observation], deployment: &Deployment) -> Vec
         return Vec::new();
     }
     let mut conditions = vec![versions(nodes), clocks(nodes)];
-    for site in deployment.sites.iter().filter(|site| site.responded()) {
+    for site in deployment.responding_sites() {
         let mut nodes = nodes.to_vec();
         nodes.retain(|observed| observed.view.cluster.cluster_id == site.cluster_id);
         let of_cluster = [formats(&nodes), Some(elections(&nodes, deployment.now_ms)), lag(&nodes)];

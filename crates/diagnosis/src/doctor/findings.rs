@@ -26,7 +26,7 @@ pub(super) fn list(
 ) -> Vec<Finding> {
     let mut findings: Vec<Finding> = diagnosis.conditions().filter_map(of_condition).collect();
     findings.extend(reach(responses, deployment, diagnosis));
-    for site in deployment.sites.iter().filter(|site| site.responded()) {
+    for site in deployment.responding_sites() {
         findings.extend(of_site(deployment, site, diagnosis));
         findings.extend(history(deployment, site));
         findings.extend(verified(site, deployment.now_ms));
@@ -108,7 +108,6 @@ fn reach(
     deployment: &Deployment,
     diagnosis: &Diagnosis,
 ) -> Vec<Finding> {
-    let members = || deployment.sites.iter().flat_map(|site| &site.members);
     let mut findings = Vec::new();
     for response in responses {
         match response {
@@ -117,7 +116,7 @@ fn reach(
                 findings.push(Finding::ok("reach", &observed.name(), found));
             }
             Err(asked) => {
-                let member = members().find(|member| member.has_url(&asked.endpoint));
+                let member = deployment.members().find(|member| member.has_url(&asked.endpoint));
                 let subject = member.map_or(&asked.endpoint, |member| &member.name);
                 if diagnosis.conditions().all(|condition| condition.subject != *subject) {
                     let found = format!("does not answer: {}", asked.error);
@@ -127,7 +126,8 @@ fn reach(
         }
     }
     let responded = |id| responses.iter().flatten().any(|observed| observed.node.id == id);
-    let unasked = members().filter(|it| it.state == MemberState::Up && !responded(it.id));
+    let unasked =
+        deployment.members().filter(|it| it.state == MemberState::Up && !responded(it.id));
     findings.extend(unasked.map(|member| {
         let found = "is a member, and its client address cannot be used".to_owned();
         let remedy = "start the node with --advertise-client-urls that others can reach";

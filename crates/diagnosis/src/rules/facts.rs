@@ -76,8 +76,8 @@ pub(super) fn unexplained_refusals(deployment: &Deployment) -> Vec<Condition> {
 
 /// The members that are up and were not asked.
 pub(super) fn not_checked(deployment: &Deployment) -> Option<Condition> {
-    let members = deployment.sites.iter().flat_map(|site| &site.members);
-    let unasked = members.filter(|member| member.state == MemberState::Up && !member.responded);
+    let unasked =
+        deployment.members().filter(|member| member.state == MemberState::Up && !member.responded);
     let names: Vec<&str> = unasked.map(|member| member.name.as_str()).collect();
     (!names.is_empty()).then(|| {
         let (was, them) = (agree(names.len(), "was", "were"), agree(names.len(), "it", "them"));

@@ -18,32 +18,26 @@ const LOST_WRITES_PAGE: &str = "runbook/lost-writes.md";
 pub(super) fn add(site: &Site, conditions: &mut Vec<Condition>) {
     for (id, repairs) in &site.repairs {
         let Some(name) = site.member(*id).map(|member| member.name.as_str()) else { continue };
-        let condition = match repairs.phase() {
-            RepairPhase::Running => Condition::new(
-                State::Repairing,
-                Severity::Notice,
-                format!("{name} is repairing itself"),
-            )
-            .advise(
-                "Wait, and then look at its disk and memory.",
+        let in_phase = |state, severity, what: &str, advice: &str| {
+            Condition::new(state, severity, format!("{name} {what}")).advise(
+                advice,
                 "mainstay repairs",
                 PAGE,
-            ),
+            )
+        };
+        let condition = match repairs.phase() {
+            RepairPhase::Running => {
+                let advice = "Wait, and then look at its disk and memory.";
+                in_phase(State::Repairing, Severity::Notice, "is repairing itself", advice)
+            }
             RepairPhase::Waiting => {
-                let headline = format!("{name} waits to repair itself");
-                Condition::new(State::Repairing, Severity::Warning, headline).advise(
-                    "If this lasts, remove what it waits for.",
-                    "mainstay repairs",
-                    PAGE,
-                )
+                let advice = "If this lasts, remove what it waits for.";
+                in_phase(State::Repairing, Severity::Warning, "waits to repair itself", advice)
             }
             RepairPhase::GaveUp => {
-                let headline = format!("{name} has given up repairing itself");
-                Condition::new(State::RepairGivenUp, Severity::Critical, headline).advise(
-                    "Its hardware is probably failing: replace the node.",
-                    "mainstay repairs",
-                    PAGE,
-                )
+                let what = "has given up repairing itself";
+                let advice = "Its hardware is probably failing: replace the node.";
+                in_phase(State::RepairGivenUp, Severity::Critical, what, advice)
             }
             RepairPhase::LostWrites => lost_writes(name),
             _ => continue,
