@@ -8,7 +8,7 @@
 //! segment, base      the formats of the two kinds of objects
 //! object_frame       the header and checksum around both, with `digest` and `compression`
 //! object_names       their names in the store
-//! point, tail        a position in the history, and the newest segment
+//! point              a position in the history
 //! listing            finds objects
 //! log_copy           finds an entry for a node whose log is damaged
 //! lineage            how one chain leads to the next; `reports` lists their lost writes
@@ -45,7 +45,6 @@ pub(crate) mod site_record;
 pub(crate) mod snapshot_file;
 pub(crate) mod succession_record;
 pub(crate) mod survey;
-pub(crate) mod tail;
 pub(crate) mod write_text;
 
 use std::{collections::VecDeque, iter::repeat_with, sync::Arc, time::Duration};
@@ -63,8 +62,8 @@ use self::{
     object_frame::InvalidObject,
     object_names::{BaseSnapshotName, ObjectNames},
     segment::{SEGMENT_BYTES_MAX, Segment},
-    tail::ChainTail,
 };
+use crate::archive::segment::ChainTail;
 
 /// The time limit for the put of a small object.
 pub(crate) const PUT_TIMEOUT: Duration = Duration::from_secs(10);

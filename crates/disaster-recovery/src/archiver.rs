@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! main_loop        follows the end of the chain, and writes the next segment
-//! segment_builder  selects its entries, up to one of the `checkpoints`
+//! segment_builder  selects its entries, up to a point whose state is known
 //! maintenance      schedules inventories, bases and deletions
 //! base_writer      uploads a snapshot as a base
 //! shared_state     what the task, its handle and the site's tasks share
@@ -13,7 +13,6 @@
 //! ```
 
 pub(crate) mod base_writer;
-pub(crate) mod checkpoints;
 pub(crate) mod main_loop;
 pub(crate) mod maintenance;
 pub(crate) mod segment_builder;

@@ -14,7 +14,6 @@
 //! time_search       finds a time among the entries
 //! clock_skew        decides which of their wall times can be trusted
 //! base_selection    which base to start from
-//! role_change       the state with which a later chain began
 //! replay            applies the entries after the base, and compares the state hashes
 //! read_ahead        fetches and decodes the next segments meanwhile
 //! failure           why a point cannot be restored, and which ones can
@@ -40,7 +39,6 @@ pub(crate) mod history;
 mod read_ahead;
 mod replay;
 pub(crate) mod restored_cluster;
-mod role_change;
 pub(crate) mod saved_file;
 pub(crate) mod scratch;
 pub(crate) mod source;
@@ -50,22 +48,26 @@ mod time_search;
 pub(crate) mod used_numbers;
 pub(crate) mod verification;
 
-use mainstay_kv::{HighWaterMarks, Store, StoreRestorer};
+use mainstay_kv::{Chain, EPOCH_JUMP, HighWaterMarks, Store, StoreRestorer};
 use mainstay_replica::versions::Versions;
+use mainstay_site_roles::chain_after;
 use mainstay_storage::LogPosition;
 use mainstay_world::BoxFuture;
-
-use crate::archive::{
-    Archive, ArchiveError, base::BaseSnapshot, lineage::ChainEnding, point::RestorePoint,
-};
-
-pub use failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause};
-pub use target::RestoreTarget;
 
 use self::{
     base_selection::BaseSnapshotCandidates, history::History, replay::SegmentReplay,
     scratch::ValueScratch, time_line::TimeLines,
 };
+use crate::archive::{
+    Archive, ArchiveError,
+    base::BaseSnapshot,
+    lineage::ChainEnding,
+    point::{RestorePoint, StoreFingerprint},
+    segment::{ChainEnd, ChainEndKind},
+};
+
+pub use failure::{NearestRestorePoints, RestoreFailure, RestoreFailureCause};
+pub use target::RestoreTarget;
 
 /// How far a restore has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -296,4 +298,44 @@ impl Restorer<'_> {
             unreadable: None,
         })
     }
+
+    /// The state before the first segment of the chain `at`; `None` if the archive does not have it.
+    ///
+    /// After a switchover it is the state at the END of the chain before, and after a failover that
+    /// state with the jump of the revision. A cluster that replaced the primary had a state of its own,
+    /// which it archived as the chain's initial base. The first segment has the hash of the result.
+    async fn opening(&mut self, at: usize) -> Result<Option<RestoredState>, RestoreFailure> {
+        let chain = self.history.chain(at).await?;
+        // The first chain has no opening.
+        let Some(opening) = chain.opening.clone()? else { return Ok(None) };
+        let before = self.history.chain(at - 1).await?;
+        let ChainEnding::Ended(end, ended_at) = &before.ending else { return Ok(None) };
+        let initial = chain.archive.initial();
+        let mut state = match initial.bases().await?.pop() {
+            Some(name) => {
+                let base = initial.base(&name).await?;
+                self.state_of(&initial, &base).await?
+            }
+            None => self.point(at - 1, RestoreTarget::exactly(ended_at)).await?,
+        };
+        if !open(&mut state.store, before.archive.cluster_id(), end, &opening) {
+            return Ok(None);
+        }
+        let (epoch, comparisons) = (end.successor_epoch, state.comparisons + 1);
+        Ok(Some(RestoredState { last: opening.position, epoch, comparisons, ..state }))
+    }
+}
+
+/// Opens the chain after the `end` of the chain `ended`; returns whether `store` is then at `opening`.
+fn open(store: &mut Store, ended: u64, end: &ChainEnd, opening: &RestorePoint) -> bool {
+    let Some(wanted) = opening.state else { return false };
+    let jump = (end.kind == ChainEndKind::Failover).then(|| HighWaterMarks {
+        sequence: opening.sequence.saturating_sub(EPOCH_JUMP),
+        revision: wanted.revision.saturating_sub(EPOCH_JUMP),
+    });
+    // The first primary does not store the id of its pair, which is its own.
+    let chain = store.site().chain;
+    let chain = if chain.id == 0 { Chain { home: ended, ..chain } } else { chain };
+    store.replay_opening(chain_after(chain, end), jump);
+    wanted == StoreFingerprint::of(store)
 }

@@ -11,7 +11,6 @@
 //! effects             stores a change with its event, claims the permit, creates END
 //! deadline            when a change is overdue
 //! commands            stores an operator's order, and waits for its outcome
-//! order_error         how an order can fail
 //! plan                describes what an order would do
 //! succession          whether an order is meant for this site, and whether it has been replaced
 //! pause               pauses automatic failover
@@ -19,8 +18,7 @@
 //! observations        what a node knows of the witness and of the other site
 //! witness_client      the calls to the witness
 //! fencing             whether the name of a new cluster's site is taken
-//! claim               a restored cluster takes the place of the old one
-//! inheritance         the rules that a restored cluster takes over
+//! claim               a restored cluster takes the place of the old one, and inherits its rules
 //! seeding             a standby finds its chain, and loads a base
 //! replication         it applies the chain
 //! shared_store_proof  it shows that it uses the primary's store
@@ -34,10 +32,8 @@ mod deadline;
 mod decision;
 mod effects;
 mod fencing;
-mod inheritance;
 mod lost_writes;
 mod observations;
-mod order_error;
 pub(crate) mod pair;
 mod pause;
 mod plan;
@@ -73,8 +69,8 @@ use crate::{
 
 pub(crate) use self::witness_client::{ENDPOINTS_MAX, ProbedWitness, WitnessClient};
 pub use self::{
-    commands::CheckedOrder, observations::SiteObservations, order_error::RoleChangeError,
-    plan::RoleChangePlan, witness_client::WitnessError,
+    commands::CheckedOrder, observations::SiteObservations, plan::RoleChangePlan,
+    witness_client::WitnessError,
 };
 
 /// How long a command of this module may take to be applied, with fast links and disks.
@@ -431,5 +427,33 @@ impl Sites {
             rules_version: view.pair.gate_version,
             ..SiteReport::default()
         }
+    }
+}
+
+/// An order that has not led to the state that it asked for.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum RoleChangeError {
+    /// Nothing was changed, for this reason.
+    #[error("{0}")]
+    Refused(String),
+    /// It was begun and given up, for this reason; the roles are as before.
+    #[error("the change was given up, and {0}")]
+    Undone(String),
+    /// It was stored, or may have been, and has not ended as asked; this says how things stand.
+    #[error("{0}")]
+    Unfinished(String),
+}
+
+impl From<Obstacle> for RoleChangeError {
+    /// An obstacle rejects the order, with the obstacle's message and advice.
+    fn from(obstacle: Obstacle) -> Self {
+        Self::Refused(obstacle.to_string())
+    }
+}
+
+impl RoleChangeError {
+    /// Rejects an order because this site cannot commit anything.
+    fn no_quorum() -> Self {
+        Self::Refused("this site has no leader with a quorum; see mainstay status".to_owned())
     }
 }

@@ -19,9 +19,7 @@ mod credentials_file;
 mod environment;
 mod error_mapping;
 mod google;
-mod listing;
 mod location;
-mod open_error;
 mod s3;
 mod setup_error;
 mod transport;
@@ -39,7 +37,6 @@ use crate::store_url::{
 
 pub use environment::Environment;
 pub use location::{Location, LocationError};
-pub use open_error::OpenError;
 
 /// Opens the object store at `url`, or in the directory `url`, with the credentials that
 /// `environment` has. No call is made yet.
@@ -87,4 +84,28 @@ fn connect(location: &CloudLocation, environment: &Environment) -> Result<Bucket
         SetupError::NoCredentials(remedy) => OpenError::NoCredentials { place, remedy },
         other => OpenError::Settings { place, why: other.to_string() },
     })
+}
+
+/// Why an object store cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The URL cannot be used.
+    #[error(transparent)]
+    Location(#[from] LocationError),
+    /// There are no credentials for it.
+    #[error("there are no credentials for {place}: {remedy}")]
+    NoCredentials {
+        /// The store.
+        place: String,
+        /// Where they are looked for.
+        remedy: &'static str,
+    },
+    /// The settings contradict each other or are incomplete.
+    #[error("{place} cannot be used: {why}")]
+    Settings {
+        /// The store.
+        place: String,
+        /// What is wrong with them.
+        why: String,
+    },
 }

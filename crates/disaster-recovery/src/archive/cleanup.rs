@@ -152,8 +152,7 @@ mod tests {
         base::BaseSnapshotPart,
         inventory::ChainInventory,
         point::{RestorePoint, StoreFingerprint},
-        segment::{ChainEnd, Segment, SegmentContent},
-        tail::ChainTail,
+        segment::{ChainEnd, ChainTail, Segment, SegmentContent},
     };
 
     const WRITTEN_BY: Identity = Identity { cluster_id: 1, node_id: 2, epoch: 1 };

@@ -10,7 +10,7 @@ use crate::{
     Archive, ArchiveError,
     archive::{
         base::BaseSnapshot, object_names::BaseSnapshotName, point::RestorePoint, readable,
-        tail::ChainTail,
+        segment::ChainTail,
     },
 };
 

@@ -13,9 +13,8 @@ use crate::{
         object_names::BaseSnapshotName,
         point::RestorePoint,
         readable,
-        segment::{ChainEnd, ChainEndKind, Segment},
+        segment::{ChainEnd, ChainEndKind, ChainTail, Segment},
         site_record::SiteRecord,
-        tail::ChainTail,
     },
 };
 

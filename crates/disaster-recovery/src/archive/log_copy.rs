@@ -110,7 +110,7 @@ mod tests {
     use mainstay_world::{MemoryObjectStore, Scope};
 
     use super::*;
-    use crate::archive::{point::RestorePoint, tail::ChainTail};
+    use crate::archive::{point::RestorePoint, segment::ChainTail};
 
     /// Segment `number` has the entries `2 * number + 1` and `2 * number + 2`.
     fn segment(number: u64) -> Segment {

@@ -18,7 +18,7 @@ use crate::{
         base::{BaseSnapshot, BaseSnapshotPart, SnapshotPartBuffer},
         object_names::BaseSnapshotName,
         point::{RestorePoint, StoreFingerprint},
-        tail::ChainTail,
+        segment::ChainTail,
     },
     archiver::{chain_writer, shared_state::ArchiverShared},
 };

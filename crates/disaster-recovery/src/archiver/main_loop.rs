@@ -46,8 +46,8 @@ use crate::{
     archiver::{
         base_writer::BaseWriteError,
         chain_writer,
-        checkpoints::StateHashCheckpoints,
         maintenance::{ChainMaintenance, MaintenanceContext},
+        segment_builder::StateHashCheckpoints,
         shared_state::{ArchiverInputs, ArchiverOptions, ArchiverShared, PublishedArchiverState},
         status::ArchiveStatus,
     },

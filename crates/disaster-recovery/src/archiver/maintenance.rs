@@ -20,7 +20,7 @@ use crate::{
         object_names::BaseSnapshotName,
         point::RestorePoint,
         retention::{DAY_MS, RetentionRule},
-        tail::ChainTail,
+        segment::ChainTail,
     },
     archiver::{base_writer::BaseWriteError, shared_state::ArchiverShared},
 };

@@ -15,8 +15,8 @@ use crate::{
         hedging::StoreLatency,
         lineage::chain_of,
         object_names::BaseSnapshotName,
+        segment::ChainTail,
         site_record::{SiteRecord, fingerprint},
-        tail::ChainTail,
     },
     archiver::{BOUNDED_INTERVAL_MAX, status::ArchiveStatus},
 };

@@ -9,7 +9,6 @@
 mod error;
 pub(crate) mod old_members;
 pub mod relocation;
-mod report;
 
 use std::{
     collections::BTreeSet,
@@ -21,7 +20,7 @@ use bytes::Bytes;
 use mainstay_consensus::OfflineState;
 use mainstay_peer::{log_id::log_order_key, member_record::MemberRecord};
 use mainstay_repair::Salvage;
-use mainstay_storage::OfflineReader;
+use mainstay_storage::{LogPosition, OfflineReader};
 use mainstay_world::DataDirLock;
 
 use crate::{
@@ -30,10 +29,7 @@ use crate::{
     restore::restored_cluster::StateSource,
 };
 
-pub use self::{
-    error::RecoveryError,
-    report::{DirectoryReport, MemberReport, RecoveryReport},
-};
+pub use self::error::RecoveryError;
 
 /// The data directories of stopped nodes, and the state of the cluster according to the most
 /// complete one.
@@ -342,4 +338,65 @@ pub(crate) async fn open_directory(
     let reading = OfflineReader::open(disk).await;
     progress.end();
     reading.map_err(|source| RecoveryError::Unreadable { path: path.to_path_buf(), source })
+}
+
+/// The result of a survey, for the operator to decide on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecoveryReport {
+    /// The id of the old cluster.
+    pub cluster_id: u64,
+    /// The epoch of the old cluster.
+    pub epoch: u64,
+    /// The given directories.
+    pub directories: Vec<DirectoryReport>,
+    /// The index of the directory with the most complete log.
+    pub best: usize,
+    /// The members of the old cluster.
+    pub members: Vec<MemberReport>,
+    /// Whether the given directories are sound, and those of a quorum of the voters. Then no
+    /// acknowledged write is missing, and the nodes can simply be started.
+    pub is_quorum: bool,
+    /// The number of entries after the saved commit index of the best directory. The recovery keeps
+    /// them, whether they were acknowledged or not.
+    pub undecided: u64,
+    /// The keys whose values cannot be read.
+    pub lost_keys: Vec<Bytes>,
+    /// The store's revision.
+    pub revision: u64,
+    /// The wall clock at the last write, in milliseconds since 1970; 0 if there was none.
+    pub wall_ms: u64,
+}
+
+/// One of the given directories.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DirectoryReport {
+    /// Its path.
+    pub path: PathBuf,
+    /// The id of its node.
+    pub node_id: u64,
+    /// The name of its node.
+    pub name: String,
+    /// The last entry of its log.
+    pub last: Option<LogPosition>,
+    /// The saved commit index.
+    pub committed: Option<LogPosition>,
+    /// Whether the last write was torn by a power loss or is damaged. It is ignored.
+    pub torn: bool,
+    /// Whether the node was removed from its cluster.
+    pub removed: bool,
+    /// What is wrong with it, as clauses. If anything is, [`Self::last`] is its last intact entry.
+    pub damage: Vec<String>,
+}
+
+/// A member of the old cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberReport {
+    /// The node id.
+    pub id: u64,
+    /// Its member record.
+    pub record: MemberRecord,
+    /// Whether it is a voter.
+    pub voter: bool,
+    /// Whether its directory is among the given ones.
+    pub is_given: bool,
 }

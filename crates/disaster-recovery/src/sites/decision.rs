@@ -13,7 +13,7 @@ use mainstay_world::{self as world, Instant, planted, whole_ms, with_causes};
 
 use crate::{
     Archive, ArchiveError,
-    archive::{point::RestorePoint, rules_record::RulesRecord, tail::ChainTail},
+    archive::{point::RestorePoint, rules_record::RulesRecord, segment::ChainTail},
     sites::{
         SiteStepError, SiteView, Sites, fencing,
         replication::{self, StandbyReplicator},

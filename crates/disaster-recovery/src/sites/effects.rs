@@ -18,9 +18,8 @@ use crate::{
         lineage::reachable_in,
         point::{RestorePoint, elapsed_at_most},
         rules_record::Heir,
-        segment::Segment,
+        segment::{ChainTail, Segment},
         succession_record::SuccessionRecord,
-        tail::ChainTail,
     },
     sites::{SiteStepError, deadline::ORDER_VALID_FOR, decision::Decision, lost_writes},
 };

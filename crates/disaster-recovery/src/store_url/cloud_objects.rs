@@ -1,13 +1,14 @@
 //! A bucket behind the interface of `world`.
 
 use std::{
+    collections::BTreeSet,
     panic::AssertUnwindSafe,
     sync::atomic::{AtomicBool, Ordering},
 };
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use mainstay_world::{BoxFuture, ObjectError, ObjectErrorKind, ObjectStore};
+use mainstay_world::{BoxFuture, OBJECT_PAGE_MAX, ObjectError, ObjectErrorKind, ObjectStore};
 use object_store::{
     GetOptions, ObjectStoreExt as _, PutMode, PutOptions, list::PaginatedListOptions, path::Path,
 };
@@ -15,7 +16,6 @@ use object_store::{
 use crate::store_url::{
     cloud_setup::{Bucket, Client},
     error_mapping::{CallKind, ErrorResponse, already_exists, translate},
-    listing::ListingPage,
     location::CloudLocation,
 };
 
@@ -163,7 +163,7 @@ impl ObjectStore for CloudObjects {
                 page.add(&objects.collect::<Vec<_>>());
                 options.page_token = listed.page_token.filter(|token| !token.is_empty());
                 if options.page_token.is_none() || page.is_complete() {
-                    return Ok(page.into_names());
+                    return Ok(page.first.into_iter().collect());
                 }
             }
             let why = format!(
@@ -184,4 +184,54 @@ impl ObjectStore for CloudObjects {
             }
         })
     }
+}
+
+/// A page that is being collected; holds at most [`OBJECT_PAGE_MAX`] names between responses.
+///
+/// Services differ from the contract of `ObjectStore::list`: their responses may be short, hold
+/// directory markers, begin before the offset, or be unsorted. So responses are read until the page
+/// is full, and to the end if they are unsorted.
+struct ListingPage<'a> {
+    prefix: &'a str,
+    after: &'a str,
+    first: BTreeSet<String>,
+    /// The name that the service listed last.
+    previous: String,
+    is_unordered: bool,
+}
+
+impl<'a> ListingPage<'a> {
+    const fn new(prefix: &'a str, after: &'a str, is_unordered: bool) -> Self {
+        Self { prefix, after, first: BTreeSet::new(), previous: String::new(), is_unordered }
+    }
+
+    /// Adds the names and sizes of one response.
+    fn add(&mut self, response: &[(&str, u64)]) {
+        for (at, &(name, bytes)) in response.iter().enumerate() {
+            let next = response.get(at + 1).map_or("", |(name, _bytes)| *name);
+            if is_directory_marker(name, bytes, next) || !name.starts_with(self.prefix) {
+                continue;
+            }
+            self.is_unordered |= name < self.previous.as_str();
+            name.clone_into(&mut self.previous);
+            if name > self.after {
+                self.first.insert(name.to_owned());
+            }
+            if self.first.len() > OBJECT_PAGE_MAX {
+                self.first.pop_last();
+            }
+        }
+    }
+
+    /// Whether further responses cannot change the page.
+    fn is_complete(&self) -> bool {
+        self.first.len() == OBJECT_PAGE_MAX && !self.is_unordered
+    }
+}
+
+/// Whether this is an object `NAME/`, which consoles and copy tools make for each directory.
+/// `object_store` drops the slash, so a marker is told by being empty, which no object of an
+/// archive is, or by the content of its directory following it.
+fn is_directory_marker(name: &str, bytes: u64, next: &str) -> bool {
+    bytes == 0 || next.strip_prefix(name).is_some_and(|rest| rest.starts_with('/'))
 }

@@ -16,8 +16,7 @@ use crate::{
     archive::{
         digest::Digest,
         point::RestorePoint,
-        segment::{SEGMENT_BYTES_MAX, Segment},
-        tail::ChainTail,
+        segment::{ChainTail, SEGMENT_BYTES_MAX, Segment},
     },
     archiver::{
         main_loop::{ArchiverLoop, ArchivingError, STEP_INTERVAL_MAX},

@@ -15,7 +15,7 @@
 
 use mainstay_world::Instant;
 
-use crate::archive::{point::RestorePoint, tail::ChainTail};
+use crate::archive::{point::RestorePoint, segment::ChainTail};
 
 /// Where the chain ends, as far as this node knows, and so where the next segment goes.
 ///

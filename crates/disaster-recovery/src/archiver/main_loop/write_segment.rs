@@ -11,7 +11,11 @@ use tracing::warn;
 
 use crate::{
     Archive, ArchiveError,
-    archive::{PUT_TIMEOUT, point::RestorePoint, segment::Segment, tail::ChainTail},
+    archive::{
+        PUT_TIMEOUT,
+        point::RestorePoint,
+        segment::{ChainTail, Segment},
+    },
     archiver::{
         main_loop::{
             ArchiverLoop, ArchivingError, PAUSE_MIN, STEP_INTERVAL_MAX,

@@ -11,16 +11,23 @@
 //! At a standby, the restore of the newest point also counts as its promotion drill, and the result
 //! is recorded in the history of the site.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf, process::Stdio, sync::Arc,
+    time::Duration,
+};
 
 use mainstay_api::{Drill, DrillPoint};
 use mainstay_consensus::Status;
 use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole};
-use mainstay_world::{BoxFuture, random_u64, wall_clock_ms, whole_ms};
+use mainstay_world::{BoxFuture, Instant, random_u64, wall_clock_ms, whole_ms};
+use serde_json::Value;
 use tracing::{info, warn};
 
-use super::{restore_process::RestoreProcess, schedule::next_time};
-use crate::{Sites, jobs::restore_obstacle};
+use super::next_time;
+use crate::{
+    Sites,
+    jobs::{own_command, restore_obstacle},
+};
 
 /// What restore drills need of the node's monitoring.
 pub trait DrillMonitor: Send + Sync {
@@ -123,17 +130,48 @@ impl RestoreDrills {
         self.sites.log().staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms)
     }
 
+    /// Restores `revision`, or the newest point, and completes `drill` with the result.
     async fn restore(&self, drill: Drill, revision: Option<u64>) -> Drill {
         let written = self.sites.replica().read(|store| (store.revision(), store.wall_ms()));
-        let process = RestoreProcess {
-            program: &self.program,
-            from: &self.from,
-            key_file: self.key_file.as_deref(),
-            cluster_id: self.sites.archiver().status().chain,
-            revision,
-            scratch: &self.scratch,
-        };
-        process.run(drill, written).await
+        let chain = self.sites.archiver().status().chain;
+        let began = Instant::now();
+        let restored =
+            mainstay_world::timeout(RESTORE_MAX, self.run_restore(chain, revision)).await;
+        let restored = restored.unwrap_or(Err(DrillFailure::Timeout));
+        let drill = Drill { restore_ms: whole_ms(began.elapsed()), ..drill };
+        match restored.and_then(|document| completed(drill.clone(), &document, written)) {
+            Ok(drill) => drill,
+            Err(error) => Drill { error: Some(error.to_string()), ..drill },
+        }
+    }
+
+    /// Runs `mainstay restore` for `revision`, or for the newest point, and returns its report.
+    async fn run_restore(&self, chain: u64, revision: Option<u64>) -> Result<Value, DrillFailure> {
+        // The restore keeps its temporary files in the nearest directory that exists.
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.scratch);
+        made.map_err(|error| DrillFailure::Scratch(self.scratch.clone(), error))?;
+        let mut command = own_command(&self.program);
+        command
+            .args(["restore", "--low-priority", "--yes", "--output", "json", "--name", "drill"])
+            // The copy never takes the cluster's place, so it gives up nothing.
+            .arg("--accept-loss")
+            .args(["--from", &self.from, "--cluster", &chain.to_string(), "--into"])
+            .arg(self.scratch.join("state"))
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        if let Some(key_file) = &self.key_file {
+            command.arg("--archive-key-file").arg(key_file);
+        }
+        if let Some(revision) = revision {
+            command.args(["--revision", &revision.to_string()]);
+        }
+        let ended = command.output().await;
+        let ended = ended.map_err(DrillFailure::NotStarted)?;
+        if !ended.status.success() {
+            let stderr = String::from_utf8_lossy(&ended.stderr);
+            return Err(DrillFailure::Restore { message: error_of(&stderr) });
+        }
+        Ok(serde_json::from_slice(&ended.stdout)?)
     }
 
     /// A revision that the archive can restore, before the newest; `None` if there is none, or this
@@ -182,4 +220,108 @@ fn is_drill_node(status: &Status) -> bool {
     let healthy = status.members.values().filter(|member| member.healthy).map(|member| member.id);
     let chosen = healthy.filter(|id| Some(*id) != status.leader).min();
     chosen.or(status.leader) == Some(status.node_id)
+}
+
+/// The longest time for a restore: 64 GiB at 5 MB/s.
+const RESTORE_MAX: Duration = Duration::from_secs(4 * 3_600);
+
+/// The part of an error that is kept.
+const ERROR_BYTES_MAX: usize = 2_000;
+
+/// Why a drill has failed.
+#[derive(Debug, thiserror::Error)]
+enum DrillFailure {
+    #[error("{} cannot be made: {}", .0.display(), .1)]
+    Scratch(PathBuf, std::io::Error),
+    #[error("the restore cannot be started: {0}")]
+    NotStarted(std::io::Error),
+    #[error("the restore did not end within {} s", RESTORE_MAX.as_secs())]
+    Timeout,
+    #[error("{message}")]
+    Restore { message: String },
+    #[error("the report of the restore cannot be read: {0}")]
+    Report(#[from] serde_json::Error),
+    #[error("the report of the restore has no number at {0}")]
+    NoNumber(&'static str),
+    #[error("the point was restored, but {why}")]
+    Unreadable { why: String },
+}
+
+/// Adds the results in the report of a restore to `drill`. `written` is the revision of the cluster,
+/// and the time of the last write in it, when the restore began.
+fn completed(drill: Drill, document: &Value, written: (u64, u64)) -> Result<Drill, DrillFailure> {
+    let number = |field: &'static str| {
+        let text = document.pointer(field).and_then(Value::as_str);
+        let number = text.and_then(|text| text.parse::<u64>().ok());
+        number.ok_or(DrillFailure::NoNumber(field))
+    };
+    if let Some(why) = document["unreadable"].as_str() {
+        return Err(DrillFailure::Unreadable { why: why.to_owned() });
+    }
+    let revision = number("/newest/revision")?;
+    let wall_ms = document["newest"]["wall_ms"].as_u64();
+    let wall_ms = wall_ms.ok_or(DrillFailure::NoNumber("/newest/wall_ms"))?;
+    // The revision is 0 if the archive does not know it.
+    let is_behind = if revision == 0 { wall_ms < written.1 } else { revision < written.0 };
+    Ok(Drill {
+        revision: number("/revision")?,
+        hashes_compared: number("/hashes_compared")?,
+        // A clock that was set back does not undo a loss.
+        lost_ms: if is_behind { wall_clock_ms().saturating_sub(wall_ms).max(1) } else { 0 },
+        ..drill
+    })
+}
+
+/// The error in what the program wrote to standard error.
+fn error_of(stderr: &str) -> String {
+    let documents = stderr.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+    let mut errors = documents.filter_map(|line| line["error"].as_str().map(str::to_owned));
+    let mut error = errors.next().unwrap_or_else(|| stderr.trim().to_owned());
+    error.truncate(error.floor_char_boundary(ERROR_BYTES_MAX));
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn writes_that_are_not_archived_yet_count_as_lost() {
+        let now_ms = wall_clock_ms();
+        let document = |revision: &str, age_ms: u64| {
+            let wall_ms = now_ms - age_ms;
+            let newest = json!({ "revision": revision, "wall_ms": wall_ms });
+            json!({ "revision": "7", "hashes_compared": "3", "newest": newest })
+        };
+        let drill = |document, written| {
+            completed(Drill::default(), &document, written).expect("the report is complete")
+        };
+        let lost = |document, written| drill(document, written).lost_ms;
+        assert_eq!(lost(document("9", 60_000), (9, now_ms - 60_000)), 0, "nothing came after it");
+        assert!(lost(document("8", 60_000), (9, now_ms)) >= 60_000);
+        assert!(lost(document("8", 0), (9, now_ms - 60_000)) > 0, "the clock was set back");
+        let drill = drill(document("9", 0), (9, now_ms));
+        assert_eq!((drill.revision, drill.hashes_compared), (7, 3));
+    }
+
+    #[test]
+    fn a_report_that_does_not_show_the_newest_point_fails_the_drill() {
+        let newest = json!({ "revision": "7", "wall_ms": 1 });
+        for document in [
+            json!({ "revision": "7", "hashes_compared": "3" }),
+            json!({ "revision": "7", "hashes_compared": "3", "newest": newest, "unreadable": "x" }),
+        ] {
+            assert!(completed(Drill::default(), &document, (7, 1)).is_err(), "{document}");
+        }
+    }
+
+    #[test]
+    fn the_error_is_extracted_from_the_output_of_the_program() {
+        let stderr = "{\"note\":\"x\"}\n{\"error\":\"the archive is empty\"}\n";
+        assert_eq!(error_of(stderr), "the archive is empty");
+        assert_eq!(error_of("killed\n"), "killed");
+        assert_eq!(error_of(&"é".repeat(3_000)).len(), ERROR_BYTES_MAX);
+    }
 }

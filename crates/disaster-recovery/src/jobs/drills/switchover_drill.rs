@@ -8,7 +8,7 @@ use mainstay_kv::SiteEventKind;
 use mainstay_world::wall_clock_ms;
 use tracing::warn;
 
-use super::schedule::next_time;
+use super::next_time;
 use crate::{RoleChange, Sites};
 
 /// The share of the error budget that must be left for a switchover drill, in per cent.

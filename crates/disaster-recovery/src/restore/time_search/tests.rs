@@ -15,8 +15,7 @@ use crate::{
         base::{BaseSnapshot, BaseSnapshotPart, SnapshotPartBuffer},
         object_names::BaseSnapshotName,
         point::StoreFingerprint,
-        segment::{ChainEnd, ChainEndKind},
-        tail::ChainTail,
+        segment::{ChainEnd, ChainEndKind, ChainTail},
     },
     restore::{RestoredState, restore, time_search::*},
 };

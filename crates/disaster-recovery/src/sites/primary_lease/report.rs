@@ -16,7 +16,7 @@ use tracing::{info, warn};
 
 use crate::{
     ArchiveError,
-    archive::{object_names::ObjectNames, tail::ChainTail},
+    archive::{object_names::ObjectNames, segment::ChainTail},
     sites::{SiteView, Sites, WitnessClient, WitnessError, observations::STANDBY_SILENCE_MAX},
 };
 
