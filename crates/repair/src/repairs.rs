@@ -15,7 +15,7 @@ use crate::{
     events::{REPAIR_EVENTS, RepairEvent},
     mode::RepairMode,
     record::Pending,
-    running::node::RunningNode,
+    running::RunningNode,
     scrub_state::{ScrubOptions, ScrubPart, ScrubPass, ScrubResults, ScrubState},
     start::{StartRepair, rebuild},
     state::{RepairState, RepairStatus},

@@ -4,7 +4,7 @@
 //! with the help of the other members. `policy` chooses the next step, and `task` carries it out.
 //! `files` and `values` are the steps that need no restart. A step that takes the node out of its
 //! cluster needs a `grant`. `only_copy` keeps a node up whose memory is all that is left.
-//! `copy_requests` and `value_copies` serve the repairs of other nodes.
+//! `copy_requests` serves the repairs of other nodes.
 
 mod comparison;
 mod copy_requests;
@@ -13,24 +13,48 @@ mod files;
 mod grant;
 mod grant_rules;
 mod lost_writes;
-pub(crate) mod node;
 pub(crate) mod only_copy;
 mod policy;
 mod scrub;
 mod task;
-mod value_copies;
 mod values;
 mod verdict;
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use mainstay_consensus::RepairInput;
-use mainstay_peer::message::{PeerRequest, PeerResponse};
-use mainstay_world as world;
+use mainstay_consensus::{ClusterMember, RepairInput};
+use mainstay_peer::{
+    link::peers::Peers,
+    message::{CopyRequest, CopyResponse, LogOutline, PeerRequest, PeerResponse},
+};
+use mainstay_replica::shared_store::SharedStore;
+use mainstay_storage::Storage;
+use mainstay_world::{self as world, Buggify, Disk};
 use tokio::sync::mpsc;
 
-use self::{comparison::ComparisonTask, node::RunningNode};
-use crate::{events::RepairStep, scrub_state::ScrubRequests};
+use self::comparison::ComparisonTask;
+use crate::{
+    events::RepairStep,
+    mode::RepairMode,
+    scrub_state::{ScrubOptions, ScrubRequests, ScrubState},
+    state::RepairState,
+};
+
+/// A running node, as its repair sees it; cheap to clone.
+#[derive(Clone)]
+pub(crate) struct RunningNode {
+    pub(crate) member: ClusterMember,
+    pub(crate) storage: Storage,
+    pub(crate) store: SharedStore,
+    pub(crate) peers: Peers,
+    pub(crate) mode: RepairMode,
+    /// The I/O queue that the log does not wait for.
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) state: Arc<RepairState>,
+    pub(crate) buggify: Buggify,
+    pub(crate) scrub_options: ScrubOptions,
+    pub(crate) scrub: Arc<ScrubState>,
+}
 
 impl RunningNode {
     /// Spawns all tasks that find and repair damage. `inputs` brings what peers and consensus ask
@@ -91,11 +115,37 @@ impl RunningNode {
             _ => PeerResponse::Refused("that is no call about a repair".to_owned()),
         }
     }
+
+    /// Asks the member `id` for the *outline* of its log: the terms of its entries, and its end.
+    /// `None` if the member gives no outline.
+    ///
+    /// A leader's outline also says whether that leader is current. A leader in `term` or a later
+    /// term says so immediately; one in an earlier term first asks a quorum. Pass 0 for `term` to
+    /// skip that check.
+    async fn outline_of(&self, id: u64, term: u64) -> Option<Box<LogOutline>> {
+        match self.ask_for_copy(id, CopyRequest::Outline { term }).await? {
+            CopyResponse::Outline(outline) => Some(outline),
+            _ => None,
+        }
+    }
+
+    /// Asks the member `id` for a part of its data; `None` if it declines or is silent.
+    async fn ask_for_copy(&self, id: u64, request: CopyRequest) -> Option<CopyResponse> {
+        match self.call(id, &PeerRequest::Copies(request)).await? {
+            PeerResponse::Copies(response) => Some(response),
+            _ => None,
+        }
+    }
+
+    /// Sends `request` to the member `id`; `None` if the call fails.
+    async fn call(&self, id: u64, request: &PeerRequest) -> Option<PeerResponse> {
+        self.peers.links.find(id)?.forward.call(request).await.ok()
+    }
 }
 
 /// The voters 1 to `count`, as the first sees them while it has no link to any other.
 #[cfg(test)]
-fn peers_without_links(count: u64) -> mainstay_peer::link::peers::Peers {
+fn peers_without_links(count: u64) -> Peers {
     use mainstay_peer::{
         connection::handshake::LocalIdentity,
         link::PeerLinks,
@@ -113,5 +163,5 @@ fn peers_without_links(count: u64) -> mainstay_peer::link::peers::Peers {
         ..LocalIdentity::stranger("n")
     };
     let links = Arc::new(PeerLinks::new(Arc::new(mainstay_world::RealNet), Arc::new(own)));
-    mainstay_peer::link::peers::Peers { node_id: 1, links, membership }
+    Peers { node_id: 1, links, membership }
 }

@@ -12,7 +12,7 @@ use tracing::warn;
 
 use crate::{
     copies::{self, CopyRefusal},
-    running::{node::RunningNode, value_copies},
+    running::{RunningNode, values},
 };
 
 impl RunningNode {
@@ -47,7 +47,7 @@ impl RunningNode {
                 Ok(CopyResponse::SnapshotPrepared)
             }
             CopyRequest::Value { revision, sub_revision } => {
-                let value = value_copies::serve(&self.store, (revision, sub_revision)).await;
+                let value = values::serve(&self.store, (revision, sub_revision)).await;
                 value.map(CopyResponse::Value)
             }
         }

@@ -7,7 +7,7 @@ use mainstay_replica::damage::{Damage, FileDamage};
 use mainstay_storage::{MissingFile, PEER_SECRET_FILE, StorageFailure};
 use mainstay_world as world;
 
-use crate::running::node::RunningNode;
+use crate::running::RunningNode;
 
 /// How often a node that writes checks that its files still exist.
 const PRESENCE_INTERVAL: Duration = Duration::from_secs(1);

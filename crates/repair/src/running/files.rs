@@ -16,7 +16,7 @@ use mainstay_storage::{
 };
 use mainstay_world::{self as world, Instant};
 
-use crate::{events::RepairStep, running::node::RunningNode};
+use crate::{events::RepairStep, running::RunningNode};
 
 /// How long to wait until the entries of a damaged segment are applied, and then until they are
 /// archived. A leader lets the ticks of an idle cluster wait for a minute, and a follower looks at

@@ -15,8 +15,8 @@ use mainstay_peer::message::{
 use mainstay_world::{self as world, NodeEvent, planted};
 
 use crate::running::{
+    RunningNode,
     grant_rules::{Denial, decide},
-    node::RunningNode,
 };
 
 /// Why a member may not leave for a repair now, as a clause.

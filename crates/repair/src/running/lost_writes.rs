@@ -17,7 +17,7 @@ use mainstay_replica::damage::{Damage, Fork, LostWrites};
 use mainstay_storage::{LogEntry, TermSpan};
 use mainstay_world as world;
 
-use crate::running::node::RunningNode;
+use crate::running::RunningNode;
 
 /// The pause before a comparison is repeated.
 const EXAMINATION_PAUSE: Duration = Duration::from_secs(1);

@@ -11,7 +11,7 @@ use mainstay_storage::LogPosition;
 use mainstay_world as world;
 use tracing::error;
 
-use crate::running::{file_watch::missing_files, node::RunningNode};
+use crate::running::{RunningNode, file_watch::missing_files};
 
 /// The pause between two checks.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -19,8 +19,8 @@ use tracing::debug;
 
 use crate::{
     running::{
+        RunningNode,
         file_watch::{damaged_secret, follow_reads, follow_removals, missing_files},
-        node::RunningNode,
     },
     scrub_state::{ScrubFailure, ScrubOptions, ScrubPart, ScrubPass, ScrubRequests, ScrubResults},
 };

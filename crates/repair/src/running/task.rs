@@ -14,8 +14,8 @@ use crate::{
     mode::RepairMode,
     record::{Action, Pending, RepairRecord},
     running::{
+        RunningNode,
         lost_writes::LeaderLog,
-        node::RunningNode,
         only_copy::another_voter_has_the_state,
         policy::{Facts, Step, next_step},
         values::fetch_damaged,
