@@ -5,16 +5,17 @@
 
 mod checks;
 mod findings;
-mod observation;
 #[cfg(test)]
 mod tests;
 
-use mainstay_api::Finding;
+use mainstay_api::{Finding, NodeReport};
 
-pub use self::observation::{ClockOffset, Observation};
 use crate::{
-    condition::Diagnosis, deployment::Deployment, rules::diagnose_with, state::Severity,
-    view::Unanswered,
+    condition::Diagnosis,
+    deployment::Deployment,
+    rules::diagnose_with,
+    state::Severity,
+    view::{NodeView, Unanswered},
 };
 
 /// What follows from the responses of the nodes.
@@ -43,4 +44,38 @@ pub fn judge(responses: &[Result<Observation, Unanswered>], now_ms: u64) -> Judg
     let diagnosis = diagnose_with(&deployment, &failed);
     let findings = findings::list(responses, &deployment, &diagnosis, &results);
     Judgement { deployment, diagnosis, findings }
+}
+
+/// What one node has reported.
+#[derive(Debug, Clone, PartialEq)]
+#[non_exhaustive]
+pub struct Observation {
+    /// Its part of the model.
+    pub view: NodeView,
+    /// Its measurements.
+    pub node: NodeReport,
+    /// Its wall clock.
+    pub clock: ClockOffset,
+}
+
+/// The difference between a node's wall clock and this machine's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClockOffset {
+    /// How far the node's clock is ahead, in milliseconds.
+    pub offset_ms: i64,
+    /// The maximum error of the offset: half of the round trip.
+    pub uncertainty_ms: u64,
+}
+
+impl Observation {
+    /// The observation that has these parts.
+    #[must_use]
+    pub const fn new(view: NodeView, node: NodeReport, clock: ClockOffset) -> Self {
+        Self { view, node, clock }
+    }
+
+    /// The name of the node, or its id if it has none.
+    fn name(&self) -> String {
+        self.node.name.clone().unwrap_or_else(|| self.node.id.to_string())
+    }
 }

@@ -2,18 +2,16 @@
 //! a cause is listed below it instead of being reported again.
 //!
 //! This file has the rules about the whole deployment, `cluster` those about one cluster and its
-//! members, `integrity` those about damage, `warnings` those about what has not failed yet,
-//! `ceilings` those about links and disks that are too slow, `replication` those about a log that does
+//! members, `repairs` those about damage and its repair, `warnings` those about what has not failed
+//! yet, such as links and disks that are too slow, `replication` those about a log that does
 //! not flow, `facts` those that are rows of the table, `options` those about options that differ,
 //! `failed_checks` the one about the doctor's checks, and `sites` those about two sites, the witness
 //! and the archive. When no site takes writes, `way_out` puts the command that ends the outage at the
 //! head of the advice.
 
-mod ceilings;
 mod cluster;
 mod facts;
 mod failed_checks;
-mod integrity;
 mod options;
 mod repairs;
 mod replication;

@@ -3,7 +3,7 @@
 
 use mainstay_api::{Finding, Verdict};
 
-use super::{checks, observation::Observation};
+use super::{Observation, checks};
 use crate::{
     condition::{Condition, Diagnosis},
     deployment::{Deployment, MemberState, Site, SiteRole},

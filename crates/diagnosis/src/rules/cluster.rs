@@ -16,7 +16,7 @@ const LOST_NODE: &str = "runbook/lost-node.md";
 const WIPED_NODE: &str = "runbook/wiped-node.md";
 
 pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition> {
-    let (mut conditions, mut too_slow) = (Vec::new(), super::ceilings::conditions(site));
+    let (mut conditions, mut too_slow) = (Vec::new(), super::warnings::beyond_ceilings(site));
     if site.leader.is_none() {
         conditions.push(no_quorum(deployment, site, &mut too_slow));
         conditions.extend(site.members.iter().filter_map(storage_failed));
@@ -31,7 +31,7 @@ pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition>
         conditions.extend(read_only(site));
     }
     conditions.extend(too_slow);
-    conditions.extend(super::integrity::conditions(site));
+    conditions.extend(super::repairs::of_damage(site));
     conditions.extend(super::facts::conditions(site));
     conditions.extend(super::warnings::conditions(site));
     let has_neighbour = deployment.sites.len() > 1 || site.role != SiteRole::Single;

@@ -21,6 +21,7 @@ use mainstay_kv::COLD_LEN_MIN;
 use mainstay_world::Instant;
 use prost::Message as _;
 
+pub use self::speed::DiskSpeed;
 use self::{live_database::LiveDatabase, speed::Sample};
 use crate::{
     bbolt::ReadError,
@@ -35,8 +36,6 @@ use crate::{
     },
     db_file::reader::{SavedDatabaseError, entries},
 };
-
-pub use self::speed::DiskSpeed;
 
 /// What a version takes of memory besides its key, and a value below [`COLD_LEN_MIN`].
 const VERSION_BYTES: u64 = 192;
