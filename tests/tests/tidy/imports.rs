@@ -14,19 +14,6 @@ type Imports = BTreeMap<String, BTreeSet<String>>;
 /// The segments of a path in Rust code.
 type Segments = Vec<String>;
 
-/// The folders whose modules still import each other in a circle. Do not add to this list.
-const FOLDERS_WITH_CIRCLES: &[&str] = &[
-    "chaos/src/driver",
-    "chaos/src/report",
-    "chaos/src/scenarios",
-    "chaos/src/workload",
-    "crates/cli/src/commands",
-    "crates/cli/src/commands/recovery",
-    "crates/http/src/server",
-    "crates/http/src/server/authority",
-    "crates/node/src/config",
-];
-
 /// The layers of `consensus`, lowest first: a module imports from its own layer and those before it.
 /// Modules that are not listed are above all layers.
 const LAYERS: &[&[&str]] = &[
@@ -47,13 +34,7 @@ const LAYERS: &[&[&str]] = &[
 fn sibling_modules_do_not_import_each_other_in_a_circle() {
     for manifest in manifests() {
         let directory = manifest.with_file_name("src");
-        let mut imports = imports(&directory);
-        imports.retain(|module, _imported| {
-            let file = directory.join(module);
-            let folder = relative(file.parent().expect("a module is in a folder"));
-            !FOLDERS_WITH_CIRCLES.contains(&folder.as_str())
-        });
-        let circles = in_circles(imports);
+        let circles = in_circles(imports(&directory));
         assert!(circles.is_empty(), "{} has circles of imports: {circles:?}", relative(&directory));
     }
 }

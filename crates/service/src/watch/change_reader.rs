@@ -17,7 +17,7 @@ const SLICE_BYTES: usize = 256 * 1024;
 pub(crate) trait ChangeSource: Send + Sync + 'static {
     /// Reads whole revisions of the keys of `range` from `from_revision` on, up to about
     /// `bytes_max`. A large revision is read in parts, see
-    /// [`Store::changes_in_parts`](mainstay_kv::Store).
+    /// [`Store::stored_changes`](mainstay_kv::Store).
     fn changes_of(
         &self,
         range: &KeyRange,
