@@ -51,7 +51,7 @@ pub(crate) fn response(handled: Result<UnaryResponse, Status>) -> Response<EtcdR
 }
 
 /// The first frames of a body.
-type FirstFrames<B> = Box<[Option<Result<Frame<Bytes>, <B as HttpBody>::Error>>; 2]>;
+type FirstFrames<B> = Box<[Option<Result<Frame<Bytes>, <B as HttpBody>::Error>>]>;
 
 /// Reads a body that is a single message. From any other body, returns the frames that were read.
 pub(crate) async fn read_message<B>(body: &mut B) -> Result<Bytes, FirstFrames<B>>
@@ -81,7 +81,7 @@ pub(crate) fn replayed<B: HttpBody<Data = Bytes>>(
     read: FirstFrames<B>,
     rest: B,
 ) -> impl HttpBody<Data = Bytes, Error = B::Error> {
-    StreamBody::new(stream::iter((*read).into_iter().flatten()).chain(BodyStream::new(rest)))
+    StreamBody::new(stream::iter(read.into_iter().flatten()).chain(BodyStream::new(rest)))
 }
 
 /// The body of a response of the etcd API.
