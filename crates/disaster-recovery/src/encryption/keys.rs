@@ -169,7 +169,7 @@ mod tests {
         }
         assert_eq!(
             format!("{:?}", EncryptionKeys::parse(KEY).unwrap()),
-            "EncryptionKeys { entries: [Key(Key(def4f45b9cd456f8))] }"
+            "EncryptionKeys { entries: [Some(Key(def4f45b9cd456f8))] }"
         );
     }
 
