@@ -193,7 +193,7 @@ impl Call {
             Ok(_done) => entry.done(),
             // An entry without an outcome says just that.
             Err(problem) if problem.code() == ErrorCode::OutcomeUnknown => {}
-            Err(problem) => entry.refused(&problem.detail()),
+            Err(problem) => entry.refused(&problem.detail_for_logs()),
         }
         result
     }

@@ -32,6 +32,8 @@ pub struct ProblemDetails {
     pub allow: Option<HeaderValue>,
     /// Whether this repeats the response to an earlier request.
     pub repeated: bool,
+    /// The detail before its advice was translated from commands to requests, if that was needed.
+    pub untranslated: Option<String>,
 }
 
 impl Problem {
@@ -42,9 +44,10 @@ impl Problem {
         title: &'static str,
         detail: impl Into<String>,
     ) -> Self {
-        let mut detail = detail.into();
+        let (mut detail, mut untranslated) = (detail.into(), None);
         // Spares frequent errors, such as that for a missing key, the search for each term.
         if detail.contains("mainstay ") || detail.contains("--") {
+            untranslated = Some(detail.clone());
             detail = error_advice::for_http(detail);
         }
         let document = mainstay_api::Problem {
@@ -57,7 +60,9 @@ impl Problem {
             reason: None,
             compact_revision: None,
         };
-        document.into()
+        let mut problem = Self::from(document);
+        problem.0.untranslated = untranslated;
+        problem
     }
 
     /// A request that the present state does not allow.
@@ -224,6 +229,11 @@ impl Problem {
         &self.0.document.detail
     }
 
+    /// Its detail with commands as advice, for the audit log.
+    pub(crate) fn detail_for_logs(&self) -> &str {
+        self.0.untranslated.as_deref().unwrap_or(self.detail())
+    }
+
     /// Its parts, for a response.
     pub fn into_details(self) -> ProblemDetails {
         *self.0
@@ -238,6 +248,7 @@ impl From<mainstay_api::Problem> for Problem {
             members: Map::new(),
             allow: None,
             repeated: false,
+            untranslated: None,
         }))
     }
 }

@@ -52,7 +52,13 @@ impl<'a> Page<'a> {
             let Some(name) = field.metric else { continue };
             let kind = if field.is_counter { MetricType::Counter } else { MetricType::Gauge };
             let known = rows.iter().filter_map(|(labels, values)| {
-                Some((labels.clone(), in_base_unit(field, &values[at])?))
+                Some(match in_base_unit(field, &values[at])? {
+                    // As in `gauges`, a gauge with labels is always written as a fraction.
+                    Value::Whole(number) if N > 0 && !field.is_counter => {
+                        (labels.clone(), Value::Real(number as f64))
+                    }
+                    value => (labels.clone(), value),
+                })
             });
             let known: Vec<_> = known.collect();
             if N > 0 || !known.is_empty() {

@@ -34,7 +34,8 @@ async fn submit_compaction(call: Call, revision: &str) -> Result<String, Problem
     let oldest = compact(call, form_value("compact", revision)?).await?.outcome;
     Ok(if dry_run {
         format!(
-            "Revisions before {oldest} could no longer be read or watched; every key keeps its present value"
+            "Revisions before {oldest} could no longer be read or watched; every key keeps its \
+             present value"
         )
     } else {
         format!("The history begins at revision {oldest}")

@@ -65,7 +65,7 @@ pub fn unknown_route(path: &str) -> Problem {
 /// The response for `problem`, with the common `headers`.
 pub(crate) fn respond(problem: Problem, mut headers: HeaderMap) -> Response<Body> {
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
-    let ProblemDetails { document, members, allow, repeated } = problem.into_details();
+    let ProblemDetails { document, members, allow, repeated, .. } = problem.into_details();
     if document.status == StatusCode::UNAUTHORIZED.as_u16() {
         // This header makes browsers prompt for a name and a password.
         headers.insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"mainstay\""));
