@@ -9,8 +9,6 @@
 //! 3. `verdict` gives the history to the checkers that the simulator uses.
 //! 4. The [`RoundReport`] goes into the [`Summary`], the [`Metrics`] and, after a violation,
 //!    [`save_history`].
-//!
-//! This crate is internal: its interface may change in any version.
 
 pub mod calls;
 mod discovery;
