@@ -2,7 +2,10 @@
 
 use std::io::{self, Read as _};
 
-use mainstay_etcd_migration::{bbolt::{FileBytes, FileLayoutPlanner, FileReader, FileWriter}, SavedDatabase};
+use mainstay_etcd_migration::{
+    SavedDatabase,
+    bbolt::{FileBytes, FileLayoutPlanner, FileReader, FileWriter},
+};
 
 struct Memory<'a>(&'a [u8]);
 
@@ -20,7 +23,8 @@ pub(crate) fn run(input: &[u8]) -> bool {
     if let Ok(Some(mut entries)) = file.bucket("key") {
         while let Ok(Some(_entry)) = entries.next() {}
     }
-    SavedDatabase::read(Memory(input), input.len() as u64).is_ok()
+    SavedDatabase::read_trimming(&mut Memory(input), input.len() as u64, &mut |_store| Ok(()))
+        .is_ok()
 }
 
 /// Files whose keys fit into one leaf, and need a branch with overflow pages.
