@@ -1,5 +1,5 @@
 //! Compares places for values that leave the memory, on the pods of `mainstay bench`; ADR 33 has the
-//! results. Run `cargo run --release -p mainstay-bench --example cold_values -- STEP DIRECTORY`,
+//! results. Run `cargo run --release -p mainstay-tools --example cold_values -- STEP DIRECTORY`,
 //! followed by `incompressible` for random bytes.
 //!
 //! | step | does |
