@@ -81,11 +81,13 @@ async fn each_watch_on_a_stream_delivers_the_events_that_it_requested() {
 #[tokio::test]
 async fn a_watch_from_a_compacted_revision_receives_the_compaction_revision() {
     let cluster = cluster().await;
-    let mut client = client(&cluster).await;
+    let mut client = client_of(&cluster, &[0]).await;
     client.put("k", "1", None).await.expect("is written");
     let kept = client.put("k", "2", None).await.expect("is written");
     let kept = kept.header().expect("has a header").revision();
     client.compact(kept, None).await.expect("is compacted");
+    // A node that has not applied the compaction yet would still send the history.
+    client.get("k", None).await.expect("the node has caught up");
     let options = WatchOptions::new().with_start_revision(kept - 1);
     let mut stream = client.watch("k", Some(options)).await.expect("is a stream");
     let told = in_time("the end", async {
