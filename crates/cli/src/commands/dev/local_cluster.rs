@@ -264,7 +264,7 @@ async fn wait_until_up(
     members::wait_for_responses(layout, nodes, start).await?;
     for cluster in nodes.chunk_by_mut(|one, other| one.plan.is_peer_of(&other.plan)) {
         let left = START_MAX.saturating_sub(start.elapsed());
-        leaders.push(timeout(left, members::first_leader(cluster, layout.is_new)).await.ok());
+        leaders.push(timeout(left, members::first_leader(cluster, layout)).await.ok());
     }
     while leaders.len() > 1 && invitation.is_none() && start.elapsed() < 2 * START_MAX {
         sleep(leader_monitor::POLL).await;

@@ -65,6 +65,17 @@ async fn a_command_runs_beside_steps_that_overlap_and_a_bound_that_is_exceeded_f
 
 #[tokio::test]
 #[ignore = "second tier"]
+async fn the_announced_first_leader_leads_so_that_killing_it_breaks_a_bound_on_elections() {
+    let text = "topology = { zones = { fra = 1, ams = 1, lon = 1 }, first_leader = 'lon' }
+        step = [{ fault = 'kill', on = 'lon', for = '1s' }, { writes = 3 }]
+        expect = { elections = 0 }";
+    let played = play(text, &[]).await;
+    let said = &played.expect_exit(1).stderr;
+    assert!(said.contains("n3 leads first") && said.contains("FAILED: elections is"), "{said}");
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
 async fn a_command_that_has_met_no_fault_fails_the_run() {
     let call = format!("{PROGRAM} put k v --timeout 1m");
     let late = format!("{call}; until [ -e \"$MAINSTAY_STEPS_DONE\" ]; do sleep 0.1; done; {call}");

@@ -244,9 +244,8 @@ impl DevClusterLayout {
 
     /// `NAME=PEER,...`, the same list for every node of a cluster.
     pub(super) fn bootstrap(&self, own: &NodeConfig) -> String {
-        let mut peers: Vec<_> = self.nodes.iter().filter(|plan| plan.is_peer_of(own)).collect();
-        peers.sort_by_key(|plan| !self.first_leaders.contains(&plan.name));
-        let entries = peers.iter().map(|plan| format!("{}={}", plan.name, plan.peer_addr));
+        let peers = self.nodes.iter().filter(|plan| plan.is_peer_of(own));
+        let entries = peers.map(|plan| format!("{}={}", plan.name, plan.peer_addr));
         entries.collect::<Vec<_>>().join(",")
     }
 

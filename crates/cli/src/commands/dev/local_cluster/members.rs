@@ -69,14 +69,22 @@ pub(super) async fn wait_for_responses(
 
 /// Waits until all nodes that are members name the same leader and the same members. Only then is the
 /// membership stored on other disks than the founder's, so that the cluster survives the loss of any node.
-pub(super) async fn first_leader(nodes: &mut [NodeProcess], is_new: bool) -> Leader {
+/// If the layout names one of the nodes as the first leader, leadership is transferred to it.
+pub(super) async fn first_leader(nodes: &mut [NodeProcess], layout: &DevClusterLayout) -> Leader {
+    let wanted = layout.first_leaders.iter().find(|name| nodes.iter().any(|it| it.name() == *name));
     let clients: Vec<_> = nodes.iter().map(|node| node.patient_client(START_MAX / 4)).collect();
     loop {
         let mut views = Vec::new();
         for client in &clients {
             views.extend(client.cluster().await.map(|response| response.value));
         }
-        if let Some((leader, cluster)) = agreed_leader(nodes, &views, is_new) {
+        if let Some((leader, cluster)) = agreed_leader(nodes, &views, layout.is_new) {
+            if let Some(wanted) = wanted.filter(|wanted| **wanted != leader.name) {
+                // The next round shows whether this has worked.
+                let _outcome = clients[0].transfer_leadership(Some(wanted)).await;
+                sleep(POLL).await;
+                continue;
+            }
             for node in nodes.iter_mut().filter(|node| !has_member(cluster, node.id)) {
                 node.is_member = false;
                 let log = node.log.display();

@@ -69,6 +69,14 @@ pub(super) async fn run(
     };
     let nodes = file.topology.layout();
     note(&format!("playing {} with --seed {seed} on {nodes}", path.display()));
+    let leads = |name: &&String| cluster.leaders.iter().flatten().any(|it| it.name == **name);
+    if let Some(name) = layout.first_leaders.iter().find(|name| !leads(name)) {
+        end_all(&mut cluster.nodes, &mut signals).await;
+        bail!(
+            "{name} did not become the first leader; the logs are in {}",
+            layout.directory.display()
+        );
+    }
     note(&format!("{} leads first", layout.first_leaders[0]));
     if file.topology.has_sites && cluster.invitation.is_none() {
         end_all(&mut cluster.nodes, &mut signals).await;
