@@ -12,7 +12,11 @@
 //! is recorded in the history of the site.
 
 use std::{
-    fs::DirBuilder, os::unix::fs::DirBuilderExt as _, path::PathBuf, process::Stdio, sync::Arc,
+    fs::DirBuilder,
+    os::unix::{fs::DirBuilderExt as _, process::ExitStatusExt as _},
+    path::PathBuf,
+    process::{ExitStatus, Stdio},
+    sync::Arc,
     time::Duration,
 };
 
@@ -101,8 +105,13 @@ impl RestoreDrills {
             let drill = Drill { started_ms, point: point.to_string(), ..Drill::default() };
             let resident_bytes = self.monitor.resident_bytes();
             let drill = match restore_obstacle(&self.sites, resident_bytes, &self.scratch) {
-                Some(why) => Drill { error: Some(why), ..drill },
+                Some(why) => Some(Drill { error: Some(why), ..drill }),
                 None => self.restore(drill, revision).await,
+            };
+            let Some(drill) = drill else {
+                info!("a restore drill was stopped by a signal, and is not recorded");
+                self.clean_up();
+                break;
             };
             match &drill.error {
                 None => info!(
@@ -130,8 +139,9 @@ impl RestoreDrills {
         self.sites.log().staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms)
     }
 
-    /// Restores `revision`, or the newest point, and completes `drill` with the result.
-    async fn restore(&self, drill: Drill, revision: Option<u64>) -> Drill {
+    /// Restores `revision`, or the newest point, and completes `drill` with the result. `None` if the
+    /// restore was told to stop, as with its node, which says nothing about the archive.
+    async fn restore(&self, drill: Drill, revision: Option<u64>) -> Option<Drill> {
         let written = self.sites.replica().read(|store| (store.revision(), store.wall_ms()));
         let chain = self.sites.archiver().status().chain;
         let began = Instant::now();
@@ -140,8 +150,9 @@ impl RestoreDrills {
         let restored = restored.unwrap_or(Err(DrillFailure::Timeout));
         let drill = Drill { restore_ms: whole_ms(began.elapsed()), ..drill };
         match restored.and_then(|document| completed(drill.clone(), &document, written)) {
-            Ok(drill) => drill,
-            Err(error) => Drill { error: Some(error.to_string()), ..drill },
+            Ok(drill) => Some(drill),
+            Err(DrillFailure::Killed(status)) if is_told_to_stop(status) => None,
+            Err(error) => Some(Drill { error: Some(error.to_string()), ..drill }),
         }
     }
 
@@ -168,8 +179,11 @@ impl RestoreDrills {
         let ended = command.output().await;
         let ended = ended.map_err(DrillFailure::NotStarted)?;
         if !ended.status.success() {
-            let stderr = String::from_utf8_lossy(&ended.stderr);
-            return Err(DrillFailure::Restore { message: error_of(&stderr) });
+            let message = error_of(&String::from_utf8_lossy(&ended.stderr));
+            return Err(match ended.status.signal().is_some() || message.is_empty() {
+                true => DrillFailure::Killed(ended.status),
+                false => DrillFailure::Restore { message },
+            });
         }
         Ok(serde_json::from_slice(&ended.stdout)?)
     }
@@ -237,6 +251,8 @@ enum DrillFailure {
     NotStarted(std::io::Error),
     #[error("the restore did not end within {} s", RESTORE_MAX.as_secs())]
     Timeout,
+    #[error("the restore has ended with {0}; a lack of memory is the usual cause")]
+    Killed(ExitStatus),
     #[error("{message}")]
     Restore { message: String },
     #[error("the report of the restore cannot be read: {0}")]
@@ -245,6 +261,11 @@ enum DrillFailure {
     NoNumber(&'static str),
     #[error("the point was restored, but {why}")]
     Unreadable { why: String },
+}
+
+/// Whether a process has ended by SIGHUP, SIGINT or SIGTERM.
+fn is_told_to_stop(status: ExitStatus) -> bool {
+    matches!(status.signal(), Some(1 | 2 | 15))
 }
 
 /// Adds the results in the report of a restore to `drill`. `written` is the revision of the cluster,
@@ -323,5 +344,12 @@ mod tests {
         assert_eq!(error_of(stderr), "the archive is empty");
         assert_eq!(error_of("killed\n"), "killed");
         assert_eq!(error_of(&"é".repeat(3_000)).len(), ERROR_BYTES_MAX);
+    }
+
+    #[test]
+    fn a_restore_that_is_told_to_stop_is_no_failure_and_one_that_is_killed_says_so() {
+        let [terminated, killed] = [15, 9].map(ExitStatus::from_raw);
+        assert!(is_told_to_stop(terminated) && !is_told_to_stop(killed));
+        assert!(DrillFailure::Killed(killed).to_string().contains("SIGKILL"));
     }
 }
