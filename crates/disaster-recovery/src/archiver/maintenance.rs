@@ -151,7 +151,10 @@ impl ChainMaintenance {
         }
         if let Some(task) = self.writing.take_if(|task| task.is_finished()) {
             match join(task).await? {
-                Ok(_base) => self.is_broken = false,
+                Ok(_base) => {
+                    self.is_broken = false;
+                    self.shared.state.send_modify(|state| state.maintenance_error = None);
+                }
                 Err(error) => self.record_failure(&error),
             }
             // The next base waits for an inventory that knows this one.
