@@ -62,8 +62,22 @@ impl Client {
     /// # Errors
     /// As [`Client::lock`]; the code is `limit_differs` if the holders have another limit.
     pub async fn semaphore(&self, request: LockRequest, limit: u32) -> Result<Lock, QueueError> {
+        self.semaphore_with_value(request, limit, Bytes::new()).await
+    }
+
+    /// As [`Client::semaphore`], with a `value` that tells operators who holds the lock or waits for
+    /// it, such as the name of the host.
+    ///
+    /// # Errors
+    /// As [`Client::semaphore`].
+    pub async fn semaphore_with_value(
+        &self,
+        request: LockRequest,
+        limit: u32,
+        value: Bytes,
+    ) -> Result<Lock, QueueError> {
         let LockRequest { name, ttl, patience } = request;
-        let request = QueueRequest { name, limit, value: Bytes::new(), ttl, patience };
+        let request = QueueRequest { name, limit, value, ttl, patience };
         Ok(Lock { entry: WaitQueueEntry::acquire(self, &request).await? })
     }
 }

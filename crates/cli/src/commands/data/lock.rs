@@ -147,8 +147,11 @@ pub(crate) async fn lock(
     check_name(&name)?;
     let request =
         LockRequest { ttl: options.ttl, patience: options.wait, ..LockRequest::new(name.clone()) };
-    let waiting =
-        Box::pin(async { client.semaphore(request, options.limit).await.map(HeldLock::Lock) });
+    let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let owner = format!("{host}:{}", std::process::id()).into();
+    let waiting = Box::pin(async {
+        client.semaphore_with_value(request, options.limit, owner).await.map(HeldLock::Lock)
+    });
     hold(&name, waiting, &options, output).await
 }
 

@@ -65,7 +65,9 @@ async fn a_limit_admits_that_many_holders_and_the_list_shows_them_and_a_blocking
     assert!(other.expect_exit(3).stderr.contains("the limit 2, not 3"), "{}", other.stderr);
     assert_eq!((full.stdout.as_str(), other.stdout.as_str()), ("", ""));
     let rows = shell.queue("jobs", 2, 0).await;
-    for (row, (holder, value)) in rows.iter().zip([(&first, "ann"), (&second, "-")]) {
+    let host = rows[1][4].split_once(':').filter(|(_host, pid)| pid.parse::<u32>().is_ok());
+    assert!(host.is_some(), "a lock names its host and its process: {rows:?}");
+    for (row, (holder, value)) in rows.iter().zip([(&first, "ann"), (&second, &rows[1][4])]) {
         let lease: u64 = row[3].parse().expect("a lease");
         assert_eq!(holder.stdout(), format!("jobs/limit=2/{lease:x}\t{}\n", row[2]));
         assert_eq!([&row[0], &row[1], &row[4], &row[6]], ["jobs", "2", value, "-"]);
@@ -73,7 +75,7 @@ async fn a_limit_admits_that_many_holders_and_the_list_shows_them_and_a_blocking
 
     let listener = shell.start("elect --limit 2 --listen jobs");
     holds(&listener).await;
-    assert_eq!(listener.stdout(), format!("{}\tann\t{}\t\n", rows[0][2], rows[1][2]));
+    assert_eq!(listener.stdout(), format!("{}\tann\t{}\t{}\n", rows[0][2], rows[1][2], rows[1][4]));
     let writes = ["put k v", "del k", "del --prefix k", "txn --then=del\tk"];
     let guarded = async |write, token| shell.run(&format!("{write} --if-lock jobs:{token}")).await;
     for write in writes {
