@@ -526,7 +526,7 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
     PlantedBug {
         name: "health-ignores-log",
         summary: "a node judges its health by heartbeats alone",
-        scenario: "wrong-mtu",
+        scenario: "wrong-mtu-everywhere",
         rules: &[Rule::FailureIsReported],
     },
     PlantedBug {
@@ -540,6 +540,24 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         summary: "a leader goes on reporting a replication failure that has ended",
         scenario: "wrong-mtu",
         rules: &[Rule::NoFalseAlarm],
+    },
+    PlantedBug {
+        name: "forwarding-fails",
+        summary: "a follower applies entries and calls itself healthy, but passes no write on",
+        scenario: "steady",
+        rules: &[Rule::FailureIsReported],
+    },
+    PlantedBug {
+        name: "alarm-outlasts-repair",
+        summary: "a node goes on reporting a repair that has ended",
+        scenario: "calm-after-repair",
+        rules: &[Rule::NoFalseAlarm],
+    },
+    PlantedBug {
+        name: "ignore-other-site",
+        summary: "a node does not report the other site, so the status judges its own site alone",
+        scenario: "lost-majority",
+        rules: &[Rule::WritesAreLocated],
     },
     PlantedBug {
         name: "two-repairs-at-once",

@@ -17,7 +17,9 @@ use parking_lot::{Mutex, MutexGuard};
 use crate::{
     checkers::{
         DurabilityEvidence, MembershipConfig, ObservedRaftState, RaftChecker, RaftNodeEvent,
-        Topology, Violation, sites::RoleRecord, verdicts::Verdict,
+        Topology, Violation,
+        sites::RoleRecord,
+        verdicts::{CallKind, PatientCall, Verdict},
     },
     history::{Call, History, Operation, OperationId, Outcome, Response},
     slowest_times::SlowestTimes,
@@ -56,6 +58,10 @@ pub struct RunRecord {
     pub violations: Vec<Violation>,
     /// What the nodes have said about their health, in order of time.
     pub(crate) verdicts: Vec<Verdict>,
+    /// The nodes at which a call has failed, each with a kind of call that has not succeeded there since.
+    pub(crate) failing_calls: BTreeSet<(u32, CallKind)>,
+    /// The calls that have checked those failures, in the order of their ends.
+    pub(crate) patient_calls: Vec<PatientCall>,
     /// The clusters, and which of them was the primary when.
     pub(crate) roles: RoleRecord,
     /// Checks the rules of consensus during the run, for each cluster.
@@ -210,6 +216,14 @@ impl RunRecord {
         let operation = self.history.operation_mut(id);
         if let Some(node) = node {
             operation.node = node;
+        }
+        if let Some(kind) = CallKind::of(&operation.call) {
+            if matches!(operation.outcome, Outcome::Ok { .. }) {
+                self.failing_calls.remove(&(operation.node, kind));
+            } else {
+                let kinds = [CallKind::Write, CallKind::Read];
+                self.failing_calls.extend(kinds.map(|kind| (operation.node, kind)));
+            }
         }
         if let Some((revision, response)) = operation.response() {
             self.newest_revision = self.newest_revision.max(revision);

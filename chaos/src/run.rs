@@ -187,12 +187,10 @@ pub fn run(plan: RunPlan) -> RunReport {
     } else {
         checkers::check_run(&record.history, &record.timeline, &record.roles, &end, &bounds)
     };
-    results.violations.extend(verdicts::check(
-        &record.verdicts,
-        &record.history,
-        &record.timeline,
-        &bounds,
-    ));
+    let calls = (&record.history, &record.patient_calls[..]);
+    let judged =
+        verdicts::check(&record.verdicts, calls, &record.timeline, &bounds, &mut results.coverage);
+    results.violations.extend(judged);
     let (loss, expected) = (ended.then_some(results.loss), plan.scenario.bounds());
     let measured = measurements::of(&record, &results.elections, loss, &expected);
     if ended {

@@ -235,12 +235,21 @@ impl Timeline {
     /// its end. A process that ends by itself counts as a fault until it is started again.
     #[must_use]
     pub fn disturbed_us(&self, margin_us: u64) -> Vec<(u64, u64)> {
+        let faults = self.faults().into_iter().map(|window| (window.began_us, window.ended_us));
+        self.disturbed_by(faults, margin_us)
+    }
+
+    /// The same, with these beginnings and ends of the faults.
+    pub(crate) fn disturbed_by(
+        &self,
+        faults: impl Iterator<Item = (u64, Option<u64>)>,
+        margin_us: u64,
+    ) -> Vec<(u64, u64)> {
         let first_leader = self
             .events
             .iter()
             .find(|event| matches!(event.kind, EventKind::Role { role: Role::Leader, .. }));
         let founded_us = first_leader.map_or(u64::MAX, |event| event.at_us + margin_us);
-        let faults = self.faults().into_iter().map(|window| (window.began_us, window.ended_us));
         let restarts = self.awaited_restarts_us().map(|(ended, started)| (ended, Some(started)));
         let periods = faults.chain(restarts).map(|(began_us, ended_us)| {
             (began_us, ended_us.map_or(u64::MAX, |ended_us| ended_us + margin_us))

@@ -14,6 +14,7 @@ mod key_value_client;
 mod lock_holder;
 mod lock_remover;
 pub mod open_loop;
+mod patient_client;
 mod permission_revoker;
 mod pinned_client;
 mod queue_lock_holder;
@@ -204,6 +205,12 @@ impl Clients {
                 PermissionRevoker::new(right, self.host_count, &self.net, record, control.clone());
             world::spawn(revoker.run(Duration::from_millis(workload.revoker_pause_ms)));
         }
+        let patient = |node| {
+            let net = Arc::clone(&self.net);
+            recording_client::client(net, &[node], patient_client::PATIENCE, false, &self.record)
+        };
+        let of_node = (0..self.host_count).map(patient).collect();
+        world::spawn(patient_client::run(of_node, self.record.clone(), control.clone()));
         if self.record.lock().roles.topology != Topology::OneCluster {
             world::spawn(site_status_reader::run(self.next(Api::Native), control));
         }

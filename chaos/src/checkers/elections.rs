@@ -4,7 +4,9 @@
 //! error of the failure detector, in every scenario. Jitter justifies no election, and a slow disk
 //! only if it is the leader's and lasts.
 
+use mainstay_peer::timeouts::RESPONSE_MAX;
 use mainstay_tools::scenario::Fault;
+use mainstay_world::whole_ms;
 
 use super::{Rule, Violation};
 use crate::timeline::{EventKind, FaultKind, FaultWindow, Role, Timeline};
@@ -79,9 +81,11 @@ fn makes_slow(window: &FaultWindow, node: u32, at_us: u64) -> bool {
 }
 
 /// Whether this fault has stopped writes since `acknowledged_us`, even though it may have ended. A
-/// connection that has lost a large message stays blocked until its timeout.
+/// connection that has lost a large message stays blocked, at most for the longest timeout of a call.
 fn still_blocks_writes(window: &FaultWindow, acknowledged_us: u64, at_us: u64) -> bool {
-    window.fault.kind == FaultKind::Step(Fault::DropLarge) && window.touches(acknowledged_us, at_us)
+    let blocked_since_us = at_us.saturating_sub(1_000 * whole_ms(RESPONSE_MAX));
+    window.fault.kind == FaultKind::Step(Fault::DropLarge)
+        && window.touches(acknowledged_us.max(blocked_since_us), at_us)
 }
 
 /// The elections of a run, in order. Its links and disks prolong a failover by `slower_ms`.

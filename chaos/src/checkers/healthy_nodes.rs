@@ -4,8 +4,8 @@
 //! pinned clients count, which stay at one node. A fault is single if no other was active in the
 //! seconds before; it is checked until the next one begins. A fault during a requested leadership
 //! transfer does not count as single, because the leader has already stopped accepting writes.
-//! Slow, narrow, jittery and lossy links are excluded: the leader stays in office while a quorum responds,
-//! and commits at the speed of the links.
+//! Slow, narrow, jittery and lossy links are excluded only if they are the leader's: it stays in office
+//! while a quorum responds, and commits at the speed of its links.
 
 use std::collections::BTreeMap;
 
@@ -14,14 +14,14 @@ use mainstay_tools::scenario::Fault;
 use super::{CheckerTolerances, Rule, Violation};
 use crate::{
     history::{Call, History, Operation, Response},
-    timeline::{EventKind, FaultKind, FaultWindow, SecondsDisplay, Timeline},
+    timeline::{EventKind, FaultKind, FaultWindow, Role, SecondsDisplay, Timeline},
 };
 
 /// The time without any other fault before a single fault, in simulated microseconds.
 const CALM_US: u64 = 3_000_000;
 
-/// The additional time for a fault that lets heartbeats pass, in milliseconds. The leader first has
-/// to tell it from a slow link.
+/// The additional time for a fault of the leader's links that lets heartbeats pass, in milliseconds.
+/// The leader first has to tell it from a slow link.
 const PARTIAL_FAULT_MS: u64 = 3_000;
 
 /// Checks the time after every single fault.
@@ -41,6 +41,14 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &CheckerTolerances)
             continue;
         }
         let Some(single_until_us) = single_until_us(&faults, number, bounds) else { continue };
+        let is_on_leader = is_on_leader(timeline, window);
+        let degrades_links = matches!(
+            window.fault.kind,
+            FaultKind::Step(Fault::Delay | Fault::PacketLoss | Fault::Bandwidth)
+        );
+        if is_on_leader && degrades_links {
+            continue;
+        }
         for node in &window.fault.healthy {
             // A member that is removed loses its vote, and its process ends without a fault.
             let removed_us = timeline.events().iter().find_map(|event| {
@@ -54,7 +62,7 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &CheckerTolerances)
                 (ended && event.at_us > window.began_us).then_some(event.at_us)
             });
             let until_us = single_until_us.min(removed_us.unwrap_or(u64::MAX));
-            let span = NonOverlappingFault { window, until_us, bounds };
+            let span = NonOverlappingFault { window, is_on_leader, until_us, bounds };
             let calls = calls.get(node).map_or(&[][..], Vec::as_slice);
             violations.extend(span.serves(*node, calls));
             violations.extend(span.keeps_leases(*node, calls));
@@ -63,30 +71,43 @@ pub fn check(timeline: &Timeline, history: &History, bounds: &CheckerTolerances)
     violations
 }
 
-/// The time until which the fault is the only one. `None` if it is not single or only degrades
-/// links.
+/// Whether one of the fault's nodes leads at some time while it lasts.
+fn is_on_leader(timeline: &Timeline, window: &FaultWindow) -> bool {
+    let leaders = || {
+        timeline
+            .events()
+            .iter()
+            .filter(|it| matches!(it.kind, EventKind::Role { role: Role::Leader, .. }))
+    };
+    let first = leaders().take_while(|event| event.at_us <= window.began_us).last();
+    let later = leaders().filter(|event| window.touches(event.at_us, event.at_us));
+    first
+        .into_iter()
+        .chain(later)
+        .filter_map(|event| event.node)
+        .any(|node| window.fault.nodes.contains(&node))
+}
+
+/// The time until which the fault is the only one. `None` if it is not single.
 fn single_until_us(
     faults: &[FaultWindow],
     number: usize,
     bounds: &CheckerTolerances,
 ) -> Option<u64> {
     let window = &faults[number];
-    let degrades_links = matches!(
-        window.fault.kind,
-        FaultKind::Step(Fault::Delay | Fault::PacketLoss | Fault::Bandwidth)
-    );
     let began_us = window.began_us;
     let others = || faults.iter().enumerate().filter(|(at, _)| *at != number).map(|(_, at)| at);
     let is_single = !others().any(|at| {
         at.touches(began_us.saturating_sub(CALM_US + 1_000 * bounds.slower_ms), began_us)
     });
     let next_us = others().map(|at| at.began_us).filter(|at_us| *at_us > began_us).min();
-    (is_single && !degrades_links).then_some(next_us.unwrap_or(u64::MAX))
+    is_single.then_some(next_us.unwrap_or(u64::MAX))
 }
 
 /// A single fault, and the time until which it is the only one and the node is a member.
 struct NonOverlappingFault<'a> {
     window: &'a FaultWindow,
+    is_on_leader: bool,
     until_us: u64,
     bounds: &'a CheckerTolerances,
 }
@@ -95,7 +116,8 @@ impl NonOverlappingFault<'_> {
     /// The time for which a healthy node may refuse writes.
     fn bound_ms(&self) -> u64 {
         let is_partial = self.window.fault.kind.step().is_some_and(Fault::is_of_connections);
-        self.bounds.healthy_node_ms + if is_partial { PARTIAL_FAULT_MS } else { 0 }
+        self.bounds.healthy_node_ms
+            + if is_partial && self.is_on_leader { PARTIAL_FAULT_MS } else { 0 }
     }
 
     /// After the fault, a write through the node must be acknowledged within the bound. This is
@@ -225,11 +247,14 @@ mod tests {
     }
 
     #[test]
-    fn overlapping_faults_and_degraded_links_are_not_checked() {
+    fn overlapping_faults_and_degraded_links_of_the_leader_are_not_checked() {
         let late = || write(14 * S);
         assert_eq!(rules(&timeline(FaultKind::Step(Fault::Kill), &[8, 10]), late()), []);
         assert_eq!(rules(&timeline(FaultKind::Step(Fault::Kill), &[10, 11]), late()), []);
-        assert_eq!(rules(&timeline(FaultKind::Step(Fault::PacketLoss), &[10]), late()), []);
+        let mut lossy = timeline(FaultKind::Step(Fault::PacketLoss), &[10]);
+        assert_eq!(rules(&lossy, late()), [Rule::HealthyNodeServes], "they are a follower's");
+        lossy.record(10 * S, Some(2), EventKind::Role { role: Role::Leader, term: 1 });
+        assert_eq!(rules(&lossy, late()), []);
         let apart = timeline(FaultKind::Step(Fault::Kill), &[5, 10, 13]);
         assert_eq!(rules(&apart, late()), [Rule::HealthyNodeServes]);
     }

@@ -1,19 +1,27 @@
 //! Checks that the verdicts about health match what the clients get, in both directions.
 //!
 //! Every node gives a verdict once a second: its probes, its alerts, and what `mainstay status` says
-//! of its cluster. Each rule is reported once for a node, because its cause usually lasts.
+//! with that node as its only endpoint. A verdict is *judged* if it is held against all rules, and
+//! *excused* if it would break one but for an [`Excuse`]. Each rule is reported once for a node,
+//! because its cause usually lasts.
 
+mod excuses;
+mod outages;
 #[cfg(test)]
 mod tests;
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use mainstay_client::ErrorCode;
 use mainstay_tools::scenario::Fault;
 
-use super::{CheckerTolerances, Rule, Violation, fault_tolerance::tolerated};
+pub(crate) use self::outages::{CallKind, PatientCall};
+use self::{
+    excuses::Excuse,
+    outages::{Outage, outages},
+};
+use super::{CheckerTolerances, Coverage, Rule, Violation, fault_tolerance::tolerated};
 use crate::{
-    history::{Call, Consistency, History, Operation, Outcome},
+    history::{History, Operation, Outcome},
     timeline::{Event, EventKind, FaultKind, FaultWindow, SecondsDisplay, Timeline},
 };
 
@@ -30,9 +38,6 @@ const CLEARED_WITHIN_MS: u64 = 12_000;
 /// For how long calls must go on failing after a verdict. A node that has just recovered is right to
 /// say so before its clients notice.
 const STILL_FAILING_US: u64 = 1_500_000;
-
-/// A longer time without a call in flight ends a period of failures.
-const CALL_GAP_US_MAX: u64 = 1_000_000;
 
 /// The alerts and conditions that are true although every client is served now: they look back at an
 /// earlier outage, or ahead to a resource that runs out.
@@ -58,112 +63,114 @@ pub(crate) struct Verdict {
     /// The members that really have a process, each with the last index of its log.
     pub(crate) running: BTreeMap<u64, u64>,
     pub(crate) committed_index: u64,
-    pub(crate) applied_index: u64,
+    /// The site of each node that clients call. One cluster is the site 0.
+    pub(crate) sites: BTreeMap<u32, u32>,
+    /// The site that really is the primary.
+    pub(crate) primary: u32,
+    /// Whether any node really has damage that is not repaired.
+    pub(crate) has_unrepaired_damage: bool,
+    /// Whether the node is at a site that cannot read the witness, has none, or has not joined its pair.
+    pub(crate) is_out_of_touch: bool,
     /// Whether `/readyz` passes.
     pub(crate) is_ready: bool,
+    /// Whether it says that its site takes no writes. It is ready for stale reads then.
+    pub(crate) says_site_closed: bool,
     /// Whether `/health` says "healthy", and that the node takes writes.
     pub(crate) says_healthy: bool,
     /// Whether the headline of `mainstay status` says "Healthy".
     pub(crate) is_headline_healthy: bool,
+    pub(crate) headline: String,
+    /// The site at which `mainstay status` says that writes succeed.
+    pub(crate) writable_site: Option<u32>,
+    /// Whether it is critical, or says that an operator has switched writes off.
+    pub(crate) reports_outage: bool,
     /// The failures tolerated; `None` if no leader is known.
     pub(crate) tolerated_by_node: Option<i64>,
     pub(crate) tolerated_by_status: Option<i64>,
-    /// The codes and headlines of the conditions for which `mainstay status` asks somebody to act.
+    /// The codes and descriptions of the conditions for which `mainstay status` asks somebody to act, or
+    /// says that a node repairs itself.
     pub(crate) repairs: Vec<(&'static str, String)>,
     /// The names of the alerts that fire.
     pub(crate) alerts: Vec<String>,
 }
 
-/// Checks all verdicts of a run, which are ordered by time.
+impl Verdict {
+    fn site(&self) -> Option<u32> {
+        self.sites.get(&self.node).copied()
+    }
+}
+
+/// What is wrong with a verdict, and the excuse for that if there is one.
+type Discrepancy = (String, Option<Excuse>);
+
+/// Checks all verdicts of a run, which are ordered by time, and counts them in `coverage`.
 pub(crate) fn check(
     verdicts: &[Verdict],
-    history: &History,
+    (history, patient_calls): (&History, &[PatientCall]),
     timeline: &Timeline,
     bounds: &CheckerTolerances,
+    coverage: &mut Coverage,
 ) -> Vec<Violation> {
     let cleared_us = bounds.longest_us(CLEARED_WITHIN_MS + bounds.slower_ms);
     let start = |event: &Event| match event.kind {
         EventKind::Named { id } => Some((event.at_us, id)),
         _ => None,
     };
+    // A wrong store explains an alarm only until its repair, which is an excuse of its own.
+    let period_us = |window: &FaultWindow| match window.fault.kind {
+        FaultKind::WrongApply | FaultKind::MemoryError => (window.began_us, Some(window.began_us)),
+        _ => (window.began_us, window.ended_us),
+    };
+    let faults = timeline.faults();
     let run = Run {
         verdicts,
         calls: &history.operations,
-        faults: timeline.faults(),
-        disturbed_us: timeline.disturbed_us(cleared_us),
+        disturbed_us: timeline.disturbed_by(faults.iter().map(period_us), cleared_us),
         transfers_us: timeline.transfers_us(),
         starts: timeline.events().iter().filter_map(start).collect(),
-        outages: outages(&history.operations),
+        outages: outages(&history.operations, patient_calls),
         reported_us: bounds.longest_us(REPORTED_WITHIN_MS + bounds.slower_ms),
         cleared_us,
+        faults,
     };
     let mut violations = BTreeMap::new();
     for verdict in verdicts {
         let Verdict { at_us, node, .. } = *verdict;
-        for (rule, what) in [
+        let mut needed = None;
+        for (rule, found) in [
             (Rule::FailureIsReported, run.unreported_failure(verdict)),
-            (Rule::ToleranceIsTrue, run.overstated_tolerance(verdict)),
+            (Rule::WritesAreLocated, run.misplaced_writes(verdict)),
+            (Rule::ToleranceIsTrue, run.overstated_tolerance(verdict).map(|what| (what, None))),
             (Rule::NoFalseAlarm, run.false_alarm(verdict)),
         ] {
-            if let Some(what) = what {
-                let violation = Violation { at_us, rule, node: Some(node), what };
-                violations.entry((node, rule)).or_insert(violation);
+            match found {
+                None => {}
+                Some((_what, Some(excuse))) => needed = Some(excuse),
+                Some((what, None)) => {
+                    let violation = Violation { at_us, rule, node: Some(node), what };
+                    violations.entry((node, rule)).or_insert(violation);
+                }
             }
         }
+        coverage.add("verdicts-judged", needed.is_none().into());
+        coverage.add("verdicts-excused", needed.is_some().into());
+        needed.into_iter().for_each(|excuse| coverage.add(excuse.counter(), 1));
     }
     violations.into_values().collect()
 }
 
-/// A time in which a node was sent writes, or linearizable reads, and all of them failed.
-#[derive(Debug, Clone, Copy)]
-struct Outage {
-    node: u32,
-    calls: &'static str,
-    /// When the first and the last of the calls were sent.
-    from_us: u64,
-    to_us: u64,
-    /// When the last client stopped waiting.
-    returned_us: u64,
-    /// Whether the node rejected a write as read-only. Such a node may be ready, since it serves reads.
-    is_read_only: bool,
-}
-
-fn outages(operations: &[Operation]) -> Vec<Outage> {
-    let (mut open, mut ended) = (BTreeMap::<_, Outage>::new(), Vec::new());
-    for operation in operations {
-        let calls = match &operation.call {
-            Call::Get { consistency: Consistency::Linearizable, .. } => "reads",
-            Call::LeaseGrant { .. } | Call::LeaseKeepAlive { .. } => "writes",
-            call if call.write().is_some() => "writes",
-            _ => continue,
-        };
-        let (node, sent_us) = (operation.node, operation.invoked_us);
-        let has_failed = has_failed(operation);
-        let has_ended =
-            |outage: &Outage| !has_failed || sent_us > outage.returned_us + CALL_GAP_US_MAX;
-        if open.get(&(node, calls)).is_some_and(has_ended) {
-            ended.extend(open.remove(&(node, calls)));
-        }
-        if has_failed {
-            let outage = open.entry((node, calls)).or_insert(Outage {
-                node,
-                calls,
-                from_us: sent_us,
-                to_us: sent_us,
-                returned_us: sent_us,
-                is_read_only: false,
-            });
-            outage.to_us = sent_us;
-            outage.returned_us = outage.returned_us.max(operation.returned_us.unwrap_or(sent_us));
-            outage.is_read_only |= matches!(&operation.outcome, Outcome::Refused { code } if code == ErrorCode::ReadOnly.as_str());
-        }
-    }
-    ended.extend(open.into_values());
-    ended
-}
-
 const fn has_failed(operation: &Operation) -> bool {
     !matches!(operation.outcome, Outcome::Ok { .. })
+}
+
+/// Whether these times, in order, leave no long gap between `from_us` and `to_us`.
+fn is_continuous(from_us: u64, times_us: impl Iterator<Item = u64>, to_us: u64) -> bool {
+    let mut times_us = times_us.chain([to_us]);
+    times_us
+        .try_fold(from_us, |last_us, at_us| {
+            (at_us - last_us <= VERDICT_AGE_US_MAX).then_some(at_us)
+        })
+        .is_some()
 }
 
 /// What a verdict is compared with.
@@ -181,60 +188,133 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    fn unreported_failure(&self, verdict: &Verdict) -> Option<String> {
-        let (since_us, until_us) =
-            (verdict.at_us.checked_sub(self.reported_us)?, verdict.at_us + STILL_FAILING_US);
-        let covers = |outage: &&Outage| {
-            outage.node == verdict.node && outage.from_us <= since_us && outage.to_us >= until_us
-        };
-        let outage = self.outages.iter().find(covers)?;
-        // A node cannot know that its clients do not reach it.
-        let is_of_clients = |window: &FaultWindow| {
-            window.fault.kind.step().is_some_and(Fault::is_of_clients)
-                && window.touches(since_us, until_us)
-        };
-        if self.faults.iter().any(is_of_clients)
-            || self.keeps_up(verdict, since_us)
-            || self.was_paused_with_its_cluster(verdict, since_us)
-        {
-            return None;
-        }
-        let claims = [
-            (verdict.is_ready && !outage.is_read_only, "it is ready"),
-            (verdict.says_healthy, "it calls itself healthy"),
-            (verdict.is_headline_healthy, "the headline says \"Healthy\""),
-        ];
-        let (_holds, claim) = claims.into_iter().find(|(holds, _claim)| *holds)?;
-        let (calls, from) = (outage.calls, SecondsDisplay(outage.from_us));
-        Some(format!("{claim}, and all {calls} through it have failed since {from}"))
+    /// The outages of `node` that a verdict at `at_us` has to show. Calls that fail after a later fault
+    /// do not show that the outage was still going on.
+    fn lasting_outages(&self, node: u32, at_us: u64) -> impl Iterator<Item = &Outage> {
+        let is_later = |it: &FaultWindow| (at_us..at_us + STILL_FAILING_US).contains(&it.began_us);
+        let has_later_cause = self.faults.iter().any(is_later);
+        self.outages.iter().filter(move |outage| {
+            outage.node == node
+                && !has_later_cause
+                && outage.from_us + self.reported_us <= at_us
+                && outage.to_us >= at_us + STILL_FAILING_US
+        })
     }
 
-    /// Whether all nodes of the cluster were paused together at some time after `since_us`. None of
-    /// them can notice anything until they wake.
-    fn was_paused_with_its_cluster(&self, verdict: &Verdict, since_us: u64) -> bool {
+    /// Why the outages of these nodes cannot show in a verdict.
+    fn excuse_for_outage(&self, verdict: &Verdict, nodes: &[u32]) -> Option<Excuse> {
+        let since_us = verdict.at_us.saturating_sub(self.reported_us);
+        let cuts_clients_off = |window: &FaultWindow| {
+            window.fault.kind.step() == Some(Fault::ClientPartition)
+                && nodes.iter().any(|node| window.fault.nodes.contains(node))
+                && window.touches(since_us, verdict.at_us + STILL_FAILING_US)
+        };
+        if self.faults.iter().any(cuts_clients_off) {
+            return Some(Excuse::ClientsCutOff);
+        }
+        let was_paused = |node: &u32| self.was_paused_with_its_cluster(verdict, *node, since_us);
+        nodes.iter().any(was_paused).then_some(Excuse::ClusterPaused)
+    }
+
+    fn unreported_failure(&self, verdict: &Verdict) -> Option<Discrepancy> {
+        let claim = |outage: &Outage| {
+            // A healthy pair has a standby, which rejects these calls.
+            let is_at_writable_site = verdict.writable_site == verdict.site();
+            let claims = [
+                (
+                    verdict.is_ready && !outage.is_read_only && !verdict.says_site_closed,
+                    "it is ready",
+                ),
+                (verdict.says_healthy, "it calls itself healthy"),
+                (
+                    verdict.is_headline_healthy && is_at_writable_site,
+                    "the headline says \"Healthy\"",
+                ),
+            ];
+            let (_holds, claim) = claims.into_iter().find(|(holds, _claim)| *holds)?;
+            let (kind, from) = (outage.kind, SecondsDisplay(outage.from_us));
+            Some(format!(
+                "{claim}, and every call of the kind {kind:?} through it has failed since {from}"
+            ))
+        };
+        let what = self.lasting_outages(verdict.node, verdict.at_us).find_map(claim)?;
+        Some((what, self.excuse_for_outage(verdict, &[verdict.node])))
+    }
+
+    /// Compares what the status says about writes with what they get at each site.
+    fn misplaced_writes(&self, verdict: &Verdict) -> Option<Discrepancy> {
+        let (own_site, headline) = (verdict.site()?, &verdict.headline);
+        let unknown = verdict.is_out_of_touch.then_some(Excuse::OtherSiteUnknown);
+        let nodes_at = |site: Option<u32>| -> Vec<u32> {
+            let nodes = verdict.sites.iter().filter(|(_node, of)| site.is_none_or(|it| it == **of));
+            nodes.map(|(node, _site)| *node).collect()
+        };
+        let since_us = verdict.at_us.saturating_sub(self.reported_us);
+        let fails = |node: &u32| {
+            self.lasting_outages(*node, verdict.at_us).any(|it| it.kind == CallKind::Write)
+        };
+        let until_us = verdict.at_us + STILL_FAILING_US;
+        let is_down = |node: &u32| self.between(since_us, until_us).all(|it| it.node != *node);
+        let all_fail = |nodes: &[u32]| {
+            nodes.iter().any(fails) && nodes.iter().all(|it| fails(it) || is_down(it))
+        };
+        // Without a site, these are the nodes of both.
+        let nodes = nodes_at(verdict.writable_site);
+        if (verdict.writable_site.is_some() || !verdict.reports_outage) && all_fail(&nodes) {
+            let what = format!(
+                "all writes through the nodes {nodes:?} fail, and the status says \"{headline}\""
+            );
+            return Some((
+                what,
+                self.excuse_for_outage(verdict, &nodes)
+                    .or(unknown.filter(|_excuse| verdict.writable_site.is_none())),
+            ));
+        }
+        self.overlooks_writes(verdict).then(|| {
+            let what = format!(
+                "site {} takes writes, and the status says \"{headline}\"",
+                verdict.primary
+            );
+            let unknown = unknown.filter(|_excuse| verdict.primary != own_site);
+            let drops_large = |it: &FaultWindow| {
+                it.fault.kind.step() == Some(Fault::DropLarge)
+                    && it.touches(since_us, verdict.at_us)
+            };
+            (
+                what,
+                unknown.or(self.faults.iter().any(drops_large).then_some(Excuse::LargeWritesLost)),
+            )
+        })
+    }
+
+    /// Whether the primary has taken writes all the time, and no verdict of this node has said so.
+    fn overlooks_writes(&self, verdict: &Verdict) -> bool {
+        let Some(since_us) = verdict.at_us.checked_sub(self.reported_us) else { return false };
+        let own = || self.between(since_us, verdict.at_us).filter(|it| it.node == verdict.node);
+        let is_at_primary =
+            |call: &&Operation| verdict.sites.get(&call.node) == Some(&verdict.primary);
+        let writes = self.calls_between(since_us, verdict.at_us).filter(is_at_primary);
+        let served =
+            writes.filter(|it| it.wrote_at().is_some() && it.settled_us() <= verdict.at_us);
+        own().all(|it| it.primary == verdict.primary && it.writable_site != Some(it.primary))
+            && verdict.voters.contains(&verdict.member)
+            && is_continuous(since_us, own().map(|it| it.at_us), verdict.at_us)
+            && is_continuous(since_us, served.map(|write| write.invoked_us), verdict.at_us)
+    }
+
+    /// Whether `node` was paused together with all others of its cluster during that time. None of them
+    /// can notice anything until they wake.
+    fn was_paused_with_its_cluster(&self, verdict: &Verdict, node: u32, since_us: u64) -> bool {
         let pauses = self.faults.iter().filter(|window| {
             window.fault.kind.step() == Some(Fault::Pause)
                 && window.touches(since_us, verdict.at_us)
         });
-        let Some(own) = pauses.clone().find(|pause| pause.fault.nodes.contains(&verdict.node))
-        else {
+        let Some(own) = pauses.clone().find(|pause| pause.fault.nodes.contains(&node)) else {
             return false;
         };
         let together = pauses.filter(|pause| pause.began_us == own.began_us);
+        // Both sites have the same number of voters.
         together.map(|pause| pause.fault.nodes.len()).sum::<usize>() >= verdict.voters.len()
-    }
-
-    /// Whether the node has applied new entries since `since_us`, and all that were committed then.
-    /// Its calls have then failed because the simulated clients wait less than a second.
-    fn keeps_up(&self, verdict: &Verdict, since_us: u64) -> bool {
-        let earlier = || self.between(since_us, verdict.at_us - 1);
-        let own = earlier().find(|it| it.member == verdict.member).map(|it| it.applied_index);
-        // A new process may apply entries before its first verdict, so another voter's counts too.
-        let is_new = own.is_none() || self.has_started(verdict.member, since_us..=verdict.at_us);
-        let of_voter = earlier().find(|it| is_new && verdict.voters.contains(&it.member));
-        let before = own.into_iter().chain(of_voter.map(|it| it.committed_index)).min();
-        before.is_some_and(|before| before < verdict.applied_index)
-            && verdict.applied_index >= self.committed_at(since_us, &verdict.voters)
     }
 
     fn overstated_tolerance(&self, verdict: &Verdict) -> Option<String> {
@@ -270,12 +350,7 @@ impl Run<'_> {
         })
     }
 
-    fn false_alarm(&self, verdict: &Verdict) -> Option<String> {
-        // For a moment of a leadership transfer, a node is right to say that it knows no leader.
-        let is_in_transfer = self.transfers_us.iter().any(|it| it.contains(&verdict.at_us));
-        if is_in_transfer && verdict.tolerated_by_node.is_none() {
-            return None;
-        }
+    fn false_alarm(&self, verdict: &Verdict) -> Option<Discrepancy> {
         let is_present = |code: &str| !OF_OTHER_TIMES.contains(&code);
         let all = tolerated(verdict.voters.len(), verdict.voters.len());
         let repair = verdict.repairs.iter().find(|(code, _headline)| is_present(code));
@@ -290,8 +365,23 @@ impl Run<'_> {
         } else {
             return None;
         };
-        self.is_calm(verdict)
-            .then(|| format!("all clients are served without a fault, and {alarm}"))
+        let what = format!("all clients are served without a fault, and {alarm}");
+        self.is_calm(verdict).then(|| (what, self.excuse_for_alarm(verdict)))
+    }
+
+    fn excuse_for_alarm(&self, verdict: &Verdict) -> Option<Excuse> {
+        let is_in_transfer = self.transfers_us.iter().any(|it| it.contains(&verdict.at_us));
+        let has_just_started = |(at_us, _member): &(u64, u64)| {
+            (*at_us..=at_us + VERDICT_AGE_US_MAX).contains(&verdict.at_us)
+        };
+        let mut recent = self.between(verdict.at_us.saturating_sub(self.cleared_us), verdict.at_us);
+        [
+            (is_in_transfer && verdict.tolerated_by_node.is_none(), Excuse::LeadershipTransfer),
+            (self.starts.iter().any(has_just_started), Excuse::NodeStarting),
+            (recent.any(|it| it.has_unrepaired_damage), Excuse::UnrepairedDamage),
+        ]
+        .into_iter()
+        .find_map(|(holds, excuse)| holds.then_some(excuse))
     }
 
     /// Whether for a long time no fault was in force, the same voters ran, and all calls succeeded.
@@ -299,41 +389,26 @@ impl Run<'_> {
         let Some(since_us) = verdict.at_us.checked_sub(self.cleared_us) else { return false };
         let is_disturbed =
             |(from_us, to_us): &(u64, u64)| (*from_us..=*to_us).contains(&verdict.at_us);
-        // Only a repair or an operator ends these, however long ago they struck.
-        let has_left_damage = |window: &FaultWindow| {
-            let kind = window.fault.kind;
-            window.began_us <= verdict.at_us
-                && (kind.damages_files()
-                    || matches!(
-                        kind,
-                        FaultKind::WrongApply
-                            | FaultKind::MemoryError
-                            | FaultKind::Step(Fault::LostDisk)
-                    ))
-        };
         let has_run = |voter: &u64| {
             let own = self.between(since_us, verdict.at_us).filter(|other| other.member == *voter);
-            let times_us: Vec<u64> = [since_us]
-                .into_iter()
-                .chain(own.map(|it| it.at_us))
-                .chain([verdict.at_us])
-                .collect();
-            times_us.windows(2).all(|pair| pair[1] - pair[0] <= VERDICT_AGE_US_MAX)
+            is_continuous(since_us, own.map(|it| it.at_us), verdict.at_us)
         };
-        // Until a new process has given its first verdict, it counts as not responding.
-        let has_just_started = |(at_us, _member): &(u64, u64)| {
-            (*at_us..=at_us + VERDICT_AGE_US_MAX).contains(&verdict.at_us)
+        // A standby rejects calls by design.
+        let is_at_standby = |call: &Operation| {
+            verdict.sites.get(&call.node).is_some_and(|site| *site != verdict.primary)
         };
-        let first = self.calls.partition_point(|call| call.invoked_us < since_us);
-        let calls =
-            || self.calls[first..].iter().take_while(|call| call.invoked_us <= verdict.at_us);
         !self.disturbed_us.iter().any(is_disturbed)
-            && !self.faults.iter().any(has_left_damage)
-            && !self.starts.iter().any(has_just_started)
             && verdict.voters.contains(&verdict.member)
             && self.has_same_voters(verdict, since_us)
             && verdict.voters.iter().all(has_run)
-            && !calls().any(has_failed)
+            && !self
+                .calls_between(since_us, verdict.at_us)
+                .any(|it| has_failed(it) && !is_at_standby(it))
+    }
+
+    fn calls_between(&self, from_us: u64, to_us: u64) -> impl Iterator<Item = &Operation> {
+        let first = self.calls.partition_point(|call| call.invoked_us < from_us);
+        self.calls[first..].iter().take_while(move |call| call.invoked_us <= to_us)
     }
 
     fn has_same_voters(&self, verdict: &Verdict, since_us: u64) -> bool {

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use crate::{
     checkers::{
-        CheckerTolerances, Coverage, Violation,
+        CheckerTolerances, Coverage, Rule, Violation,
         durability::{self, FinalReplicaContent, WriteLoss},
         elections::{self, Election},
         etcd, failovers, fault_tolerance, healthy_nodes, leases, linearizability, liveness,
@@ -99,7 +99,14 @@ impl CheckResults {
         let ends_us = leases::earliest_ends_us(lineage, bounds);
         let order = linearizability::check(lineage, &ends_us, bounds.search_steps);
         self.coverage.add("keys-searched", order.keys_settled);
-        self.coverage.add("keys-given-up", order.keys_given_up);
+        if order.keys_given_up > 0 {
+            let what = format!(
+                "the search gave up on {} of the keys, so they are not checked",
+                order.keys_given_up
+            );
+            let at_us = lineage.operations.last().map_or(0, |last| last.invoked_us);
+            self.violations.push(Violation { at_us, rule: Rule::SearchEnds, node: None, what });
+        }
         self.violations.extend(order.violations);
         self.violations.extend(revisions::check(lineage));
         self.violations.extend(watches::check(lineage));

@@ -1,7 +1,13 @@
 //! Gives the verdicts of the nodes to the checkers, with what was the case.
 
-use mainstay_client::diagnosis::{
-    Deployment, NodeHealth, NodeView, Severity, State, Unanswered, alert_conditions, diagnose,
+use std::collections::BTreeSet;
+
+use mainstay_client::{
+    ReadOnly, SiteRole, SiteStatus,
+    diagnosis::{
+        Deployment, FactKind, NamedNode, NodeHealth, NodeView, Severity, Site, State, Unanswered,
+        Writes, alert_conditions, diagnose,
+    },
 };
 use mainstay_consensus::LocalNode;
 use mainstay_world::NodeEvent;
@@ -25,7 +31,9 @@ impl Cluster {
             let NodeEvent::HealthJudged { view, alerts } = &note.event else { continue };
             let view: &NodeView = view.get().expect("a node attaches its view");
             let Some(consensus) = self.hosts[at(node)].consensus() else { return };
-            self.views.insert(node, (self.now_us(), view.clone()));
+            let mut own = view.clone();
+            own.endpoint = client_url(node);
+            self.views.insert(node, (self.now_us(), own));
             let verdict = self.verdict(node, view, alerts);
             let conditions = alert_conditions(view, self.wall_ms());
             let judgement = Judgement {
@@ -44,17 +52,26 @@ impl Cluster {
         }
     }
 
-    /// What the probes of `node` say, and `mainstay status` with the endpoints of its cluster.
+    /// What the probes of `node` say, and `mainstay status` with `node` as its only endpoint.
     fn verdict(&self, node: u32, view: &NodeView, alerts: &[String]) -> Verdict {
         let (cluster, health) = (&view.cluster, NodeHealth::of(view.facts.clone()));
-        let deployment = self.deployment_of(self.spec.topology().cluster_of(node));
+        let deployment = self.deployment_seen_from(node);
         let site = deployment.sites.iter().find(|site| site.cluster_id == cluster.cluster_id);
         let diagnosis = diagnose(&deployment);
-        let repairs = diagnosis.conditions().filter(|found| found.severity >= Severity::Warning);
+        let repairs = diagnosis
+            .conditions()
+            .filter(|it| it.severity >= Severity::Warning || it.state == State::Repairing);
         let voters = cluster.members.iter().filter(|member| member.voter);
         let log_end = |host: u32| {
             let state = self.state(host).filter(|_state| self.up[at(host)])?;
             Some((self.identity(host)?, state.last.max(state.applied).unwrap_or(0)))
+        };
+        let topology = self.spec.topology();
+        let called = self.nodes().filter(|host| topology.serves_clients(*host));
+        let site_number = |site: &Site| {
+            let host =
+                site.members.iter().find_map(|member| self.host_at(member.client_urls.first()?))?;
+            Some(topology.cluster_of(host))
         };
         Verdict {
             at_us: self.now_us(),
@@ -64,36 +81,72 @@ impl Cluster {
             leads: cluster.leader == Some(cluster.node.id),
             running: self.all_hosts().filter_map(log_end).collect(),
             committed_index: cluster.node.committed_index,
-            applied_index: cluster.node.applied_index,
+            sites: called.map(|host| (host, topology.cluster_of(host))).collect(),
+            primary: self.primary(),
+            has_unrepaired_damage: self.all_hosts().any(|host| self.has_unrepaired_damage(host)),
+            is_out_of_touch: view.site.as_ref().is_some_and(is_out_of_touch),
+            headline: diagnosis.main.headline.clone(),
+            writable_site: deployment
+                .writable_site()
+                .filter(|_site| diagnosis.writes == Writes::Succeed)
+                .and_then(site_number),
+            reports_outage: diagnosis.main.severity == Severity::Critical
+                || deployment.sites.iter().any(|it| it.read_only == Some(ReadOnly::Operator)),
             is_ready: health.is_ready(),
+            says_site_closed: health.has(FactKind::SiteClosed),
             says_healthy: health.takes_writes() && health.report().checks.iter().all(|it| it.ok),
             is_headline_healthy: diagnosis.main.state == State::Healthy,
             tolerated_by_node: cluster.leader.map(|_leader| cluster.failures_tolerated),
             tolerated_by_status: site
                 .and_then(|site| site.leader.map(|_id| site.failures_tolerated)),
-            repairs: repairs.map(|found| (found.code(), found.headline.clone())).collect(),
+            repairs: repairs.map(|found| (found.code(), found.description())).collect(),
             alerts: alerts.to_vec(),
         }
     }
 
-    /// The model of a cluster from the newest views of its nodes. A node without a recent one counts
-    /// as an endpoint that does not respond.
-    fn deployment_of(&self, cluster: u32) -> Deployment {
-        let (mut views, mut unanswered) = (Vec::new(), Vec::new());
-        for node in self.nodes_in(cluster) {
-            let endpoint = client_url(node);
-            match self.views.get(&node) {
-                Some((at_us, view))
-                    if self.up[at(node)] && self.now_us() - at_us <= VERDICT_AGE_US_MAX =>
+    /// The model from the newest views of `node`, and of the nodes that an examination would find from
+    /// there. A node without a recent view counts as an endpoint that does not respond.
+    fn deployment_seen_from(&self, node: u32) -> Deployment {
+        let (mut views, mut unanswered) = (Vec::<NodeView>::new(), Vec::<Unanswered>::new());
+        let (mut asked, mut next) = (BTreeSet::new(), vec![(client_url(node), None::<NamedNode>)]);
+        while !next.is_empty() {
+            for (endpoint, named) in
+                next.into_iter().filter(|(url, _named)| asked.insert(url.clone()))
+            {
+                let view = self.host_at(&endpoint).and_then(|host| self.recent_view(host));
+                match view
+                    .filter(|view| named.as_ref().is_none_or(|it| it.mismatch(view).is_none()))
                 {
-                    let mut view = view.clone();
-                    view.endpoint = endpoint;
-                    views.push(view);
+                    Some(view) => views.push(view.clone()),
+                    None => unanswered.push(Unanswered::new(
+                        &endpoint,
+                        "no response".to_owned(),
+                        named.as_ref(),
+                    )),
                 }
-                _ => unanswered.push(Unanswered { endpoint, error: "no response".to_owned() }),
             }
+            let named = NamedNode::missing_from(&views.iter().collect::<Vec<_>>()).into_iter();
+            next = named
+                .filter(|it| !asked.contains(&it.url))
+                .map(|it| (it.url.clone(), Some(it)))
+                .collect();
         }
         Deployment::of(&views, &unanswered, self.wall_ms())
+    }
+
+    fn host_at(&self, url: &str) -> Option<u32> {
+        self.all_hosts().find(|host| client_url(*host) == url)
+    }
+
+    fn recent_view(&self, node: u32) -> Option<&NodeView> {
+        let (at_us, view) = self.views.get(&node)?;
+        (self.up[at(node)] && self.now_us() - at_us <= VERDICT_AGE_US_MAX).then_some(view)
+    }
+
+    /// Whether the node's store is wrong, or it has found damage and has not finished a repair since.
+    fn has_unrepaired_damage(&self, node: u32) -> bool {
+        self.record.lock().is_store_wrong(node)
+            || self.awaits_repair(node) && !self.damage(node).is_empty()
     }
 
     /// The true time, in milliseconds since 1970.
@@ -111,4 +164,10 @@ impl Cluster {
         let claimed = members.iter().filter(|(_id, record)| !record.is_unclaimed());
         claimed.map(|(id, _record)| *id).find(|id| is_down(*id) && !runs(*id))
     }
+}
+
+/// Whether a site has no way to learn from the witness where the other one is.
+fn is_out_of_touch(site: &SiteStatus) -> bool {
+    site.witness.as_ref().is_none_or(|witness| !witness.readable)
+        || matches!(site.role(), SiteRole::Filling | SiteRole::Fenced)
 }

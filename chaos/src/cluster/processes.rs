@@ -1,5 +1,7 @@
 //! Starts and ends the process of a simulated node: kills, power loss, lost disks.
 
+use std::io;
+
 use mainstay_tools::scenario::LinkEnd;
 
 use super::{CLIENTS, Cluster, at};
@@ -18,11 +20,19 @@ impl Cluster {
         self.record_event(Some(node), EventKind::Started { incarnation });
     }
 
-    /// Starts a node again whose process has exited by itself, unless a fault keeps it down.
+    /// Starts a node again whose process has exited by itself, unless it was removed.
     pub(crate) fn restart_if_exited(&mut self, node: u32) {
         if self.up[at(node)] && self.ended(node).is_some() && !self.was_removed(node) {
             self.kill(node);
             self.start(node);
+        }
+    }
+
+    /// The same, but only if it has exited because its disk was full.
+    pub(crate) fn restart_if_out_of_space(&mut self, node: u32) {
+        let full = io::Error::from(io::ErrorKind::StorageFull).to_string();
+        if self.ended(node).is_some_and(|why| why.contains(&full)) {
+            self.restart_if_exited(node);
         }
     }
 

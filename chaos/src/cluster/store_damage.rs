@@ -27,6 +27,8 @@ pub(super) struct SeenDamage {
     struck: BTreeSet<u32>,
     reports: BTreeMap<u32, Vec<Damage>>,
     disputed: BTreeSet<u32>,
+    /// For each node, the repairs that it had completed when it last found damage.
+    repairs_at_last_damage: BTreeMap<u32, u64>,
 }
 
 impl Cluster {
@@ -69,6 +71,11 @@ impl Cluster {
         before.is_some_and(|before| !before.is_empty()) && !self.damage(node).is_empty()
     }
 
+    /// Whether the node has found damage, and has completed no repair since.
+    pub(super) fn awaits_repair(&self, node: u32) -> bool {
+        self.seen_damage.repairs_at_last_damage.get(&node) == Some(&self.repairs(node).done)
+    }
+
     /// The revisions that the node reports as lost by its cluster.
     #[must_use]
     pub fn lost_revisions(&self, node: u32) -> Option<RangeInclusive<u64>> {
@@ -97,6 +104,8 @@ impl Cluster {
             let reports = self.damage(node);
             let before = self.seen_damage.reports.insert(node, reports.clone()).unwrap_or_default();
             for damage in reports.iter().filter(|damage| !before.contains(damage)) {
+                let done = self.repairs(node).done;
+                self.seen_damage.repairs_at_last_damage.insert(node, done);
                 let (what, is_of_store) = (damage.to_string(), damage.affects_store());
                 self.record_event(Some(node), EventKind::DamageFound { what, is_of_store });
                 if !self.has_cause(node, damage) {

@@ -12,7 +12,8 @@ use crate::{
 };
 
 /// The counters that are printed without `--counters`.
-const MAIN_COUNTERS: [&str; 3] = ["faults", "elections", "acknowledged-writes"];
+const MAIN_COUNTERS: [&str; 5] =
+    ["faults", "elections", "acknowledged-writes", "verdicts-judged", "verdicts-excused"];
 
 /// With more scenarios than these, only the user's files get a table.
 const TABLES_MAX: usize = 3;

@@ -26,6 +26,22 @@ pub(super) const FILES: Scenario = Scenario {
     script: files,
 };
 
+pub(super) const CALM_AFTERWARDS: Scenario = Scenario {
+    name: "calm-after-repair",
+    summary: "a snapshot is damaged and repaired; then every alarm has to end",
+    spec: three_nodes,
+    workload: default_workload,
+    script: |driver| {
+        begin(driver)?;
+        driver.take_snapshots()?;
+        let node = driver.random_node();
+        driver.damage_file(node, DiskDamage::FlippedBit, "snapshot-");
+        wait_for_repairs(driver, node, 1)?;
+        driver.run_ms(CALM_MS);
+        Ok(())
+    },
+};
+
 pub(super) const STORE: Scenario = Scenario {
     name: "repair-store",
     summary: "one store goes wrong again and again: it is reloaded, then replaced, then given up",
@@ -68,6 +84,9 @@ pub(super) const DIRECTORY: Scenario = Scenario {
 
 /// The time limit for finding damage, with a scrub every three seconds, and for repairing it.
 const REPAIRED_WITHIN_MS: u64 = 15_000;
+
+/// Longer than an alarm may outlast its cause.
+const CALM_MS: u64 = 16_000;
 
 /// Where the first slot begins in a vote file.
 const VOTE_SLOTS_AT: u64 = 4_096;

@@ -12,8 +12,9 @@ use mainstay_world::{Rng, whole_ms};
 
 use self::episodes::{
     ABANDON_A_SWITCHOVER, ALLOW_A_LOSS, CLONE, DIVERGE_AT_THE_STANDBY, END_AN_OUTAGE_BY_HAND,
-    FAILOVERS, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE, MISTAKES_OF_ANY_SITE,
-    OTHERS, RESTORE_AGAIN_AND_AGAIN, WITHOUT_WITNESS, draw_episodes, run_episodes,
+    FAILOVERS, LOSE_A_MAJORITY, LOSE_THE_PRIMARYS_STORE, LOSE_THE_QUORUM, LOSE_THE_SITE,
+    MISTAKES_OF_ANY_SITE, OTHERS, RESTORE_AGAIN_AND_AGAIN, WITHOUT_WITNESS, draw_episodes,
+    run_episodes,
 };
 use super::{Scenario, archive_damage::require_price, default_workload};
 use crate::{
@@ -122,6 +123,14 @@ pub(super) const ADVISED_OPERATOR: Scenario = Scenario {
     },
     workload,
     script: |driver| with_pair(driver, |pair| run_episodes(pair, &[END_AN_OUTAGE_BY_HAND; 3], 3)),
+};
+
+pub(super) const LOST_MAJORITY: Scenario = Scenario {
+    name: "lost-majority",
+    summary: "one site loses most of its disks, and an operator follows the advice of the survivor",
+    spec: |rng| with_short_permit(with_long_steps(spec(3, any_ack(rng)))),
+    workload: workload_without_users,
+    script: |driver| with_pair(driver, |pair| run_episodes(pair, &[LOSE_A_MAJORITY], 1)),
 };
 
 pub(super) const REPEATED_RESTORES: Scenario = Scenario {

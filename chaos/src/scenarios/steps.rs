@@ -166,7 +166,7 @@ impl<'a> Steps<'a> {
         driver.end(id);
         if step.fault == Fault::DiskFull {
             // So is a node that could not start on the full disk.
-            step.nodes.iter().for_each(|node| driver.restart_if_exited(*node));
+            step.nodes.iter().for_each(|node| driver.restart_if_out_of_space(*node));
         }
         driver.end(kill?);
         (failed_calls(driver, &step.nodes) == failed_before)

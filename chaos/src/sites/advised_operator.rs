@@ -1,17 +1,22 @@
 //! An operator who does what the headline of `mainstay status` advises while no site takes writes.
 //!
 //! If that does not end the outage, the operator tries every command that loses nothing. One that ends
-//! it should have been the advice.
+//! it should have been the advice. The operator knows the address of only one node.
 
 use mainstay_client::{
-    Client, PauseRequest, RulesRequest, SiteCommand, SiteRequest, doctor::examine,
+    Client, PauseRequest, RulesRequest, SiteCommand, SiteRequest, diagnosis::Condition,
+    doctor::examine,
 };
 use mainstay_tools::scenario::Fault;
 
 use crate::{
     checkers::Rule,
     simulated::addresses::client_url,
-    sites::{failure_episodes::order_switchover, pair_driver::TwoSiteDriver},
+    sites::{
+        failure_episodes::{RTO_MS, order_switchover},
+        pair_driver::TwoSiteDriver,
+    },
+    timeline::FaultKind,
 };
 
 /// How long the sites get to end an outage by themselves, beyond the permit, in milliseconds.
@@ -22,6 +27,12 @@ const EFFECT_MS: u64 = 10_000;
 
 /// How often the operator asks for the status.
 const LOOKS: u32 = 3;
+
+/// Long enough for the checker to judge the verdicts of a state, in milliseconds.
+const VERDICTS_MS: u64 = 9_000;
+
+/// The procedure that starts all nodes of a site with empty data directories.
+const REFILL_PAGE: &str = "docs/runbook/lost-site.md#a-site-has-lost-its-majority";
 
 /// A command that needs no `--force`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,9 +109,12 @@ pub(crate) fn follow_the_advice(pair: &mut TwoSiteDriver<'_>) {
     }
     let mut headline = String::new();
     for _look in 0..LOOKS {
-        let command;
-        (headline, command) = ask_for_status(pair);
-        pair.note(format!("status: {headline}"));
+        let running: Vec<u32> =
+            pair.site_nodes().into_iter().filter(|it| pair.state(*it).is_some()).collect();
+        let node = if running.is_empty() { 0 } else { *pair.rng().pick(&running) };
+        let main = ask_for_status(pair, node);
+        headline = main.as_ref().map_or_else(|| "no response".to_owned(), ToString::to_string);
+        let command = main.and_then(|main| main.advice?.command).unwrap_or_default();
         let is_followed = Remedy::of_command(&command).is_some_and(|remedy| remedy.apply(pair));
         if takes_writes_within(pair, if is_followed { EFFECT_MS } else { 2_000 }) {
             return pair
@@ -122,14 +136,32 @@ pub(crate) fn follow_the_advice(pair: &mut TwoSiteDriver<'_>) {
     pair.roles(|roles| roles.episodes.add("outages-without-remedy", 1));
 }
 
-/// The headline with its advice, and the command in that; empty if there is none.
-fn ask_for_status(pair: &mut TwoSiteDriver<'_>) -> (String, String) {
-    let urls = pair.site_nodes().into_iter().map(client_url);
-    let endpoints = urls.map(|url| url.parse().expect("a simulated host has a URL")).collect();
-    let status = pair.call(0, async move |client| examine(&client, endpoints).await.diagnosis.main);
+/// The main condition of `mainstay status` with `node` as its only endpoint.
+fn ask_for_status(pair: &mut TwoSiteDriver<'_>, node: u32) -> Option<Condition> {
+    let endpoints = vec![client_url(node).parse().expect("a simulated host has a URL")];
+    let status =
+        pair.call(node, async move |client| examine(&client, endpoints).await.diagnosis.main);
     pair.wait_until(60_000, |_pair| status.is_ready());
-    let Some(main) = status.take() else { return ("no response".to_owned(), String::new()) };
-    (main.to_string(), main.advice.and_then(|advice| advice.command).unwrap_or_default())
+    status.take().inspect(|main| pair.note(format!("status: {main}")))
+}
+
+/// A majority of one site is lost for good. The other site takes writes, so the survivor's status must
+/// advise to fill its site again, which the operator then does.
+pub(crate) fn lose_a_majority(pair: &mut TwoSiteDriver<'_>, primary: u32) {
+    pair.avoid_stale_data();
+    let site = if pair.rng().percent(70) { primary } else { 1 - primary };
+    let (mut nodes, since_us) = (pair.sites.cluster(site), pair.now_us());
+    pair.rng().shuffle(&mut nodes);
+    nodes[1..].iter().for_each(|node| pair.cut_power(*node));
+    pair.require_write(1 - site, since_us, RTO_MS, FaultKind::LostSite);
+    pair.run_for(pair.allowed_ms(VERDICTS_MS));
+    let main = ask_for_status(pair, nodes[0]);
+    let page = main.as_ref().and_then(|main| main.advice.as_ref()?.page.as_deref());
+    pair.require(page == Some(REFILL_PAGE) || pair.is_over(), Rule::AdviceKeepsWrites, || {
+        format!("site {} takes writes, and the status at site {site} is {main:?}", 1 - site)
+    });
+    pair.rebuild(site);
+    nodes.iter().for_each(|node| pair.restart(*node));
 }
 
 /// Writes at the site that opened last until a write is acknowledged, for at most `ms` milliseconds and

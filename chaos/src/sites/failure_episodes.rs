@@ -147,6 +147,7 @@ pub(crate) fn switch_over(pair: &mut TwoSiteDriver<'_>, primary: u32) {
 pub(crate) fn switch_over_with_a_slow_store(
     pair: &mut TwoSiteDriver<'_>,
 ) -> Result<(), WaitTimeout> {
+    pair.begin("slow-store");
     pair.bucket().set(BucketFaults {
         latency_ms_min: 1_000,
         latency_ms_max: 1_000,

@@ -17,7 +17,8 @@ const QUICKLY_FOUND: &str = "\
     apply-again-after-start skip-after-start forgive-compacted-read progress-ahead \
     watch-ignores-start repeat-watch-event drop-delete-at-compaction index-before-first-entry \
     renew-revoked restore-assumes-end health-ignores-damage two-repairs-at-once \
-    compare-unequal-sequences any-revocation-counts";
+    compare-unequal-sequences any-revocation-counts forwarding-fails alarm-outlasts-repair \
+    ignore-other-site";
 
 #[test]
 #[ignore = "second tier"]

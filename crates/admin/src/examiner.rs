@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use http::HeaderValue;
 use mainstay_client::{
     Client, ClientOptions, Credentials, Endpoint,
-    diagnosis::{Deployment, Site},
+    diagnosis::Site,
     doctor::{Examination, NodeObservation, examine},
 };
 use mainstay_service::Authorized;
@@ -82,13 +82,7 @@ impl Examiner {
         let client = if is_near { self.client.clone() } else { self.client.with_options(options) };
         let client = client.with_credentials(delegated_credentials(authorized));
         let before = last.as_ref().map(|(_at, examined)| &**examined);
-        let endpoints = self.endpoints(authorized, before.map(|it| &it.examination.deployment));
-        let mut examination = examine(&client, endpoints.clone()).await;
-        // Only the responses say where the other site is.
-        let all = self.endpoints(authorized, Some(&examination.deployment));
-        if before.is_none() && all != endpoints {
-            examination = examine(&client, all).await;
-        }
+        let examination = examine(&client, self.endpoints(authorized)).await;
         let cluster_id = authorized.cluster().status().cluster_id;
         let mut sites = examination.deployment.sites.iter();
         let other = sites.find(|site| site.cluster_id != cluster_id && site.responded());
@@ -106,17 +100,12 @@ impl Examiner {
         self.client.with_options(options).with_credentials(delegated_credentials(authorized))
     }
 
-    /// This node, its members, and the nodes of the other site in the `known` deployment.
-    fn endpoints(&self, authorized: &Authorized<'_>, known: Option<&Deployment>) -> Vec<Endpoint> {
+    /// This node and its members.
+    fn endpoints(&self, authorized: &Authorized<'_>) -> Vec<Endpoint> {
         let status = authorized.cluster().status();
-        let own = status.members.values().filter_map(|member| member.record.client_urls.first());
-        let sites = known.into_iter().flat_map(|deployment| &deployment.sites);
-        let others = sites.filter(|site| site.cluster_id != status.cluster_id).flat_map(|site| {
-            let members = site.members.iter().filter_map(|member| member.client_urls.first());
-            members.chain(&site.reported_endpoint)
-        });
+        let urls = status.members.values().filter_map(|member| member.record.client_urls.first());
         let mut endpoints = self.client.options().endpoints.clone();
-        endpoints.extend(own.chain(others).filter_map(|url| self.client.endpoint_of(url)));
+        endpoints.extend(urls.filter_map(|url| self.client.endpoint_of(url)));
         endpoints.sort();
         endpoints.dedup();
         endpoints

@@ -5,7 +5,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use mainstay_api::{ErrorCode, Job, JobProgress, JobState};
+use mainstay_api::{BackupVerification, ErrorCode, Job, JobProgress, JobState};
 use mainstay_world::{timeout, wall_clock_ms};
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -68,6 +68,11 @@ impl JobTable {
     /// All jobs, the newest first.
     pub(crate) fn list(&self) -> Vec<Job> {
         self.0.lock().iter().map(JobEntry::report).collect()
+    }
+
+    /// What the newest verification of the archive has found that came to an end.
+    pub(crate) fn latest_verification(&self) -> Option<BackupVerification> {
+        self.0.lock().iter().find_map(|entry| entry.report.borrow().verification.clone())
     }
 
     /// Tells the running job to stop, because the node does.

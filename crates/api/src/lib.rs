@@ -59,7 +59,9 @@ pub use disaster_recovery::{
     backup::{Backup, BackupPoint, BackupRange},
     drills::{Drill, DrillStarted, Drills},
     pair::{PairPlan, PairSite, PairStatus, PauseRequest, RulesRequest, WitnessRequest},
-    sites::{OtherSite, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus},
+    sites::{
+        OtherSite, SiteHistoryEvent, SitePlan, SiteRequest, SiteStatus, WitnessStatus, WitnessVoter,
+    },
 };
 pub use doctor::{DoctorReport, Finding, Verdict};
 pub use encoding::{

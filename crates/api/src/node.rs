@@ -34,6 +34,11 @@ pub struct NodeReport {
     pub formats: FormatReport,
     /// Its wall clock at the time of the response, in milliseconds since 1970.
     pub wall_clock_ms: u64,
+    /// The time since it started.
+    pub uptime_ms: Option<u64>,
+    /// If its data directory is new: the client URL of a node of its bootstrap list that is in a
+    /// cluster without it.
+    pub founder_in_cluster: Option<String>,
     /// Its disk.
     pub disk: DiskReport,
     /// Its store.

@@ -126,6 +126,8 @@ rules! {
     IdentityReused => "identity-reused",
     /// The calls on each key are linearizable: a read sees every write that ended before it began.
     Linearizable => "linearizable",
+    /// The search for a linearization of each key comes to a result, so that no key stays unchecked.
+    SearchEnds => "search-ends",
     /// No response has a lower revision than an earlier one, and each revision has one value.
     Revisions => "revisions",
     /// A request that was refused has no effect.
@@ -236,6 +238,8 @@ rules! {
     SitesConverge => "sites-converge",
     /// If a command can end an outage of both sites without a loss, the headline's advice ends it.
     AdviceEndsOutage => "advice-ends-outage",
+    /// The status never advises to recover a site while the other one takes writes.
+    AdviceKeepsWrites => "advice-keeps-writes",
     /// Every point of the archive can be restored, with the state that the cluster had there.
     ArchiveTruth => "archive-truth",
     /// After an outage, the archive has every acknowledged write within the bound.
@@ -262,6 +266,8 @@ rules! {
     ToleranceIsTrue => "tolerance-is-true",
     /// While all clients are served and no fault is in force, nothing advises a repair or alerts.
     NoFalseAlarm => "no-false-alarm",
+    /// The status at any node names the site that takes writes, and is critical if none does.
+    WritesAreLocated => "writes-are-located",
     /// Every value that the scenario bounds is measured, and is within its bound.
     Expectation => "expectation",
     /// Every step of the scenario has an effect.

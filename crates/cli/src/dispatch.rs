@@ -74,7 +74,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         }
         Command::Snapshot(snapshot) => on_one_thread(snapshot::run(snapshot, &client()?, output)),
         Command::Dr(dr) => on_one_thread(dr::run(dr, &client()?, output)),
-        Command::Status(status) => on_one_thread(status::run(&status, &client()?, output)),
+        Command::Status(status) => {
+            on_one_thread(status::run(&status, &client()?, &cluster.examination_scope(), output))
+        }
         Command::Member(member) => on_one_thread(member::run(&member, &client()?, output)),
         Command::Auth(auth) => on_one_thread(enable::run(&auth, &client()?, output)),
         Command::User(user) => on_one_thread(user::run(user, &client()?, output)),
@@ -87,7 +89,9 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Reliability(it) => on_one_thread(reliability::run(&it, &client()?, output)),
         Command::Protection(it) => on_one_thread(protection::run(&it, &client()?, output)),
         Command::Health(health) => on_one_thread(health::run(&health, &client()?, output)),
-        Command::Doctor(doctor) => on_one_thread(doctor::run(doctor, &client()?, output)),
+        Command::Doctor(doctor) => {
+            on_one_thread(doctor::run(doctor, &client()?, &cluster.examination_scope(), output))
+        }
         Command::Bench(bench) => on_one_thread(bench::run(bench, &client()?, &cluster)),
     }
 }

@@ -100,7 +100,7 @@ pub use mainstay_api::{
     Role, RoundTrip, RulesRequest, ScoreReason, Scrubbed, SiteEventKind, SiteHistoryEvent,
     SitePlan, SiteRequest, SiteRole, SiteStatus, SlowPart, SlowVoter, Span, StoreReport, Times,
     TookEffect, TxnResponse, Uptime, Urgency, User, VerifiedPart, Version, Warnings,
-    WitnessRequest, Written, error_advice,
+    WitnessRequest, WitnessStatus, WitnessVoter, Written, error_advice,
 };
 pub use mainstay_diagnosis as diagnosis;
 pub use mainstay_kv_types::{

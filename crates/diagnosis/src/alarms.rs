@@ -36,6 +36,3 @@ pub const PERMIT_EXPIRED: &str =
 
 /// The state of the standby is old although the primary reports.
 pub const STANDBY_BEHIND: &str = "this standby falls behind";
-
-/// The beginning of the alarm of a site that cannot use its witness.
-pub const WITNESS_AWAY: &str = "the witness cannot be used: ";

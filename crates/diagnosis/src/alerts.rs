@@ -9,7 +9,7 @@ use crate::{
     condition::{Condition, Diagnosis},
     deployment::{Deployment, Member, MemberState, Site},
     rule::{AlertRule, HOLD, Shown},
-    rules::{FAILOVER_SHOWN_MS, diagnose},
+    rules::{FAILOVER_SHOWN_MS, causes},
     state::{Severity, State},
     table::{FactKind, SITE_HOLD},
     view::NodeView,
@@ -48,7 +48,7 @@ impl AlertCondition {
 #[must_use]
 pub fn alert_conditions(view: &NodeView, now_ms: u64) -> Vec<AlertCondition> {
     let deployment = Deployment::of(slice::from_ref(view), &[], now_ms);
-    let diagnosis = diagnose(&deployment);
+    let diagnosis = causes(&deployment, &[]);
     let own = deployment.responding_sites();
     let all = own
         .flat_map(|site| of_members(site, &diagnosis))
@@ -96,7 +96,11 @@ fn of_members(site: &Site, diagnosis: &Diagnosis) -> Vec<AlertCondition> {
     let down = site.members.iter().filter(|member| member.state == MemberState::Down);
     let has_damage = |it: &&Member| site.damage_of(it.id).is_some_and(|it| it.damage.is_some());
     let damaged = site.members.iter().filter(has_damage).map(|member| alert("damaged", member));
-    down.map(|member| alert("member_lost", member).after(MEMBER_HOLD)).chain(damaged).collect()
+    let down = down.map(|member| alert("member_lost", member).after(MEMBER_HOLD));
+    // At a site that was replaced, the takeover is the condition and the lost quorum its evidence.
+    let leaderless = (site.leader.is_none() && site.replaced_by.is_some())
+        .then(|| AlertCondition::new("leader_lost", "", diagnosis.main.to_string()));
+    down.chain(damaged).chain(leaderless).collect()
 }
 
 /// The alerts of the causes that the rules find. That for a resource which lasts a day goes on

@@ -7,7 +7,7 @@ use mainstay_api::ConditionReport;
 use crate::{
     deployment::Site,
     named_enum::named_enum,
-    state::{Severity, State},
+    state::{Severity, State, Writes},
     table::FactKind,
 };
 
@@ -15,7 +15,12 @@ use crate::{
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Diagnosis {
-    /// The condition that an operator should read first; no other is more severe.
+    /// Whether writes succeed; [`Deployment::writable_site`](crate::Deployment::writable_site) says
+    /// where.
+    pub writes: Writes,
+    /// The condition that an operator should read first; no other is more severe. Its headline
+    /// begins with whether writes succeed, and its first consequence says which single failure
+    /// would stop them.
     pub main: Condition,
     /// Conditions with other causes, the most severe first.
     pub others: Vec<Condition>,

@@ -4,10 +4,17 @@ use std::collections::BTreeMap;
 
 use mainstay_api::{
     Backup, Fact, FailoverState, Integrity, MemberDamage, ReadOnly, Repairs, SiteStatus, Times,
-    Warnings,
+    Warnings, WitnessVoter,
 };
 
-use crate::{named_enum::named_enum, table::FactKind, view::Unanswered};
+use crate::{
+    named_enum::named_enum,
+    table::FactKind,
+    view::{Unanswered, other_site_urls},
+};
+
+/// A primary reports every second, and a standby reads that twice as often.
+pub(crate) const REPORT_LATE_MS: u64 = 2_500;
 
 /// Everything that is known about a cluster, or a pair of sites, at one moment.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -23,7 +30,7 @@ pub struct Deployment {
     pub archive: Option<Archive>,
     /// The nodes that responded and are in no cluster.
     pub outsiders: Vec<Outsider>,
-    /// The endpoints that did not respond and belong to no known member.
+    /// The endpoints that sent no report and belong to no known member.
     pub unanswered: Vec<Unanswered>,
 }
 
@@ -62,8 +69,10 @@ pub struct Site {
     pub alarm_facts: Vec<Fact>,
     /// The age of its last report at the witness, as the other site read it.
     pub report_age_ms: Option<u64>,
-    /// The URL of its leader in that report.
-    pub reported_endpoint: Option<String>,
+    /// Whether a site that reads the witness finds a recent report of it there.
+    pub is_reporting: bool,
+    /// Whether that report is not late, and says that it takes writes.
+    pub reports_writes: bool,
     /// Whether none of its nodes responded, and its reports have stopped.
     pub is_lost: bool,
     /// The cluster that has replaced it as the primary, if it does not know that yet. Its role is then
@@ -122,6 +131,8 @@ pub struct Member {
     pub state: MemberState,
     /// Whether its own view is part of the model.
     pub responded: bool,
+    /// Whether it has started so recently that its peers may not have connected to it yet.
+    pub has_just_started: bool,
     /// Why its client address did not respond, if it was asked.
     pub error: Option<String>,
     /// For how long no member has heard it, if it is down and that is known.
@@ -192,6 +203,27 @@ pub struct Link {
 pub struct Witness {
     /// Why a site cannot use it; `None` if it works.
     pub error: Option<String>,
+    /// Its voters; empty if no site has found them out.
+    pub voters: Vec<WitnessVoter>,
+}
+
+impl Witness {
+    /// The voters that are up.
+    pub fn working_voters(&self) -> impl Iterator<Item = &WitnessVoter> {
+        self.voters.iter().filter(|voter| voter.healthy)
+    }
+
+    /// The number of voters that it needs.
+    pub(crate) const fn quorum(&self) -> usize {
+        self.voters.len() / 2 + 1
+    }
+
+    /// Whether it would lose its quorum together with `site`.
+    pub(crate) fn falls_with(&self, site: &Site) -> bool {
+        let is_elsewhere = |voter: &&WitnessVoter| site.name.is_empty() || voter.site != site.name;
+        !self.voters.is_empty()
+            && self.working_voters().filter(is_elsewhere).count() < self.quorum()
+    }
 }
 
 /// The archive, as the node that writes it reports it, or else another.
@@ -202,6 +234,8 @@ pub struct Archive {
     pub location: String,
     /// What is wrong with it; `None` if it works.
     pub error: Option<String>,
+    /// Why the latest drill or verification on any node has failed.
+    pub failed_check: Option<String>,
     /// The restorable window, the lag and the counters.
     pub status: Backup,
 }
@@ -238,12 +272,102 @@ impl Deployment {
     pub(crate) fn members(&self) -> impl Iterator<Item = &Member> {
         self.sites.iter().flat_map(|site| &site.members)
     }
+
+    /// The first site with this role.
+    pub(crate) fn with_role(&self, role: SiteRole) -> Option<&Site> {
+        self.sites.iter().find(|site| site.role == role)
+    }
+
+    /// The other site of a pair.
+    pub(crate) fn other_than(&self, site: &Site) -> Option<&Site> {
+        self.sites.iter().find(|other| other.cluster_id != site.cluster_id)
+    }
+
+    /// The site that has responded, and takes writes.
+    #[must_use]
+    pub fn writable_site(&self) -> Option<&Site> {
+        self.sites.iter().find(|site| site.takes_writes())
+    }
+
+    /// Whether there is more than one site, or the only one that is known is part of a pair.
+    pub(crate) fn has_sites(&self) -> bool {
+        self.sites.len() > 1 || self.sites.iter().any(|site| site.role != SiteRole::Single)
+    }
+
+    /// The voters of the witness, as far as they are known.
+    #[must_use]
+    pub fn witness_voters(&self) -> &[WitnessVoter] {
+        self.witness.as_ref().map_or(&[], |witness| &witness.voters)
+    }
+
+    /// Whether a site knows `url` as an address of the other one.
+    pub(crate) fn is_url_of_other_site(&self, url: &str) -> bool {
+        let statuses = self.sites.iter().flat_map(|site| &site.status);
+        statuses.flat_map(other_site_urls).any(|known| address(known) == address(url))
+    }
+
+    /// Whether a node that is no known member has rejected the caller's login, and so runs.
+    #[must_use]
+    pub fn has_rejected_login(&self) -> bool {
+        self.unanswered.iter().any(|asked| asked.is_rejected)
+    }
 }
 
 impl Site {
-    /// Whether this site should take writes, and rejects them.
+    /// Whether it is the primary or the only cluster, and has a leader that commits.
+    pub(crate) fn is_working_primary(&self) -> bool {
+        matches!(self.role, SiteRole::Primary | SiteRole::Single)
+            && self.leader.is_some()
+            && self.members.iter().all(|member| member.fact(FactKind::NotCommitting).is_none())
+    }
+
+    /// Whether a write succeeds through one of the members that have responded.
+    #[must_use]
+    pub fn takes_writes(&self) -> bool {
+        // A node that is catching up, as after every election, still passes writes on.
+        let blocks = |kind: FactKind| kind.blocks_writes() && kind != FactKind::LogBehind;
+        let accepts = |member: &Member| {
+            member.responded && !member.facts.iter().filter_map(FactKind::of).any(blocks)
+        };
+        self.is_working_primary()
+            && self.read_only.is_none()
+            && !self.waits_for_archive()
+            && self.members.iter().any(accepts)
+    }
+
+    /// Whether it is open, but cannot acknowledge writes because the archive fails.
+    pub(crate) fn waits_for_archive(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| status.waits_for_archive)
+    }
+
+    /// Its first alarm of this kind.
+    pub(crate) fn alarm(&self, kind: FactKind) -> Option<&Fact> {
+        self.alarm_facts.iter().find(|alarm| kind.is(alarm))
+    }
+
+    /// The alarm that says why it cannot use the witness. A site that reads there that another one
+    /// replaces it raises the same alarm.
+    pub(crate) fn witness_error(&self) -> Option<&Fact> {
+        let other = self.status.as_ref().and_then(|status| status.other.as_ref());
+        let is_claimed =
+            other.is_some_and(|it| it.role.as_deref() == Some(SiteRole::TakingOver.as_str()));
+        let is_about_role = (is_claimed || self.replaced_by.is_some()) && self.reads_witness();
+        self.alarm(FactKind::WitnessAway).filter(|_alarm| !is_about_role)
+    }
+
+    /// Whether it has a witness, and has just read from it.
+    pub(crate) fn reads_witness(&self) -> bool {
+        self.status.as_ref().is_some_and(|status| match &status.witness {
+            Some(witness) => witness.readable,
+            // A node of 0.1.4 says only when a call fails.
+            None => status.other.is_some() && self.alarm(FactKind::WitnessAway).is_none(),
+        })
+    }
+
+    /// Whether this site should take writes and has a quorum, but rejects them.
     pub(crate) fn is_closed_primary(&self) -> bool {
         matches!(self.role, SiteRole::Primary | SiteRole::Single)
+            && self.leader.is_some()
             && self.read_only == Some(ReadOnly::DisasterRecovery)
     }
 
@@ -296,7 +420,18 @@ impl Site {
     }
 }
 
+/// A URL without its scheme.
+pub(crate) fn address(url: &str) -> &str {
+    url.split_once("://").map_or(url, |(_scheme, rest)| rest).trim_end_matches('/')
+}
+
 impl Member {
+    /// Whether this is one of its client URLs, with any scheme.
+    #[must_use]
+    pub fn has_url(&self, url: &str) -> bool {
+        self.client_urls.iter().any(|own| address(own) == address(url))
+    }
+
     /// Its first fact of this kind.
     #[must_use]
     pub fn fact(&self, kind: FactKind) -> Option<&Fact> {

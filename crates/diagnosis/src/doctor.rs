@@ -8,7 +8,7 @@ mod findings;
 #[cfg(test)]
 mod tests;
 
-use mainstay_api::{Finding, NodeReport};
+use mainstay_api::{CertificateReport, Finding, NodeReport};
 
 use crate::{
     condition::Diagnosis,
@@ -30,15 +30,21 @@ pub struct Judgement {
     pub findings: Vec<Finding>,
 }
 
-/// Judges the response of each endpoint that was asked, at `now_ms` since 1970.
+/// Judges the response of each endpoint that was asked, and the certificate with which the
+/// caller has logged in, at `now_ms` since 1970.
 #[must_use]
-pub fn judge(responses: &[Result<Observation, Unanswered>], now_ms: u64) -> Judgement {
+pub fn judge(
+    responses: &[Result<Observation, Unanswered>],
+    own_certificate: Option<&CertificateReport>,
+    now_ms: u64,
+) -> Judgement {
     let nodes: Vec<&Observation> = responses.iter().flatten().collect();
     let views: Vec<_> = nodes.iter().map(|observed| observed.view.clone()).collect();
     let unanswered = responses.iter().filter_map(|response| response.as_ref().err().cloned());
     let deployment = Deployment::of(&views, &unanswered.collect::<Vec<_>>(), now_ms);
 
-    let results = checks::conditions(&nodes, &deployment);
+    let mut results = checks::conditions(&nodes, &deployment);
+    results.extend(own_certificate.map(|it| checks::own_certificate(it, now_ms)));
     let failed = results.iter().filter(|result| result.severity > Severity::Ok);
     let failed: Vec<_> = failed.cloned().collect();
     let diagnosis = diagnose_with(&deployment, &failed);

@@ -43,6 +43,6 @@ pub use deployment::{
 pub use health::NodeHealth;
 pub use mainstay_api::Fact;
 pub use rules::diagnose;
-pub use state::{Severity, State};
+pub use state::{Severity, State, Writes};
 pub use table::FactKind;
-pub use view::{NodeView, Unanswered};
+pub use view::{NamedNode, NodeView, Unanswered};

@@ -5,10 +5,10 @@ use std::{collections::BTreeMap, iter, time::Duration};
 use mainstay_api::{self as api, ReadOnly, SiteStatus};
 
 use crate::{
-    alarms, connectivity,
+    connectivity,
     deployment::{
-        Archive, Deployment, Link, Member, MemberRole, MemberState, MissingFounder, Outsider, Site,
-        SiteRole, Witness,
+        Archive, Deployment, Link, Member, MemberRole, MemberState, MissingFounder, Outsider,
+        REPORT_LATE_MS, Site, SiteRole, Witness, address,
     },
     rule::Check,
     table::FactKind,
@@ -20,6 +20,9 @@ const REPORT_AGE_MAX_MS: u64 = 5_000;
 
 /// The same for a site whose leader was asked and did not respond.
 const UNANSWERED_REPORT_AGE_MAX_MS: u64 = 2_000;
+
+/// The time after its start within which a node and its peers have connected to each other.
+const START_MS: u64 = 5_000;
 
 impl Deployment {
     /// The model that follows from these views, and from the endpoints that gave none.
@@ -33,14 +36,16 @@ impl Deployment {
         let mut sites: Vec<Site> = sites.collect();
         mark_replaced(&mut sites);
         let witness = witness(&sites);
-        let is_witness_away = witness.as_ref().is_some_and(|witness| witness.error.is_some());
-        pair_up(&mut sites, unanswered, is_witness_away);
+        pair_up(&mut sites, unanswered);
         sites.sort_by(|one, other| one.name.cmp(&other.name));
         let members = || sites.iter().flat_map(|site| &site.members);
         let outsiders =
             views.iter().filter(|view| members().all(|member| member.id != view.cluster.node.id));
-        let unknown =
-            unanswered.iter().filter(|asked| !members().any(|it| it.has_url(&asked.endpoint)));
+        // Once the other site has responded, its own list of members counts.
+        let has_both = sites.iter().filter(|site| site.responded()).count() > 1;
+        let unknown = unanswered.iter().filter(|asked| {
+            !(has_both && asked.is_unlisted || members().any(|it| it.has_url(&asked.endpoint)))
+        });
         Self {
             now_ms,
             witness,
@@ -50,18 +55,6 @@ impl Deployment {
             sites,
         }
     }
-}
-
-impl Member {
-    /// Whether this is one of its client URLs, with any scheme.
-    #[must_use]
-    pub fn has_url(&self, url: &str) -> bool {
-        self.client_urls.iter().any(|own| address(own) == address(url))
-    }
-}
-
-fn address(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_scheme, rest)| rest).trim_end_matches('/')
 }
 
 fn is_member(view: &NodeView) -> bool {
@@ -196,6 +189,7 @@ fn member(
             (false, false) => MemberRole::Learner,
         },
         responded: own.is_some(),
+        has_just_started: own.and_then(|own| own.uptime_ms).is_some_and(|ms| ms < START_MS),
         lag: own.map(|own| committed.saturating_sub(own.cluster.node.applied_index)),
         read_only: own.and_then(read_only),
         trouble: own.and_then(|own| own.cluster.node.trouble.clone()),
@@ -253,7 +247,8 @@ fn links(from: u64, views: &[&NodeView]) -> Vec<Link> {
     view.cluster.members.iter().filter(|to| to.id != from).map(link).collect()
 }
 
-/// Finds a site that takes itself for the primary, although the other one is the primary of a later epoch.
+/// Finds a site that takes itself for the primary, although the other one is the primary of a later
+/// epoch: by that site's own word, or by its report at the witness.
 fn mark_replaced(sites: &mut [Site]) {
     let epoch_as_primary = |site: &Site| {
         let status =
@@ -264,25 +259,40 @@ fn mark_replaced(sites: &mut [Site]) {
         sites.iter().filter_map(|site| Some((epoch_as_primary(site)?, site.cluster_id))).collect();
     for site in sites {
         let Some((pair, epoch)) = epoch_as_primary(site) else { continue };
-        let successor = primaries.iter().find(|((of, later), _id)| *of == pair && *later > epoch);
-        if let Some((_epoch, cluster_id)) = successor {
-            (site.replaced_by, site.role) = (Some(*cluster_id), SiteRole::Closed);
+        let responding = primaries.iter().find(|((of, later), _id)| *of == pair && *later > epoch);
+        let reported = site.status.iter().flat_map(|status| &status.other);
+        let mut reported = reported.filter(|it| reported_role(it) == Some(SiteRole::Primary));
+        let successor =
+            responding.map(|(_epoch, id)| *id).or(reported.next().map(|it| it.cluster_id));
+        if successor.is_some() {
+            (site.replaced_by, site.role) = (successor, SiteRole::Closed);
         }
     }
 }
 
+/// `None` if the node that has read the report is of 0.1.4.
+fn reported_role(other: &api::OtherSite) -> Option<SiteRole> {
+    Some(match api::SiteRole::from(other.role.as_deref()?) {
+        api::SiteRole::Primary => SiteRole::Primary,
+        api::SiteRole::TakingOver => SiteRole::TakingOver,
+        _ => SiteRole::Standby,
+    })
+}
+
 fn witness(sites: &[Site]) -> Option<Witness> {
-    let current = sites.iter().filter(|site| site.replaced_by.is_none());
-    let mut facts = current.flat_map(|site| &site.alarm_facts);
-    let detail = facts.find(|fact| FactKind::WitnessAway.is(fact)).map(|fact| &fact.detail);
-    let error = detail.map(|detail| detail.trim_start_matches(alarms::WITNESS_AWAY));
-    let mut statuses = sites.iter().flat_map(|site| &site.status);
-    let is_used = statuses.any(|status| status.permit_ms.is_some() || status.other.is_some());
-    (is_used || error.is_some()).then(|| Witness { error: error.map(str::to_owned) })
+    let error = sites.iter().find_map(Site::witness_error).map(|fact| fact.detail.clone());
+    let statuses = || sites.iter().flat_map(|site| &site.status);
+    let is_used =
+        |it: &SiteStatus| it.witness.is_some() || it.permit_ms.is_some() || it.other.is_some();
+    // A node of the witness that is cut off misses all others, so the best view counts.
+    let views = statuses().flat_map(|status| &status.witness).map(|witness| &witness.voters);
+    let voters = views.max_by_key(|voters| voters.iter().filter(|voter| voter.healthy).count());
+    (statuses().any(is_used) || error.is_some())
+        .then(|| Witness { error, voters: voters.cloned().unwrap_or_default() })
 }
 
 /// Relates the sites to each other, and adds one that is known only from its report.
-fn pair_up(sites: &mut Vec<Site>, unanswered: &[Unanswered], is_witness_away: bool) {
+fn pair_up(sites: &mut Vec<Site>, unanswered: &[Unanswered]) {
     let followed = sites.iter().filter(|site| site.role == SiteRole::Standby);
     let followed: Vec<u64> = followed.filter_map(|site| site.pair_id).collect();
     for site in sites.iter_mut().filter(|site| site.role == SiteRole::Single) {
@@ -290,34 +300,47 @@ fn pair_up(sites: &mut Vec<Site>, unanswered: &[Unanswered], is_witness_away: bo
             site.role = SiteRole::Primary;
         }
     }
-    let reports = sites.iter().filter_map(|reader| {
-        let other = reader.status.as_ref()?.other.as_ref()?;
-        let is_asked =
-            unanswered.iter().any(|it| address(&it.endpoint) == address(&other.endpoint));
-        let age_max_ms = if is_asked { UNANSWERED_REPORT_AGE_MAX_MS } else { REPORT_AGE_MAX_MS };
-        let is_standby = reader.role == SiteRole::Primary;
-        Some(Site {
-            name: other.site.clone(),
-            cluster_id: other.cluster_id,
-            pair_id: reader.pair_id,
-            role: if is_standby { SiteRole::Standby } else { SiteRole::Primary },
-            revision: other.revision,
-            report_age_ms: Some(other.age_ms),
-            reported_endpoint: Some(other.endpoint.clone()),
-            // Without the witness, the age of a report says nothing about its site.
-            is_lost: other.age_ms > age_max_ms && !is_witness_away,
-            ..Site::default()
-        })
-    });
+    let reports = sites.iter().filter_map(|reader| reported_site(reader, unanswered));
     for reported in reports.collect::<Vec<_>>() {
         match sites.iter_mut().find(|site| site.cluster_id == reported.cluster_id) {
             Some(site) => {
                 site.report_age_ms = reported.report_age_ms;
-                site.reported_endpoint = reported.reported_endpoint;
+                site.is_reporting = reported.is_reporting;
             }
             None => sites.push(reported),
         }
     }
+}
+
+/// The other site, as its report at the witness shows it to `reader`.
+fn reported_site(reader: &Site, unanswered: &[Unanswered]) -> Option<Site> {
+    let other = reader.status.as_ref()?.other.as_ref()?;
+    let asked = unanswered.iter().find(|it| address(&it.endpoint) == address(&other.endpoint));
+    let is_silent = asked.is_some_and(|asked| !asked.is_rejected && !asked.is_unlisted);
+    let is_old =
+        other.age_ms > if is_silent { UNANSWERED_REPORT_AGE_MAX_MS } else { REPORT_AGE_MAX_MS };
+    let usual_role =
+        if reader.role == SiteRole::Primary { SiteRole::Standby } else { SiteRole::Primary };
+    let role = reported_role(other).unwrap_or(usual_role);
+    // Without the witness, the age of a report says nothing about its site. Nor does that of a
+    // claim, which has the time of the report that it has replaced.
+    let is_dated = reader.reads_witness() && role != SiteRole::TakingOver;
+    let is_reporting = is_dated && !is_old;
+    Some(Site {
+        name: other.site.clone(),
+        cluster_id: other.cluster_id,
+        pair_id: reader.pair_id,
+        role,
+        revision: other.revision,
+        report_age_ms: is_dated.then_some(other.age_ms),
+        is_reporting,
+        reports_writes: is_reporting
+            && other.age_ms <= REPORT_LATE_MS
+            && role == SiteRole::Primary
+            && other.open != Some(false),
+        is_lost: is_dated && is_old && !unanswered.iter().any(|asked| asked.is_rejected),
+        ..Site::default()
+    })
 }
 
 fn archive(views: &[NodeView], sites: &[Site]) -> Option<Archive> {
@@ -327,7 +350,11 @@ fn archive(views: &[NodeView], sites: &[Site]) -> Option<Archive> {
     let backups = views.iter().filter(|view| !is_replaced(view)).map(|view| &view.backup);
     let backups = backups.filter(|backup| backup.archive.is_some());
     let backup = backups.max_by_key(|backup| (backup.archives, backup.trouble.is_some()))?;
+    let is_failed_check =
+        |it: &&api::Fact| FactKind::DrillFailed.is(it) || FactKind::VerificationFailed.is(it);
+    let failed_check = views.iter().flat_map(|view| &view.facts).find(is_failed_check);
     Some(Archive {
+        failed_check: failed_check.map(|fact| fact.detail.clone()),
         location: backup.archive.clone()?,
         error: backup.trouble.clone().filter(|_error| backup.successor.is_none()),
         status: backup.clone(),

@@ -1,18 +1,29 @@
 //! The rules from the model to the diagnosis. Each cause yields one condition, and what follows from
 //! a cause is listed below it instead of being reported again.
 //!
-//! This file has the rules about the whole deployment, `cluster` those about one cluster and its
-//! members, `repairs` those about damage and its repair, `warnings` those about what has not failed
-//! yet, such as links and disks that are too slow, `replication` those about a log that does
-//! not flow, `facts` those that are rows of the table, `options` those about options that differ,
-//! `failed_checks` the one about the doctor's checks, and `sites` those about two sites, the witness
-//! and the archive. When no site takes writes, `way_out` puts the command that ends the outage at the
-//! head of the advice.
+//! This file has the rules about the whole deployment. The others are in:
+//!
+//! ```text
+//! cluster        one cluster and its members
+//! quorum         a cluster without a leader
+//! replication    a log that does not flow
+//! repairs        damage and its repair
+//! warnings       what has not failed yet, such as links and disks that are too slow
+//! facts          the conditions that are rows of the table
+//! options        options that differ
+//! failed_checks  the doctor's checks
+//! sites          the roles of two sites, the witness and the archive
+//! reach          endpoints that have sent no report, and those of unrelated clusters
+//! way_out        the command that ends an outage
+//! writes         whether writes succeed, and which failure would stop them
+//! ```
 
 mod cluster;
 mod facts;
 mod failed_checks;
 mod options;
+mod quorum;
+mod reach;
 mod repairs;
 mod replication;
 mod sites;
@@ -20,18 +31,21 @@ mod sites;
 mod tests;
 mod warnings;
 mod way_out;
+mod writes;
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use mainstay_api::{FailoverState, SiteStatus};
 
-pub(crate) use self::sites::FAILOVER_SHOWN_MS;
 use crate::{
     condition::{Condition, Diagnosis},
     deployment::{Deployment, MemberState, Site, SiteRole},
-    state::{Severity, State},
-    text::{agree, count, duration, list},
+    state::{Severity, State, Writes},
+    text::{count, duration, list},
+    view::Unanswered,
 };
+
+pub(crate) use self::sites::FAILOVER_SHOWN_MS;
 
 /// Says what is the case, why, and what to do.
 #[must_use]
@@ -41,11 +55,18 @@ pub fn diagnose(deployment: &Deployment) -> Diagnosis {
 
 /// The diagnosis, given the results of the doctor's checks that have `failed`.
 pub(crate) fn diagnose_with(deployment: &Deployment, failed: &[Condition]) -> Diagnosis {
+    writes::add(deployment, causes(deployment, failed))
+}
+
+/// The same before the main condition says whether writes succeed.
+pub(crate) fn causes(deployment: &Deployment, failed: &[Condition]) -> Diagnosis {
+    if let Some(main) = reach::unrelated_clusters(deployment) {
+        return Diagnosis { writes: Writes::Unknown, main, others: Vec::new() };
+    }
     let mut conditions = Vec::new();
     if deployment.sites.is_empty() {
         conditions.push(without_cluster(deployment));
     } else {
-        conditions.extend(several_clusters(deployment));
         for site in deployment.responding_sites() {
             conditions.extend(cluster::conditions(deployment, site));
             conditions.extend(options::conditions(site));
@@ -53,7 +74,7 @@ pub(crate) fn diagnose_with(deployment: &Deployment, failed: &[Condition]) -> Di
         }
         conditions.extend(sites::conditions(deployment));
         conditions.extend(outsiders(deployment));
-        note_unanswered(deployment, &mut conditions);
+        reach::note_unanswered(deployment, &mut conditions);
     }
     if conditions.is_empty() {
         conditions.extend(facts::unexplained_refusals(deployment));
@@ -70,18 +91,26 @@ pub(crate) fn diagnose_with(deployment: &Deployment, failed: &[Condition]) -> Di
     let main = conditions.next().unwrap_or_else(|| sound(deployment, failed));
     let main = way_out::add(deployment, main);
     let main = main.with_all(deployment.sites.iter().flat_map(repairs::kept_files));
-    Diagnosis { main, others: conditions.collect() }
+    Diagnosis { writes: writes::of(deployment), main, others: conditions.collect() }
 }
 
 fn unanswered(deployment: &Deployment) -> impl Iterator<Item = String> {
     let endpoints = deployment.unanswered.iter();
-    endpoints.map(|asked| format!("{} does not respond: {}.", asked.endpoint, asked.error))
+    endpoints.map(|Unanswered { endpoint, error, is_rejected, .. }| {
+        let what = if *is_rejected { "was not checked" } else { "does not respond" };
+        format!("{endpoint} {what}: {error}.")
+    })
 }
 
 fn without_cluster(deployment: &Deployment) -> Condition {
     let outsiders = &deployment.outsiders;
     if outsiders.is_empty() {
-        return Condition::new(State::NoResponse, Severity::Critical, "No node responds")
+        let headline = if deployment.has_rejected_login() {
+            "Not checked: no node accepts this login"
+        } else {
+            "No node responds"
+        };
+        return Condition::new(State::NoResponse, Severity::Critical, headline)
             .with_all(unanswered(deployment))
             .advise(
                 "Start the nodes, or check the endpoints, certificates and credentials.",
@@ -107,7 +136,7 @@ fn without_cluster(deployment: &Deployment) -> Condition {
     let addresses =
         missing.iter().map(|it| format!("{} does not respond at {}.", it.name, it.peer_address));
     let headline = format!("The cluster is not founded yet: waiting for {names}");
-    Condition::new(State::Founding, Severity::Warning, headline)
+    Condition::new(State::Founding, Severity::Critical, headline)
         .with_all(addresses)
         .with("Reads and writes are refused until every founder has started.")
         .advise(
@@ -115,39 +144,6 @@ fn without_cluster(deployment: &Deployment) -> Condition {
             "",
             "guides/operations.md",
         )
-}
-
-fn several_clusters(deployment: &Deployment) -> Option<Condition> {
-    let sites: Vec<&Site> = deployment.responding_sites().collect();
-    // A new or fenced cluster has not adopted the archive of its pair.
-    let is_new = |site: &Site| matches!(site.role, SiteRole::Filling | SiteRole::Fenced);
-    let is_closed = |site: &Site| site.read_only == Some(mainstay_api::ReadOnly::DisasterRecovery);
-    match sites[..] {
-        [] | [_] => return None,
-        [one, other] if is_new(one) || is_new(other) => return None,
-        // The condition of the replaced site says more.
-        [one, other] if one.replaced_by.or(other.replaced_by).is_some() => return None,
-        [one, other]
-            if one.pair_id.is_some()
-                && one.pair_id == other.pair_id
-                && (is_closed(one) || is_closed(other)) =>
-        {
-            return None;
-        }
-        _ => {}
-    }
-    let members = sites.iter().map(|site| {
-        let names = site.members.iter().filter(|it| it.responded).map(|it| it.name.as_str());
-        format!("Cluster {} responds through {}.", site.cluster_id, list(names))
-    });
-    let headline = format!("The endpoints belong to {} different clusters", sites.len());
-    let condition = Condition::new(State::SeveralClusters, Severity::Critical, headline);
-    Some(condition.with_all(members).with("Clients with these endpoints see different data.").advise(
-        "Name only the nodes of one cluster or pair of sites, without the witness. Stop any node \
-         that a recovery has left behind.",
-        "",
-        "runbook/lost-quorum.md",
-    ))
 }
 
 /// The outsiders that do not run at the address of a member that is down.
@@ -164,35 +160,11 @@ fn outsiders(deployment: &Deployment) -> impl Iterator<Item = Condition> {
     })
 }
 
-/// Endpoints of no known member are evidence of a lost site if there is one, or else a condition.
-fn note_unanswered(deployment: &Deployment, conditions: &mut Vec<Condition>) {
-    let lost = conditions.iter_mut().find(|condition| match condition.state {
-        State::PrimaryLost | State::StandbyLost => true,
-        State::FailedOver | State::ChangingRoles => condition.severity >= Severity::Warning,
-        _ => false,
-    });
-    if let Some(lost) = lost {
-        let (endpoints, number) = (&deployment.unanswered, deployment.unanswered.len());
-        let names = list(endpoints.iter().map(|asked| asked.endpoint.as_str()));
-        let evidence = format!("{names} {} not respond.", agree(number, "does", "do"));
-        return lost.consequences.extend((number > 0).then_some(evidence));
-    }
-    conditions.extend(deployment.unanswered.iter().map(|asked| {
-        let headline = format!("{} does not respond", asked.endpoint);
-        Condition::new(State::Unreachable, Severity::Warning, headline)
-            .about(&asked.endpoint)
-            .with(format!("The error is: {}.", asked.error))
-            .with("No member has published this address.")
-            .advise("Correct the endpoint, or start the node.", "", "runbook/lost-node.md")
-    }));
-}
-
 /// The diagnosis if no rule applies. It claims only what the model shows.
 fn sound(deployment: &Deployment, failed: &[Condition]) -> Condition {
-    let with_role = |role| deployment.sites.iter().find(|site| site.role == role);
-    let standby = with_role(SiteRole::Standby);
+    let standby = deployment.with_role(SiteRole::Standby);
     let serving = deployment.sites.iter().find(|it| it.responded() && it.role != SiteRole::Standby);
-    let primary = with_role(SiteRole::Primary);
+    let primary = deployment.with_role(SiteRole::Primary);
     // Both sites know the rule, so the primary can speak for a standby that was not asked.
     let modes = standby.into_iter().chain(primary).filter_map(|site| site.status.as_ref());
     let manual = modes.map(SiteStatus::failover).next();
@@ -214,8 +186,8 @@ fn sound(deployment: &Deployment, failed: &[Condition]) -> Condition {
         }
         (serving, None) => {
             let headline = match serving.map_or(0, |site| site.members.len()) {
-                1 => "Healthy: the only member is up".to_owned(),
-                members => format!("Healthy: all {members} members are up"),
+                1 => "Healthy: the only member is up and takes writes".to_owned(),
+                members => format!("Healthy: all {members} members are up and take writes"),
             };
             Condition::new(State::Healthy, Severity::Ok, headline)
         }

@@ -1,4 +1,4 @@
-//! The kinds of conditions, and how urgent one is.
+//! The kinds of conditions, how urgent one is, and whether writes succeed.
 
 use crate::named_enum::named_enum;
 
@@ -14,6 +14,19 @@ named_enum! {
         Warning = "warning",
         /// Clients are refused or will be within an hour, or data is in danger.
         Critical = "critical",
+    }
+}
+
+named_enum! {
+    /// Whether a client's writes succeed.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub enum Writes {
+        /// A site that has responded takes them.
+        Succeed = "succeed",
+        /// No site takes them.
+        Fail = "fail",
+        /// No site that has responded takes them, and another one may.
+        Unknown = "unknown",
     }
 }
 
@@ -68,6 +81,8 @@ named_enum! {
         MemberDown = "member_down",
         /// A member runs, but has no contact with the leader.
         MemberCutOff = "member_cut_off",
+        /// The witness works without some of its voters.
+        WitnessDegraded = "witness_degraded",
         /// A new node is replacing a member.
         Replacing = "replacing",
         /// At the present trend, the store reaches its quota.
@@ -94,7 +109,7 @@ named_enum! {
         PreferredZone = "preferred_zone",
         /// Options of a member differ from the replicated rules, or from those of the others.
         OptionsDiffer = "options_differ",
-        /// Nothing wrong was found, but a member could not be checked.
+        /// Nothing wrong was found, but a member or the other site could not be checked.
         Unknown = "unknown",
         /// The nodes that were asked are a sound standby.
         Standby = "standby",

@@ -29,6 +29,7 @@ const SITE_ALARM: Rule = Rule::through(&[
     State::ArchiveAway,
     State::StandbyLost,
     State::SiteAlarm,
+    State::WitnessDegraded,
 ])
 .fails(Check::Site, Blocks::Nothing)
 .alerts("site_alarm", SITE_HOLD);
@@ -77,7 +78,7 @@ table! {
     NoLeader "no_leader" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
         .fails(Check::Leader, Blocks::Readiness);
     /// The leader is in contact with a quorum, but it has committed nothing for several seconds, or
-    /// its links drop large messages.
+    /// its links drop large messages. In the latter case, the subject is `large`.
     NotCommitting "not_committing" => Rule::through(&[State::NoQuorum])
         .fails(Check::Leader, Blocks::Readiness);
     /// The node is in contact with the leader, but gets no entries from it or cannot forward
@@ -188,6 +189,8 @@ table! {
     SiteError "site_error" => SITE_ALARM;
     /// The last call to the witness has failed.
     WitnessAway "witness_away" => SITE_ALARM;
+    /// The witness has a quorum, but some of its voters are down.
+    WitnessDegraded "witness_degraded" => SITE_ALARM;
     /// The primary can reach neither the witness nor the archive, so it cannot prove that it is
     /// still the primary.
     RoleUnproven "role_unproven" => SITE_ALARM;
@@ -232,6 +235,14 @@ table! {
         page: "guides/backup.md",
     })
     .alerts("drill_failed", HOLD);
+    /// The latest verification of the archive on this node has found damage.
+    VerificationFailed "verification_failed" => Rule::own(OwnCondition {
+        severity: Severity::Warning,
+        headline: "has found damage in the archive",
+        advice: "Write a new base backup with mainstay backup now. When the damaged objects are \
+                 replaced or removed, repeat the verification on this node.",
+        page: "guides/backup.md",
+    });
     /// A certificate expires within two weeks.
     CertificateExpires "certificate_expires" => Rule::remark().alerts("certificate_expires", HOLD);
     /// An error budget is being used up quickly. The subject is its name.

@@ -75,7 +75,7 @@ pub use jobs::{
 pub use mainstay_consensus::NewCluster;
 pub use mainstay_kv::FailoverMode;
 pub use mainstay_peer::member_record::MemberRecord;
-pub use mainstay_site_roles::{Order as RoleChange, PERMIT_TTL_DEFAULT, Phase};
+pub use mainstay_site_roles::{Order as RoleChange, PERMIT_TTL_DEFAULT, Phase, WitnessState};
 pub use offline::{
     check::OfflineCheck,
     force_new_cluster,

@@ -17,6 +17,7 @@
 //! primary_lease       every node's task: it renews the permit, or watches it
 //! observations        what a node knows of the witness and of the other site
 //! witness_client      the calls to the witness
+//! witness_voters      every node's task: it asks the witness which of its voters are up
 //! fencing             whether the name of a new cluster's site is taken
 //! claim               a restored cluster takes the place of the old one, and inherits its rules
 //! seeding             a standby finds its chain, and loads a base
@@ -44,6 +45,7 @@ mod seeding;
 mod shared_store_proof;
 mod succession;
 mod witness_client;
+mod witness_voters;
 
 use std::{sync::Arc, time::Duration};
 
@@ -178,7 +180,7 @@ pub(crate) enum SiteStepError {
 }
 
 impl Sites {
-    /// Starts the node's two tasks for its site: one changes the site's role, and one talks to the
+    /// Starts the node's tasks for its site: one changes the site's role, and two talk to the
     /// witness. Call inside the node's [`world::Scope`].
     #[must_use]
     pub fn start(options: SitesOptions) -> Self {
@@ -198,6 +200,8 @@ impl Sites {
         world::spawn_restarted("site", move || reconciler::run(for_task.clone()));
         let for_task = sites.clone();
         world::spawn_restarted("permit", move || primary_lease::run(for_task.clone()));
+        let for_task = sites.clone();
+        world::spawn_restarted("witness", move || witness_voters::run(for_task.clone()));
         sites
     }
 
@@ -223,6 +227,12 @@ impl Sites {
     #[must_use]
     pub fn cluster(&self) -> &Cluster {
         &self.options.archiver.shared.options.cluster
+    }
+
+    /// The planted bugs; none in production.
+    #[must_use]
+    pub fn buggify(&self) -> &Buggify {
+        &self.options.buggify
     }
 
     /// The archive that both sites use.
@@ -413,8 +423,12 @@ impl Sites {
     /// The part of this site's report to the witness that is the same for a primary and a standby.
     fn basic_report(&self, view: &SiteView) -> SiteReport {
         let reached = self.replica().read(Store::high_water_marks);
-        let member = self.cluster().own_record();
+        let (member, members) = (self.cluster().own_record(), self.cluster().status().members);
+        let urls = members.values().filter_map(|member| member.record.client_urls.first());
         SiteReport {
+            endpoints: urls.take(ENDPOINTS_MAX).cloned().collect(),
+            other_endpoints: self.observations.borrow().other_endpoints.clone(),
+            is_open: Some(self.cluster().site_takes_writes()),
             cluster_id: view.identity.cluster_id,
             site: self.name(),
             endpoint: member.client_urls.into_iter().next().unwrap_or_default(),

@@ -116,6 +116,14 @@ pub struct SiteReport {
     /// Of the standby: it does not take over by itself during a pause.
     #[serde(default)]
     pub can_pause: bool,
+    /// The client URLs of its nodes, so that `mainstay status` can ask them.
+    #[serde(default)]
+    pub endpoints: Vec<String>,
+    /// Those of the other site. A failover overwrites that site's own report.
+    #[serde(default)]
+    pub other_endpoints: Vec<String>,
+    /// Whether it takes writes; informational only.
+    pub is_open: Option<bool>,
 }
 
 /// Identifies a segment and its content.
@@ -192,7 +200,8 @@ impl WitnessState {
 
     /// The report of a site that claims to be the primary in a later epoch than `epoch`. That site
     /// may still be failing over, and may withdraw the claim.
-    pub(crate) fn claim_after(&self, epoch: u64) -> Option<&SiteReport> {
+    #[must_use]
+    pub fn claim_after(&self, epoch: u64) -> Option<&SiteReport> {
         self.primary.as_ref().filter(|report| report.epoch > epoch)
     }
 

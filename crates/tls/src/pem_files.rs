@@ -46,6 +46,12 @@ pub(crate) struct PemContents {
 pub(crate) type Identity = Arc<SingleCertAndKey>;
 
 impl Files {
+    /// The certificate of this end; `None` if there is none, or it cannot be read.
+    #[must_use]
+    pub fn own_certificate(&self) -> Option<Certificate> {
+        Certificate::read(self.chain(&self.read().ok()?).ok()?.first()?)
+    }
+
     pub(crate) fn read(&self) -> Result<PemContents, TlsError> {
         let read = |file: &Option<PathBuf>| {
             let content = file.as_ref().map(|file| {

@@ -20,7 +20,8 @@ fn verdicts(stalls_s: u64) -> Vec<Verdict> {
             leads: node == 0,
             running: (0..3).map(|member| (member, index)).collect(),
             committed_index: index,
-            applied_index: index,
+            sites: (0..3).map(|node| (node, 0)).collect(),
+            writable_site: Some(0),
             is_ready: true,
             says_healthy: true,
             is_headline_healthy: true,
@@ -59,7 +60,18 @@ fn broken_after(
     if let Some((at_us, event)) = event {
         timeline.record(at_us, None, event);
     }
-    let violations = check(verdicts, &history, &timeline, &CheckerTolerances::default());
+    let patient = |second| PatientCall {
+        node: 0,
+        kind: CallKind::Write,
+        sent_us: second * S,
+        has_failed: true,
+        is_read_only: false,
+    };
+    let patient: Vec<_> = failing_s.map(patient).collect();
+    let (bounds, mut coverage) = (CheckerTolerances::default(), Coverage::default());
+    let violations = check(verdicts, (&history, &patient), &timeline, &bounds, &mut coverage);
+    let counted = coverage.get("verdicts-judged") + coverage.get("verdicts-excused");
+    assert_eq!(counted, verdicts.len() as u64);
     let mut rules: Vec<Rule> = violations.into_iter().map(|violation| violation.rule).collect();
     rules.dedup();
     rules
@@ -82,34 +94,18 @@ fn each_verdict_that_hides_failing_writes_for_five_seconds_is_found() {
 }
 
 #[test]
-fn a_short_outage_impatient_clients_and_faults_of_clients_need_no_report() {
-    assert_eq!(broken(&verdicts(10), 10..16, None), []);
-    assert_eq!(broken(&verdicts(30), 10..30, None), [], "the writes are committed");
-    assert_eq!(broken(&verdicts(10), 10..30, Some(Fault::ClientPartition)), []);
-}
-
-#[test]
-fn a_node_that_has_just_started_may_be_ready_only_if_it_has_applied_a_new_entry() {
-    for (applied_index, expected) in [(11, &[][..]), (10, &[Rule::FailureIsReported])] {
-        let mut verdicts = verdicts(10);
-        verdicts.retain(|it| it.node != 0 || it.at_us < 10 * S || it.at_us == 20 * S);
-        let after_start = verdicts.iter_mut().rfind(|it| it.node == 0).expect("it is kept");
-        after_start.applied_index = applied_index;
-        assert_eq!(broken(&verdicts, 10..30, None), expected);
+fn a_node_that_recovers_just_before_the_next_fault_is_right_to_say_so() {
+    let mut verdicts = verdicts(10);
+    for verdict in verdicts.iter_mut().filter(|it| it.at_us >= 15 * S && it.at_us != 20 * S) {
+        (verdict.is_ready, verdict.says_healthy, verdict.is_headline_healthy) =
+            (false, false, false);
     }
-}
-
-#[test]
-fn an_entry_that_a_new_process_applies_before_its_first_verdict_counts_only_for_five_seconds() {
-    let start = Some((19 * S + S / 2, EventKind::Named { id: 0 }));
-    for (last_s, expected) in [(24, &[][..]), (25, &[Rule::FailureIsReported])] {
-        let mut verdicts = verdicts(10);
-        let runs_us = 20 * S..=last_s * S;
-        verdicts.retain(|it| it.node != 0 || it.at_us < 10 * S || runs_us.contains(&it.at_us));
-        let after_start = verdicts.iter_mut().filter(|it| it.node == 0 && it.at_us >= 20 * S);
-        after_start.for_each(|verdict| verdict.applied_index = 11);
-        assert_eq!(broken_after(&verdicts, 10..30, start.clone()), expected);
-    }
+    let kill_at = |at_us| {
+        let kill = FaultStart::new(0, FaultKind::Step(Fault::Kill), &[1]);
+        broken_after(&verdicts, 10..30, Some((at_us, EventKind::FaultBegan(kill))))
+    };
+    assert_eq!(kill_at(20 * S + S / 10), []);
+    assert_eq!(kill_at(23 * S), [Rule::FailureIsReported]);
 }
 
 #[test]
@@ -174,4 +170,62 @@ fn a_new_node_may_count_as_not_responding_until_its_first_verdict_is_due() {
     verdicts[3 * 25].repairs.push(("unreachable", "n4 does not respond to clients".to_owned()));
     assert_eq!(broken_after(&verdicts, 0..0, start(24 * S)), []);
     assert_eq!(broken_after(&verdicts, 0..0, start(23 * S)), [Rule::NoFalseAlarm]);
+}
+
+#[test]
+fn a_node_whose_writes_fail_is_not_excused_by_applying_those_of_others() {
+    assert_eq!(broken(&verdicts(30), 10..30, None), [Rule::FailureIsReported]);
+    assert_eq!(broken(&verdicts(10), 10..16, None), [], "a short outage needs no report");
+}
+
+#[test]
+fn a_fault_of_clients_excuses_only_a_node_that_it_cuts_off() {
+    let on = |fault, node| {
+        Some((10 * S, EventKind::FaultBegan(FaultStart::new(0, FaultKind::Step(fault), &[node]))))
+    };
+    assert_eq!(broken_after(&verdicts(10), 10..30, on(Fault::ClientPartition, 0)), []);
+    for event in [on(Fault::ClientPartition, 1), on(Fault::ClientDelay, 0)] {
+        assert_eq!(broken_after(&verdicts(10), 10..30, event), [Rule::FailureIsReported]);
+    }
+}
+
+#[test]
+fn damage_excuses_an_alarm_only_until_it_is_repaired() {
+    for (repaired_s, expected) in [(20, &[][..]), (10, &[Rule::NoFalseAlarm])] {
+        let mut verdicts = verdicts(30);
+        for verdict in &mut verdicts {
+            verdict.has_unrepaired_damage = verdict.at_us < repaired_s * S;
+            verdict.alerts.push("damaged".to_owned());
+        }
+        assert_eq!(broken(&verdicts, 0..0, None), expected);
+    }
+}
+
+#[test]
+fn a_status_that_overlooks_the_site_that_takes_writes_is_found_unless_it_cannot_know_that_site() {
+    for (is_out_of_touch, expected) in [(false, &[Rule::WritesAreLocated][..]), (true, &[])] {
+        let mut verdicts = verdicts(30);
+        for verdict in verdicts.iter_mut().filter(|verdict| verdict.node == 2) {
+            verdict.sites.insert(2, 1);
+            (verdict.writable_site, verdict.is_out_of_touch) = (None, is_out_of_touch);
+        }
+        assert_eq!(broken(&verdicts, 0..0, None), expected);
+    }
+}
+
+#[test]
+fn while_all_writes_fail_the_status_must_be_critical_and_name_no_site() {
+    for (writable_site, reports_outage, is_true) in
+        [(None, true, true), (None, false, false), (Some(0), true, false)]
+    {
+        let mut verdicts = verdicts(10);
+        verdicts.retain(|verdict| verdict.node == 0);
+        for verdict in verdicts.iter_mut().filter(|verdict| verdict.at_us >= 15 * S) {
+            verdict.sites.retain(|node, _site| *node == 0);
+            (verdict.is_ready, verdict.says_healthy, verdict.is_headline_healthy) =
+                (false, false, false);
+            (verdict.writable_site, verdict.reports_outage) = (writable_site, reports_outage);
+        }
+        assert_eq!(broken(&verdicts, 10..30, None).is_empty(), is_true);
+    }
 }

@@ -33,6 +33,8 @@ pub(super) const ABANDON_A_SWITCHOVER: &[Episode] =
 pub(super) const END_AN_OUTAGE_BY_HAND: Episode =
     ("end-an-outage-by-hand", advised_operator::end_an_outage_by_hand);
 
+pub(super) const LOSE_A_MAJORITY: Episode = ("lose-a-majority", advised_operator::lose_a_majority);
+
 pub(super) const RESTORE_AGAIN_AND_AGAIN: Episode =
     ("restore-again-and-again", repeated_restores::restore_again_and_again);
 
@@ -102,7 +104,7 @@ const OPERATIONS: &[Episode] = &[
 
 /// Only for sites of three nodes.
 const MEMBERS: &[Episode] =
-    &[("replace-a-member", site_loss::replace_a_member), LOSE_THE_QUORUM[0]];
+    &[("replace-a-member", site_loss::replace_a_member), LOSE_THE_QUORUM[0], LOSE_A_MAJORITY];
 
 pub(super) const WITHOUT_WITNESS: &[Episode] = &[
     ("force-a-failover", operator_episodes::force_a_failover),
@@ -169,6 +171,12 @@ pub(super) fn draw_episodes(pair: &mut TwoSiteDriver<'_>) -> Result<(), WaitTime
         if is_small {
             lose_primaries(pair)?;
         }
+    }
+    if pair.pace_rng.percent(25) {
+        // Long enough for every alarm to end.
+        pair.settle()?;
+        let ms = pair.allowed_ms(18_000);
+        pair.run_for(ms);
     }
     Ok(())
 }

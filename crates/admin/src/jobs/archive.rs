@@ -75,7 +75,7 @@ pub(super) async fn verify(node: &Node, job: &RunningJob) -> Result<(), JobError
         found.problems.extend(lost_archive_end(&backup));
     }
     if !found.problems.is_empty() {
-        // Jobs are no part of the cluster's status, but a drill that fails is.
+        // A drill shows whether the newest point can still be restored, and its result alerts.
         let _started = node.reliability.drills.request(false);
     }
     let problem = found.problems.first().map(|first| format!("the archive is not intact: {first}"));

@@ -76,11 +76,17 @@ pub async fn bases(call: Call) -> Result<BaseList, Problem> {
 /// The page of lost writes after `cursor`.
 ///
 /// # Errors
-/// As [`bases`].
+/// As [`bases`], or the cluster is fenced.
 pub async fn lost_writes(call: Call, cursor: Option<&str>) -> Result<LostWritePage, Problem> {
     let malformed = || Problem::bad_parameter("cursor", "is not one that a page ended with");
     let from =
         cursor.map(|text| LostWritesCursor::parse(text).ok_or_else(malformed)).transpose()?;
+    // Its own history is empty, which would read as "nothing was lost".
+    if call.node.sites.as_ref().is_some_and(|sites| sites.observations().fenced_by.is_some()) {
+        let why = "this cluster is fenced, and does not know the writes that its pair of sites has \
+                   lost; ask the other site";
+        return Err(failed(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
+    }
     list(&call, "list the lost writes", |contents| contents.lost_writes(from)).await
 }
 

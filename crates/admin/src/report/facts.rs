@@ -54,6 +54,9 @@ pub(super) fn all(node: &Node, site_alarms: Vec<Fact>) -> Vec<Fact> {
     }
     facts.extend(of_certificates(&(node.certificates)(), wall_clock_ms()));
     facts.extend(of_drills(&reliability.drills.newest(2)));
+    let damage =
+        node.jobs.latest_verification().and_then(|found| found.problems.into_iter().next());
+    facts.extend(damage.map(|problem| FactKind::VerificationFailed.fact(problem)));
     facts.extend(reliability.error_budgets().iter().filter_map(of_budget));
     facts.extend(reliability.breakers().iter().filter_map(of_breaker));
     facts

@@ -5,8 +5,9 @@ use mainstay_api::{
 };
 use mainstay_consensus::Replica;
 use mainstay_monitoring::milliseconds;
-use mainstay_repair::{ScrubFailure, ScrubPart, ScrubPass};
+use mainstay_repair::{RepairPhase, ScrubFailure, ScrubPart, ScrubPass};
 use mainstay_replica::{agreement::MemberIntegrity, damage::Damage};
+use mainstay_world::planted;
 
 use crate::node::Node;
 
@@ -42,8 +43,15 @@ pub(crate) fn scrubbed(
 }
 
 /// What the node's repair is doing, with at most `limit` events.
-pub(super) fn repairs(Node { repairs, .. }: &Node, limit: usize) -> Repairs {
-    let (status, events) = (repairs.status(), repairs.events(limit).into_iter());
+pub(super) fn repairs(Node { repairs, service, .. }: &Node, limit: usize) -> Repairs {
+    let (mut status, events) = (repairs.status(), repairs.events(limit).into_iter());
+    planted!(
+        service.buggify(),
+        AlarmOutlastsRepair,
+        if repairs.kept_files() > 0 {
+            status.phase = RepairPhase::Running
+        }
+    );
     let events = events.map(|it| RepairEvent { at_ms: it.wall_ms, step: it.step, text: it.text });
     Repairs {
         mode: repairs.mode().as_str().to_owned(),

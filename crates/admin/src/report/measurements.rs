@@ -42,6 +42,8 @@ pub(crate) fn of(node: &Node, free_bytes: Option<u64>) -> NodeReport {
         formats,
         // Taken after everything that waits, because the client compares it with its own clock.
         wall_clock_ms: mainstay_world::wall_clock_ms(),
+        uptime_ms: Some(mainstay_world::whole_ms(node.started.elapsed())),
+        founder_in_cluster: cluster.link_problems().founder_in_cluster,
         disk: disk(&status, log.storage().as_ref(), free_bytes),
         store: StoreReport {
             bytes: space.bytes,

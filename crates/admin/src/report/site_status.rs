@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use mainstay_api::{Fact, FailoverState, OtherSite, SiteHistoryEvent, SiteRole, SiteStatus};
-use mainstay_diagnosis::{FactKind, alarms};
-use mainstay_disaster_recovery::{Phase, SiteObservations, Sites, unmet_protections};
-use mainstay_kv::{FailoverMode, SiteEvent, SiteEventKind, Store};
+use mainstay_api::{
+    Fact, FailoverState, OtherSite, SiteHistoryEvent, SiteRole, SiteStatus, WitnessStatus,
+};
+use mainstay_diagnosis::{FactKind, alarms, text::list};
+use mainstay_disaster_recovery::{Phase, SiteObservations, Sites, WitnessState, unmet_protections};
+use mainstay_kv::{ArchiveAck, FailoverMode, SiteEvent, SiteEventKind, Store};
 use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
-use mainstay_world::{Instant, wall_clock_ms, whole_ms};
+use mainstay_world::{Instant, planted, wall_clock_ms, whole_ms};
 
 /// The targets for the time without a primary, in milliseconds.
 const SWITCHOVER_MS_MAX: u64 = 2_000;
@@ -15,6 +17,9 @@ const FAILOVER_MS_MAX: u64 = 30_000;
 
 /// A site whose last report or whose state is older than this raises an alarm, in milliseconds.
 const SILENCE_MS_MAX: u64 = 30_000;
+
+/// A failed call to the archive that is retried with success within this time holds up no client.
+const ARCHIVE_RETRY_MAX: Duration = Duration::from_millis(500);
 
 /// The alarm of a standby whose primary has left the pair.
 const PAIR_LEFT: &str = "the primary has left the pair, so this site will not take over; stop it, or \
@@ -49,38 +54,44 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
         FailoverMode::Observe => FailoverState::Observe,
         FailoverMode::Off => FailoverState::Off,
     };
-    let until = gate.facts(site.chain.epoch).permit_until;
-    let permit = until.map_or(Duration::ZERO, |until| until.since(Instant::now()));
-    let other = if is_primary { &findings.witness.standby } else { &findings.witness.primary };
-    // A standby counts from when the primary has looked for its proof.
-    let is_checked = !is_primary || findings.witness.shares_store().is_some();
-    let other = other.as_ref().filter(|other| other.cluster_id != own.cluster_id && is_checked);
+    let (gate_state, archive) = (gate.facts(site.chain.epoch), sites.archiver().status());
+    let permit = gate_state.permit_until.map_or(Duration::ZERO, |it| it.since(Instant::now()));
+    let permit_ms = (is_primary && gate.rules().has_witness).then(|| whole_ms(permit));
+    // Both sites count the epochs of their chains, whatever those of their clusters are.
+    let epoch = if site.chain.id == 0 { own.epoch } else { site.chain.epoch };
+    let is_archive_failing = archive.error.is_some()
+        && gate_state.stalled_since.is_some_and(|since| since.elapsed() >= ARCHIVE_RETRY_MAX);
+    let is_archived_first = gate.rules().ack == ArchiveAck::After || permit_ms == Some(0);
+    let open = sites.cluster().site_takes_writes();
     let mut status = SiteStatus {
         site: sites.name(),
         cluster_id: own.cluster_id,
+        pair_id: Some(sites.cluster().history_id()).filter(|id| *id != 0),
         role: role.to_string(),
-        // Both sites count the epochs of their chains, whatever those of their clusters are.
-        epoch: if site.chain.id == 0 { own.epoch } else { site.chain.epoch },
+        epoch,
         revision: replica.read(Store::revision),
-        open: sites.cluster().site_takes_writes(),
+        open,
         leads: own.leader == Some(own.node_id),
         failover: failover.to_string(),
-        permit_ms: (is_primary && gate.rules().has_witness).then(|| whole_ms(permit)),
+        permit_ms,
+        permit_ttl_ms: gate.rules().permit_ttl.map(whole_ms),
         lag_ms: sites.log().staleness_across_sites().filter(|_lag| !is_primary).map(whole_ms),
         loss_ms_max: sites.loss_ms_max(),
-        other: other.map(|other| OtherSite {
-            site: other.site.clone(),
-            cluster_id: other.cluster_id,
-            endpoint: other.endpoint.clone(),
-            revision: other.revision,
-            age_ms: wall_clock_ms().saturating_sub(other.wall_ms),
+        other: other_site(&findings.witness, own.cluster_id, epoch, is_primary),
+        other_endpoints: findings.other_endpoints.clone(),
+        witness: gate.rules().has_witness.then(|| WitnessStatus {
+            cluster_id: findings.witness.cluster_id,
+            readable: findings.is_witness_readable(),
+            voters: findings.witness_voters.clone(),
         }),
+        needs_archive: gate.rules().ack != ArchiveAck::Before || permit_ms == Some(0),
+        waits_for_archive: open && is_archived_first && is_archive_failing,
         alarms: Vec::new(),
         history: site.history.iter().map(event).collect(),
     };
     // A fork or a fence explains every other alarm.
-    let is_forked = is_primary && gate.facts(site.chain.epoch).is_forked;
-    let facts = match (&role, sites.archiver().status().alarm) {
+    let is_forked = is_primary && gate_state.is_forked;
+    let facts = match (&role, archive.alarm) {
         (SiteRole::Fenced, _) => {
             findings.error.into_iter().map(|it| FactKind::SiteError.fact(it)).collect()
         }
@@ -104,7 +115,42 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
         }
     };
     status.alarms = facts.iter().map(|fact| fact.detail.clone()).collect();
+    planted!(
+        sites.buggify(),
+        IgnoreOtherSite,
+        (status.other, status.other_endpoints) = (None, Vec::new())
+    );
     (status, facts)
+}
+
+/// The other site's last report. A site that takes itself for the primary learns from it that it is
+/// being replaced, even while it has no quorum.
+fn other_site(
+    witness: &WitnessState,
+    own_cluster_id: u64,
+    epoch: u64,
+    is_primary: bool,
+) -> Option<OtherSite> {
+    let (report, role) = if let Some(successor) = witness.successor_of(epoch) {
+        (successor, SiteRole::Primary)
+    } else if let Some(claim) = witness.claim_after(epoch) {
+        (claim, SiteRole::TakingOver)
+    } else if is_primary {
+        // A standby counts from when the primary has looked for its proof.
+        witness.shares_store()?;
+        (witness.standby.as_ref()?, SiteRole::Standby)
+    } else {
+        (witness.primary.as_ref()?, SiteRole::Primary)
+    };
+    (report.cluster_id != own_cluster_id).then(|| OtherSite {
+        site: report.site.clone(),
+        cluster_id: report.cluster_id,
+        endpoint: report.endpoint.clone(),
+        revision: report.revision,
+        age_ms: wall_clock_ms().saturating_sub(report.wall_ms),
+        role: Some(role.to_string()),
+        open: report.is_open,
+    })
 }
 
 /// The alarm for protections that all voters ask for, and that are not in force.
@@ -163,10 +209,18 @@ fn alarms(status: &SiteStatus, findings: SiteObservations, is_primary: bool) -> 
     let errors = [
         (FactKind::SiteError, trouble),
         (FactKind::WitnessAway, witness_error),
+        (FactKind::WitnessDegraded, status.witness.as_ref().and_then(lost_voters)),
         (FactKind::WitnessGrows, compaction_error),
     ];
     let errors = errors.into_iter().filter_map(|(kind, error)| Some(kind.fact(error?)));
     errors.chain(raised.map(|(_is_raised, kind, text)| kind.fact(text))).collect()
+}
+
+/// The alarm of a witness that works without some of its voters.
+fn lost_voters(witness: &WitnessStatus) -> Option<String> {
+    let lost = witness.voters.iter().filter(|voter| witness.readable && !voter.healthy);
+    let names = list(lost.map(|voter| voter.name.as_str()));
+    (!names.is_empty()).then(|| format!("the witness works without {names}; see mainstay status"))
 }
 
 fn event(event: &SiteEvent) -> SiteHistoryEvent {
@@ -174,6 +228,8 @@ fn event(event: &SiteEvent) -> SiteHistoryEvent {
     let is_planned = matches!(kind, SiteEventKind::Switchover | SiteEventKind::SwitchoverDrill);
     let rto_ms_max = if is_planned { SWITCHOVER_MS_MAX } else { FAILOVER_MS_MAX };
     let is_within = rto_ms <= Some(rto_ms_max) && rpo_ms <= Some(whole_ms(ARCHIVE_LAG_MAX));
+    // Only the site that takes over measures the pause, and only after its first write.
+    let is_measured = rto_ms.is_some() || kind == SiteEventKind::Deposed && rpo_ms.is_some();
     SiteHistoryEvent {
         time_ms: wall_ms,
         event: kind.as_str().to_owned(),
@@ -181,7 +237,7 @@ fn event(event: &SiteEvent) -> SiteHistoryEvent {
         revision,
         rto_ms,
         rpo_ms,
-        within_targets: rto_ms.or(rpo_ms).map(|_measured| is_within),
+        within_targets: (is_measured || !is_within).then_some(is_within),
         detail: detail.clone(),
     }
 }

@@ -16,6 +16,8 @@ pub async fn status(Call { node, context }: Call) -> Result<ClusterStatus, Probl
     Ok(ClusterStatus {
         main: examination.diagnosis.main.report(),
         other_conditions: examination.diagnosis.others.iter().map(Condition::report).collect(),
+        writes: examination.diagnosis.writes.as_str().to_owned(),
+        witness: examination.deployment.witness_voters().to_vec(),
         sites: examination.deployment.sites.iter().map(site_summary).collect(),
     })
 }

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::encoding::{As, Decimal};
+use crate::{
+    WitnessVoter,
+    encoding::{As, Decimal},
+};
 
 /// The verdict on the whole deployment. Its first fields are those of the most important condition.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,6 +18,12 @@ pub struct ClusterStatus {
     pub main: ConditionReport,
     /// Conditions with other causes, the most severe first.
     pub other_conditions: Vec<ConditionReport>,
+    /// Whether writes `succeed` or `fail`; `unknown` if a site that may take them was not checked.
+    #[serde(default)]
+    pub writes: String,
+    /// The voters of the witness; empty without one, or if no site reaches it.
+    #[serde(default)]
+    pub witness: Vec<WitnessVoter>,
     /// The cluster, and the other site of a pair.
     pub sites: Vec<SiteSummary>,
 }

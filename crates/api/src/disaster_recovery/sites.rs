@@ -17,6 +17,9 @@ report_part! {
         /// Its cluster.
         #[serde(with = "As::<Decimal>")]
         pub cluster_id: u64,
+        /// The cluster whose id names the archive, which both sites of a pair share.
+        #[serde(default, with = "As::<Option<Decimal>>")]
+        pub pair_id: Option<u64>,
         /// `primary` or `standby`.
         /// During a change `closed`, `filling` or `taking_over`; `fenced` while another cluster holds the
         /// name of this site.
@@ -41,6 +44,8 @@ report_part! {
         /// `None` without a witness, and at a standby.
         #[shown(Milliseconds, gauge = "mainstay_site_permit_seconds", zero_if_unknown)]
         pub permit_ms: Option<u64>,
+        /// For how long a permit lasts after its last renewal; `None` without a witness.
+        pub permit_ttl_ms: Option<u64>,
         /// At a standby: the age of its state, by the wall clocks of both sites.
         #[shown(Milliseconds, column = "Lag", gauge = "mainstay_site_lag_seconds", zero_if_unknown)]
         pub lag_ms: Option<u64>,
@@ -49,6 +54,18 @@ report_part! {
         pub loss_ms_max: Option<u64>,
         /// What the other site last told the witness.
         pub other: Option<OtherSite>,
+        /// The client URLs of the other site's nodes, as they were last known. They stay known while
+        /// that site is lost.
+        #[serde(default)]
+        pub other_endpoints: Vec<String>,
+        /// The witness as this node sees it; `None` without one.
+        pub witness: Option<WitnessStatus>,
+        /// Whether writes at this site stop if the archive fails.
+        #[serde(default)]
+        pub needs_archive: bool,
+        /// Whether it still accepts writes, but cannot acknowledge them because the archive fails.
+        #[serde(default)]
+        pub waits_for_archive: bool,
         /// What needs attention, as sentences.
         pub alarms: Vec<String>,
         /// The newest events, oldest first.
@@ -72,6 +89,35 @@ pub struct OtherSite {
     pub revision: u64,
     /// The age of the report.
     pub age_ms: u64,
+    /// The role in which it has reported: `primary`, `standby` or `taking_over`.
+    pub role: Option<String>,
+    /// Whether it took writes at the time of the report; `None` if it did not say.
+    pub open: Option<bool>,
+}
+
+/// The witness of two sites.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct WitnessStatus {
+    /// Its cluster; 0 if it has not responded yet.
+    #[serde(with = "As::<Decimal>")]
+    pub cluster_id: u64,
+    /// Whether this node has just read from it, which needs a quorum of its voters.
+    pub readable: bool,
+    /// Its voters by name; empty if none of its nodes has responded in the last seconds.
+    pub voters: Vec<WitnessVoter>,
+}
+
+/// A voter of the witness.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct WitnessVoter {
+    /// Its name.
+    pub name: String,
+    /// The site that it runs in, by its option `site`; may be empty.
+    pub site: String,
+    /// Whether the witness's node that was asked hears it.
+    pub healthy: bool,
 }
 
 report_part! {
@@ -100,7 +146,8 @@ report_part! {
         /// The time span of the lost writes.
         #[shown(Milliseconds, column = "RPO")]
         pub rpo_ms: Option<u64>,
-        /// Whether what was measured is within the targets; `None` if nothing was.
+        /// Whether what was measured is within the targets; `None` if nothing was, or if this site
+        /// has not measured the RTO of a change of roles.
         pub within_targets: Option<bool>,
         /// A sentence.
         pub detail: String,

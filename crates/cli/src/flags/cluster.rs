@@ -9,10 +9,13 @@ use std::{
 
 use anyhow::bail;
 use clap::Args;
-use mainstay_client::{Client, ClientOptions, Credentials, Endpoint, EndpointError};
+use mainstay_client::{
+    Client, ClientOptions, Credentials, Endpoint, EndpointError,
+    doctor::{CertificateReport, ExaminationScope},
+};
 use mainstay_node::is_loopback;
 use mainstay_tls::Protocol;
-use mainstay_world::Net;
+use mainstay_world::{Net, whole_ms};
 
 use crate::{
     exit::UsageError,
@@ -53,6 +56,18 @@ impl ClusterArguments {
     /// The network of the cluster, with TLS if it is needed.
     pub(crate) fn net(&self) -> anyhow::Result<Arc<dyn Net>> {
         self.certificates.net(&self.endpoints(), Protocol::Http1)
+    }
+
+    /// The whole deployment, and the certificate of `--cert`.
+    pub(crate) fn examination_scope(&self) -> ExaminationScope {
+        let mut scope = ExaminationScope::default();
+        scope.own_certificate =
+            self.certificates.files().own_certificate().map(|own| CertificateReport {
+                listener: "client".to_owned(),
+                name: own.name.map(|name| name.to_string()),
+                expires_at_ms: whole_ms(own.not_after),
+            });
+        scope
     }
 
     /// The user to log in as; asks for the password if it was not given.

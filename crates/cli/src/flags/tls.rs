@@ -43,12 +43,16 @@ impl CertificateArguments {
         if !self.are_given() && !endpoints.iter().any(Endpoint::is_secured) {
             return Ok(plain);
         }
-        let files = Files {
+        Ok(Arc::new(TlsNet::new(plain, self.files(), protocol).map_err(UsageError::of)?))
+    }
+
+    /// The files that the flags name.
+    pub(crate) fn files(&self) -> Files {
+        Files {
             certificate: self.cert.clone(),
             key: self.key.clone(),
             authorities: self.cacert.clone(),
             revoked: None,
-        };
-        Ok(Arc::new(TlsNet::new(plain, files, protocol).map_err(UsageError::of)?))
+        }
     }
 }

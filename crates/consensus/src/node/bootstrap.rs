@@ -121,11 +121,13 @@ fn request_join(core: &NodeState, responses: &[BootstrapState]) {
 
 /// Reports that this node has a new directory, although `peer` is in a cluster already.
 fn report_new_directory(core: &NodeState, peer: &BootstrapState) {
-    core.set_unavailable_reason(&format!(
+    let text = format!(
         "the data directory of {} is new, and {} is in cluster {} already: this node casts no vote and changes nothing; \
          if its directory was lost, have it replace its former self with: mainstay member add {}",
         core.options.name, peer.record.name, peer.cluster_id, core.options.peer_address,
-    ));
+    );
+    let founder_in_cluster = peer.record.client_urls.first().cloned();
+    core.set_trouble(Trouble { founder_in_cluster, ..Trouble::new(&text) });
 }
 
 /// Reports the founders in `list` that do not respond, or clears that report if all do.
@@ -141,10 +143,8 @@ fn report_missing(core: &NodeState, list: &[BootstrapPeer], responses: &[Bootstr
     if !missing.is_empty() {
         let each = missing.iter().map(|peer| format!("{}={}", peer.name, peer.peer_address));
         let each = each.collect::<Vec<_>>().join(", ");
-        core.set_trouble(
-            &format!("this node waits for founders that do not respond: {each}"),
-            missing,
-        );
+        let text = format!("this node waits for founders that do not respond: {each}");
+        core.set_trouble(Trouble { missing_founders: missing, ..Trouble::new(&text) });
     } else {
         // Clear the report only if it is about missing founders.
         let lists_missing = |trouble: &mut Trouble| !trouble.missing_founders.is_empty();

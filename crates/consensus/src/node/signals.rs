@@ -21,6 +21,14 @@ pub(crate) struct Trouble {
     pub(crate) text: Arc<str>,
     /// The founders that it waits for, if that is the reason.
     pub(crate) missing_founders: Vec<BootstrapPeer>,
+    /// The client URL of a founder that is in a cluster without it, if that is the reason.
+    pub(crate) founder_in_cluster: Option<String>,
+}
+
+impl Trouble {
+    pub(super) fn new(text: &str) -> Self {
+        Self { text: text.into(), missing_founders: Vec::new(), founder_in_cluster: None }
+    }
 }
 
 /// The senders; readers subscribe.

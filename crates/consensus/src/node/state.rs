@@ -12,7 +12,7 @@ use std::{
 use mainstay_peer::{
     connection::handshake::LocalIdentity,
     member_record::MemberRecord,
-    message::{BootstrapPeer, BootstrapState, ClusterAssignment, PeerResponse},
+    message::{BootstrapState, ClusterAssignment, PeerResponse},
     server::{InFlightRequests, log_throttle::LogThrottle},
 };
 use mainstay_replica::shared_store::SharedStore;
@@ -173,19 +173,19 @@ impl NodeState {
     }
 
     pub(crate) fn set_unavailable_reason(&self, text: &str) {
-        self.set_trouble(text, Vec::new());
+        self.set_trouble(Trouble::new(text));
     }
 
     /// Sets the reason why this node cannot take part, and logs it if it is new.
-    pub(super) fn set_trouble(&self, text: &str, missing_founders: Vec<BootstrapPeer>) {
-        let new = Some(Trouble { text: text.into(), missing_founders });
+    pub(super) fn set_trouble(&self, trouble: Trouble) {
+        let (text, new) = (trouble.text.to_string(), Some(trouble));
         let changed = self.signals.trouble.send_if_modified(|trouble| {
             let old = std::mem::replace(trouble, new.clone());
             old != new
         });
         // Two causes can alternate, so each is logged only once a minute. The node id 0 means that
         // the message concerns no particular peer.
-        if changed && self.log_throttle.should_log(0, text.to_owned()) {
+        if changed && self.log_throttle.should_log(0, text.clone()) {
             warn!("{text}");
         }
     }

@@ -161,6 +161,9 @@ async fn send_to_leader(
     let Some(link) = seen.leader.and_then(|leader| peers.links.find(leader)) else {
         return Err(RpcFailure::NotSent("there is no leader".into()));
     };
+    if !forward_options.is_urgent {
+        planted!(buggify, ForwardingFails, return Err(RpcFailure::NotSent("it is broken".into())));
+    }
     let call = if forward_options == ForwardOptions::default() {
         PeerRequest::Forward(bodies)
     } else {

@@ -7,7 +7,7 @@ use axum::Extension;
 use mainstay_admin::{Examined, tables};
 use mainstay_api::Reliability;
 use mainstay_client::{
-    diagnosis::{Member, MemberState, Severity, Site, SiteRole, text},
+    diagnosis::{Member, MemberState, Severity, Site, SiteRole, Witness, text},
     doctor::{Finding, Verdict},
 };
 use mainstay_http::{Context, ErrorResponse};
@@ -73,6 +73,16 @@ fn fails_own_check(member: &Member) -> bool {
     };
     let own = [StoreDamaged, FileDamaged, DiskNearlyFull, Memory, TaskFailed];
     own.into_iter().any(|kind| member.fact(kind).is_some())
+}
+
+/// How many voters of a witness that the sites can use are up.
+pub(super) fn witness_state(witness: &Witness) -> (Severity, String) {
+    let (up, voters) = (witness.working_voters().count(), witness.voters.len());
+    match voters {
+        0 => (Severity::Notice, "Nodes not checked".to_owned()),
+        _ if up < voters => (Severity::Warning, format!("{up} of {voters} up")),
+        _ => (Severity::Ok, format!("{up} of {voters} up")),
+    }
 }
 
 /// The part of a site in its pair, and whether it serves.

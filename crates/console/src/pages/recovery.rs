@@ -15,7 +15,10 @@ use mainstay_service::{Access, RequestContext};
 use mainstay_world::Instant;
 use maud::{Html, html};
 
-use super::{backups, members::role_badge};
+use super::{
+    backups,
+    members::{role_badge, witness_state},
+};
 use crate::{
     Console,
     format::{age, duration, label, seconds, sentence, since},
@@ -70,7 +73,7 @@ pub(crate) async fn page(
 }
 
 fn archive(archive: Option<&Archive>, now_ms: u64) -> Html {
-    let Some(Archive { location, error, status, .. }) = archive else {
+    let Some(Archive { location, error, failed_check, status, .. }) = archive else {
         let content = html! { div.body { p {
             "If the disks of all nodes are lost, only a saved snapshot brings the data back. With "
             code { "--archive URL" } " the nodes copy every change to a directory or a bucket."
@@ -79,11 +82,16 @@ fn archive(archive: Option<&Archive>, now_ms: u64) -> Html {
     };
     let window = status.oldest.as_ref().zip(status.newest.as_ref());
     let title = match window {
+        _ if failed_check.is_some() => "The latest check of the archive has failed".to_owned(),
         Some((oldest, newest)) => {
             // The points from before a change of roles can be restored, too.
             let oldest = status.earlier.first().map_or(oldest, |range| &range.oldest);
             format!("Restorable window: {}", since(newest.time_ms, oldest.time_ms))
         }
+        None if !status.earlier.is_empty() => {
+            "Restorable up to the last change of roles".to_owned()
+        }
+        None if status.audit_age_ms.is_none() => "The archive is not checked yet".to_owned(),
         None => "Nothing can be restored yet".to_owned(),
     };
     let point = |name: &str, point: &BackupPoint| {
@@ -94,7 +102,7 @@ fn archive(archive: Option<&Archive>, now_ms: u64) -> Html {
         } }
     };
     let content = html! { div.body {
-        div { @if let Some(error) = error { (note(Severity::Critical, html! { (sentence(error)) })) } }
+        div { @for error in error.iter().chain(failed_check) { (note(Severity::Critical, html! { (sentence(error)) })) } }
         @let earlier = status.earlier.iter().map(|range| (&range.oldest, &range.newest));
         @for (oldest, newest) in window.into_iter().chain(earlier.rev()) {
             div.window { (point("From", oldest)) (point("To", newest)) }
@@ -136,10 +144,13 @@ fn sites(deployment: &Deployment) -> Html {
             div.body { (note(Severity::Warning, html! { (label(&site.label())) ": " (sentence(alarm)) })) }
         } }
     };
-    let witness = match deployment.witness.as_ref().map(|witness| &witness.error) {
+    let witness = match &deployment.witness {
         None => badge(None, "No witness"),
-        Some(None) => badge(Severity::Ok, "The witness answers"),
-        Some(Some(_error)) => badge(Severity::Critical, "The witness fails"),
+        Some(witness) if witness.error.is_some() => badge(Severity::Critical, "The witness fails"),
+        Some(witness) => {
+            let (severity, state) = witness_state(witness);
+            badge(severity, format!("Witness: {state}"))
+        }
     };
     card("sites", "Sites", witness, content)
 }
@@ -180,12 +191,19 @@ mod tests {
     fn the_window_has_both_ends_and_a_failed_drill_its_error() {
         let point = |time_ms| BackupPoint { time_ms, revision: Some(7), sequence: 1, log_index: 1 };
         let mut known = Archive::default();
+        assert!(archive(Some(&known), 0).into_string().contains("not checked yet"));
+        known.status.audit_age_ms = Some(1);
         assert!(archive(Some(&known), 0).into_string().contains("Nothing can be restored yet"));
         (known.status.oldest, known.status.newest) = (Some(point(398_000)), Some(point(998_000)));
         let text = archive(Some(&known), 1_000_000).into_string();
         assert!(text.contains("Restorable window: 10 min") && text.contains("2 s ago"), "{text}");
         known.status.earlier = vec![BackupRange { oldest: point(98_000), newest: point(398_000) }];
         assert!(archive(Some(&known), 1_000_000).into_string().contains("window: 15 min"));
+        let mut damaged = known.clone();
+        damaged.failed_check = Some("a base is damaged".to_owned());
+        assert!(!archive(Some(&damaged), 1_000_000).into_string().contains("Restorable"));
+        known.status.newest = None;
+        assert!(archive(Some(&known), 1_000_000).into_string().contains("up to the last change"));
 
         let drill = Drill { restore_ms: 2_100, ..Drill::default() };
         let failed = Drill { error: Some("<gone>".to_owned()), ..drill.clone() };

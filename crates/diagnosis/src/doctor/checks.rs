@@ -4,7 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use mainstay_api::{Backup, Election, ElectionCause, FormatReport, NodeReport, PeerReport};
+use mainstay_api::{
+    Backup, CertificateReport, Election, ElectionCause, FormatReport, NodeReport, PeerReport,
+};
 
 use super::Observation;
 use crate::{
@@ -226,7 +228,8 @@ fn link(observed: &Observation, peer: &PeerReport, site: &Site) -> Option<Condit
         let result = DoctorCheck::Link.result(severity, found);
         return Some(result.advise(advice, "", "runbook/tuning.md"));
     }
-    let is_up = |id| site.member(id).is_some_and(|member| member.state == MemberState::Up);
+    let is_up =
+        |id| site.member(id).is_some_and(|it| it.state == MemberState::Up && !it.has_just_started);
     if site.leader.is_some() && !(is_up(peer.id) && is_up(observed.node.id)) {
         // The diagnosis has a condition for that member.
         return None;
@@ -255,17 +258,27 @@ fn lag(nodes: &[&Observation]) -> Option<Condition> {
 /// A result for each certificate that a node presents or trusts; none without TLS.
 fn certificates(node: &NodeReport) -> impl Iterator<Item = Condition> {
     node.certificates.iter().map(|certificate| {
-        let left_ms = certificate.expires_at_ms.saturating_sub(node.wall_clock_ms);
-        let listener = &certificate.listener;
-        // It may be one of the chain or an authority, which only the name tells.
-        let which = certificate.name.as_deref().unwrap_or("no name").escape_debug();
-        let found = match left_ms / thresholds::DAY_MS {
-            _ if left_ms == 0 => format!("the certificate for {listener}s has expired ({which})"),
-            days => format!("the certificate for {listener}s expires in {days} days ({which})"),
-        };
-        let result = DoctorCheck::Certificate.result(thresholds::of_certificate(left_ms), found);
+        let what = format!("the certificate for {}s", certificate.listener);
+        let result = expiry(&what, certificate, node.wall_clock_ms);
         result.advise("replace it in its file, which needs no restart", "", "guides/security.md")
     })
+}
+
+/// The result for the certificate with which the caller logs in.
+pub(super) fn own_certificate(certificate: &CertificateReport, now_ms: u64) -> Condition {
+    let result = expiry("your own certificate", certificate, now_ms);
+    result.advise("have it issued again, because it is your login", "", "guides/security.md")
+}
+
+fn expiry(what: &str, certificate: &CertificateReport, now_ms: u64) -> Condition {
+    let left_ms = certificate.expires_at_ms.saturating_sub(now_ms);
+    // It may be one of the chain or an authority, which only the name tells.
+    let which = certificate.name.as_deref().unwrap_or("no name").escape_debug();
+    let found = match left_ms / thresholds::DAY_MS {
+        _ if left_ms == 0 => format!("{what} has expired ({which})"),
+        days => format!("{what} expires in {} ({which})", count(days, "day")),
+    };
+    DoctorCheck::Certificate.result(thresholds::of_certificate(left_ms), found)
 }
 
 /// The result for the archive as one node sees it; `None` if it has no archive, or the archive has a
@@ -284,6 +297,14 @@ fn archive(backup: &Backup) -> Option<Condition> {
         let found = format!("{place} has gaps from outages or lost objects: {}", backup.gaps);
         let result = DoctorCheck::Archive.result(Severity::Warning, found);
         result.advise("see the log of the node", "", "guides/backup.md")
+    } else if backup.newest.is_none() && !backup.earlier.is_empty() {
+        let found = format!("{place} can be restored only up to the last change of roles so far");
+        unreachable(Severity::Notice, found)
+    } else if backup.newest.is_none() && backup.audit_age_ms.is_none() {
+        unreachable(
+            Severity::Warning,
+            format!("what can be restored from {place} is not known yet"),
+        )
     } else if backup.newest.is_none() {
         unreachable(Severity::Warning, format!("nothing can be restored from {place} yet"))
     } else {

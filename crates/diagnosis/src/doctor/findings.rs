@@ -75,6 +75,7 @@ fn of_condition(condition: &Condition) -> Option<Finding> {
         State::NoQuorum => ("quorum", Verdict::Fail),
         State::MemberDown | State::Unreachable => ("reach", Verdict::Fail),
         State::Replacing | State::Joining => ("quorum", Verdict::Warn),
+        State::MemberCutOff if condition.severity == Severity::Notice => ("serving", Verdict::Warn),
         State::Full | State::StorageFailed | State::MemberCutOff => ("serving", Verdict::Fail),
         State::SlowDisk | State::SlowLinks => ("slow", by_severity),
         State::QuotaRunsOut | State::DiskRunsOut | State::MemoryRunsOut => ("trend", by_severity),
@@ -88,8 +89,8 @@ fn of_condition(condition: &Condition) -> Option<Finding> {
             kind => (kind.and_then(FactKind::check).unwrap_or("node"), by_severity),
         },
         // `reach` has the members that were not asked.
-        State::Unknown if condition.severity == Severity::Notice => return None,
-        State::Unknown => ("reach", Verdict::Fail),
+        State::Unknown if condition.subject.is_empty() => return None,
+        State::Unknown => ("reach", by_severity),
         _ => ("site", by_severity),
     };
     Some(Finding {
@@ -118,7 +119,10 @@ fn reach(
             Err(asked) => {
                 let member = deployment.members().find(|member| member.has_url(&asked.endpoint));
                 let subject = member.map_or(&asked.endpoint, |member| &member.name);
-                if diagnosis.conditions().all(|condition| condition.subject != *subject) {
+                let is_of_other_site = member.is_none() && (asked.is_unlisted || asked.is_rejected);
+                let is_reported = is_of_other_site && !deployment.sites.is_empty()
+                    || diagnosis.conditions().any(|condition| condition.subject == *subject);
+                if !is_reported {
                     let found = format!("does not answer: {}", asked.error);
                     findings.push(Finding::fail("reach", subject, found, START_IT));
                 }

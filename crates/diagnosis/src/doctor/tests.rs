@@ -46,12 +46,14 @@ fn status(id: u64) -> Observation {
         node: NodeState { id, committed_index: 100, applied_index: 100, ..NodeState::default() },
     };
     let node = NodeReport {
+        founder_in_cluster: None,
         id,
         name: Some(format!("n{id}")),
         version: "1.0.0".to_owned(),
         protocols: Span { oldest: 1, newest: 1 },
         formats: FormatReport { oldest: 1, newest: 1, in_force: 1, held_up: None },
         wall_clock_ms: 0,
+        uptime_ms: None,
         disk: DiskReport {
             syncs: 10,
             sync_p99_ms: Some(1.0),
@@ -78,14 +80,11 @@ fn examined(change: impl FnOnce(&mut [Observation])) -> Vec<Response> {
 }
 
 fn silent(id: u64) -> Response {
-    Err(Unanswered {
-        endpoint: format!("http://n{id}:2379"),
-        error: "connection refused".to_owned(),
-    })
+    Err(Unanswered::new(&format!("http://n{id}:2379"), "connection refused".to_owned(), None))
 }
 
 fn findings_of(responses: &[Response]) -> Vec<Finding> {
-    judge(responses, 1_000_000_000).findings
+    judge(responses, None, 1_000_000_000).findings
 }
 
 /// The worst verdict of a check.
@@ -274,4 +273,16 @@ fn the_first_election_of_a_cluster_is_no_change_of_leader() {
     assert!(!is_unplanned(&election(None, "no_leader")));
     assert!(!is_unplanned(&election(Some(2), "operator")));
     assert!(is_unplanned(&election(Some(2), "silence")));
+}
+
+#[test]
+fn the_callers_own_certificate_is_a_warning_before_it_expires() {
+    let own = CertificateReport {
+        listener: "client".to_owned(),
+        name: Some("root".to_owned()),
+        expires_at_ms: 9 * crate::thresholds::DAY_MS,
+    };
+    let main = judge(&examined(|_nodes| {}), Some(&own), 0).diagnosis.main;
+    assert_eq!(main.headline, "Writes succeed. A certificate expires soon");
+    assert!(main.description().contains("your own certificate expires in 9 days (root)"), "{main}");
 }

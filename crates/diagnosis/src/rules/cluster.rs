@@ -1,24 +1,26 @@
-//! The rules about one cluster: its quorum, its members, and why it refuses writes.
+//! The rules about one cluster: its members, and why it refuses writes.
 
 use mainstay_api::ReadOnly;
 
-use super::replication;
+use super::{
+    quorum::{self, DAMAGED_DATA, new_directory},
+    replication,
+};
 use crate::{
     condition::Condition,
-    deployment::{Deployment, Member, MemberRole, MemberState, Site, SiteRole},
+    deployment::{Deployment, Member, MemberRole, MemberState, Site},
     state::{Severity, State},
     table::FactKind,
-    text::{age, agree, count, list},
+    text::{age, count},
 };
 
-const DAMAGED_DATA: &str = "runbook/damaged-data.md";
 const LOST_NODE: &str = "runbook/lost-node.md";
 const WIPED_NODE: &str = "runbook/wiped-node.md";
 
 pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition> {
     let (mut conditions, mut too_slow) = (Vec::new(), super::warnings::beyond_ceilings(site));
     if site.leader.is_none() {
-        conditions.push(no_quorum(deployment, site, &mut too_slow));
+        conditions.push(quorum::lost(deployment, site, &mut too_slow));
         conditions.extend(site.members.iter().filter_map(storage_failed));
     } else {
         // A leader that commits nothing, or a link or disk that is too slow, explains a member's trouble.
@@ -34,125 +36,13 @@ pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition>
     conditions.extend(super::repairs::of_damage(site));
     conditions.extend(super::facts::conditions(site));
     conditions.extend(super::warnings::conditions(site));
-    let has_neighbour = deployment.sites.len() > 1 || site.role != SiteRole::Single;
     let at_site = |mut condition: Condition| {
-        if has_neighbour {
+        if deployment.has_sites() && condition.state != State::FailedOver {
             condition.headline = format!("{} ({})", condition.headline, site.label());
         }
         condition.at(site)
     };
     conditions.into_iter().map(at_site).collect()
-}
-
-fn names<'a>(members: impl IntoIterator<Item = &'a Member>) -> String {
-    list(members.into_iter().map(|member| member.name.as_str()))
-}
-
-/// Takes its cause from `too_slow` if enough voters are up.
-fn no_quorum(deployment: &Deployment, site: &Site, too_slow: &mut Vec<Condition>) -> Condition {
-    let is_missing = |it: &&Member| matches!(it.state, MemberState::Down | MemberState::Reserved);
-    let missing: Vec<&Member> = site.voters().filter(is_missing).collect();
-    let voters = site.voters().count();
-    let (running, needed) = (voters - missing.len(), voters / 2 + 1);
-    let refused = "Writes and linearizable reads are rejected, and watches end. Only stale reads \
-                   (--consistency stale) and stale watches (--allow-stale) still work.";
-    if let Some(moved) = moved(site) {
-        return moved.with(refused);
-    }
-    let failed: Vec<&Member> =
-        site.voters().filter(|it| it.read_only == Some(ReadOnly::StorageFailed)).collect();
-    if running >= needed && running - failed.len() < needed {
-        let (working, who) = (running - failed.len(), names(failed));
-        let headline = format!("No quorum: the storage of {who} has failed");
-        return Condition::new(State::NoQuorum, Severity::Critical, headline)
-            .with(format!("{working} of {voters} voters can vote, and a quorum takes {needed}."))
-            .with(refused)
-            .advise(
-                format!("Follow the advice for {who} before you restart any node."),
-                "mainstay status",
-                DAMAGED_DATA,
-            );
-    }
-    if running >= needed && !too_slow.is_empty() {
-        let cause = too_slow.remove(0);
-        let (state, severity) = (State::NoQuorum, Severity::Critical);
-        let headline = format!("No leader. {}", cause.headline);
-        return Condition { state, severity, headline, subject: String::new(), ..cause }
-            .with(refused);
-    }
-    if running >= needed {
-        if let Some(out_of_reach) = replication::leader_out_of_reach(site) {
-            return out_of_reach.with(refused);
-        }
-        let troubles = site.members.iter().filter_map(|member| {
-            Some(format!("{} reports: {}.", member.name, member.trouble.as_ref()?))
-        });
-        let headline = format!("No leader, although {running} of {voters} voters are up");
-        return Condition::new(State::NoQuorum, Severity::Critical, headline)
-            .with(refused)
-            .with_all(troubles)
-            .advise(
-                "An election takes a second, or a few on slow links or disks. If this lasts, repair the network between the \
-                 peer addresses.",
-                "mainstay detector",
-                "runbook/tuning.md",
-            );
-    }
-    let (who, number) = (names(missing.iter().copied()), missing.len());
-    // Unless they were asked, too, the nodes that miss them may be the ones that are cut off.
-    let were_asked = missing.iter().any(|member| member.error.is_some());
-    let headline = if were_asked {
-        format!("No quorum: {who} {} down", agree(number, "is", "are"))
-    } else {
-        let responding = names(site.members.iter().filter(|member| member.responded));
-        format!("No quorum: {responding} cannot reach {who}")
-    };
-    let has_standby = site.role == SiteRole::Primary
-        && deployment.sites.iter().any(|other| other.role == SiteRole::Standby && !other.is_lost);
-    let (otherwise, command, page) = if has_standby {
-        ("let the standby take over", "mainstay dr failover --dry-run", "runbook/lost-site.md")
-    } else {
-        ("recover the cluster from the data directory of a survivor", "", "runbook/lost-quorum.md")
-    };
-    let (them, their) = (agree(number, "it", "them"), agree(number, "its", "their"));
-    Condition::new(State::NoQuorum, Severity::Critical, headline)
-        .with(format!(
-            "{running} of {voters} voters {} up, and a quorum takes {needed}.",
-            agree(running, "is", "are")
-        ))
-        .with(refused)
-        .with_all(missing.iter().filter_map(|member| new_directory(deployment, member)))
-        .advise(
-            format!(
-                "Start {who} again, or repair the network to {them}: that loses nothing. Only if \
-                 {their} data is lost, {otherwise}."
-            ),
-            command,
-            page,
-        )
-}
-
-/// No quorum, because members run at other peer addresses than those that the others dial.
-fn moved(site: &Site) -> Option<Condition> {
-    let moved = || site.members.iter().filter(|it| it.fact(FactKind::PeerAddressChanged).is_some());
-    let evidence = moved().filter_map(|member| {
-        let fact = member.fact(FactKind::PeerAddressChanged)?;
-        Some(format!("{} reports: {}.", member.name, fact.detail))
-    });
-    let (number, who) = (moved().count(), names(moved()));
-    let headline = format!("No quorum: {who} {} moved", agree(number, "has", "have"));
-    (number > 0).then(|| {
-        Condition::new(State::NoQuorum, Severity::Critical, headline)
-            .with_all(evidence)
-            .with("The nodes dial the stored addresses; a changed bootstrap list is ignored.")
-            .advise(
-                "If the other nodes still have a leader, correct the stored address with etcdctl \
-                 member update. Otherwise stop the nodes, give each data directory the new addresses \
-                 of all members, and start all of them. That keeps the cluster, its ids and all writes.",
-                "mainstay recover --data-dir DIR --new-addresses NAME=HOST:PORT,...",
-                "runbook/new-addresses.md",
-            )
-    })
 }
 
 /// Advice for a member that is away, if it has just asked to leave for a repair.
@@ -180,6 +70,13 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
         _ if member.read_only == Some(ReadOnly::StorageFailed) => return storage_failed(member),
         // Its damage explains its trouble.
         _ if site.damage_of(member.id).is_some_and(|it| it.stops_serving) => return None,
+        MemberState::Up | MemberState::CutOff if is_connecting(site, member) => Condition::new(
+            State::MemberCutOff,
+            Severity::Notice,
+            format!("{name} has just started"),
+        )
+        .with("It is connecting to the other members, and catching up with the log.")
+        .advise("Check again in a few seconds.", "mainstay status", LOST_NODE),
         MemberState::Up | MemberState::CutOff
             if let Some(cut_off) = replication::cut_off(site, member) =>
         {
@@ -247,6 +144,17 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
     Some(if is_away { unless_repairing(condition, site, member) } else { condition }.about(name))
 }
 
+/// Whether a voter has not found its place yet, only because it has just started.
+fn is_connecting(site: &Site, member: &Member) -> bool {
+    let is_running = |id| site.member(id).is_some_and(|it| it.responded);
+    let lacks_link = site.links.iter().any(|link| {
+        !link.is_up && [link.from, link.to].contains(&member.id) && is_running(link.to)
+    });
+    let is_late = member.state == MemberState::CutOff
+        || replication::cut_off(site, member).or_else(|| replication::behind(member)).is_some();
+    member.has_just_started && is_voter(member) && (is_late || lacks_link)
+}
+
 /// Whether a member that knows no leader has only responded at another moment of an election than
 /// the others. A member that is really cut off soon reports that it has no quorum, and the others
 /// no longer count it.
@@ -285,12 +193,6 @@ fn tolerance(site: &Site) -> String {
         0 => "The cluster has a quorum, but the next failure would stop it.".to_owned(),
         more => format!("The cluster has a quorum, and tolerates {}.", count(more, "more failure")),
     }
-}
-
-/// The evidence that a node without this member's data runs at its address.
-fn new_directory(deployment: &Deployment, member: &Member) -> Option<String> {
-    deployment.outsiders.iter().find(|outsider| member.has_url(&outsider.endpoint))?;
-    Some(format!("A node with a new data directory runs at the address of {}.", member.name))
 }
 
 fn down(deployment: &Deployment, site: &Site, member: &Member) -> Condition {

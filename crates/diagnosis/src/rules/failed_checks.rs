@@ -8,10 +8,14 @@ use crate::{
     text::{capitalised, list},
 };
 
-/// One condition for each check with a critical result that no `known` condition explains.
+/// One condition for each check with a critical result that no `known` condition explains. A
+/// certificate that expires soon is one too, because it ends all service at a known time.
 pub(super) fn conditions(failed: &[Condition], known: &[Condition]) -> Vec<Condition> {
     let mut by_check: BTreeMap<DoctorCheck, Vec<&Condition>> = BTreeMap::new();
-    for result in failed.iter().filter(|result| result.severity == Severity::Critical) {
+    let is_urgent = |result: &&Condition| {
+        result.severity == Severity::Critical || result.check == Some(DoctorCheck::Certificate)
+    };
+    for result in failed.iter().filter(is_urgent) {
         if let Some(check) = result.check
             && !known.iter().any(|cause| explains(cause, check, &result.subject))
         {
@@ -26,7 +30,9 @@ fn explains(cause: &Condition, check: DoctorCheck, subject: &str) -> bool {
     match cause.state {
         State::Full => matches!(check, DoctorCheck::Quota | DoctorCheck::Disk),
         State::ArchiveAway | State::Forked => check == DoctorCheck::Archive,
-        State::NoQuorum | State::MemberCutOff | State::SlowLinks => check == DoctorCheck::Link,
+        State::NoQuorum | State::FailedOver | State::MemberCutOff | State::SlowLinks => {
+            check == DoctorCheck::Link
+        }
         State::SlowDisk => check == DoctorCheck::Sync && subject == cause.subject,
         _ => false,
     }
@@ -40,6 +46,9 @@ fn merged(check: DoctorCheck, results: &[&Condition]) -> Condition {
         DoctorCheck::Processor => "The processors are overloaded".to_owned(),
         DoctorCheck::Link => "Links between members are slow or down".to_owned(),
         DoctorCheck::Clock => "The clocks are far apart".to_owned(),
+        DoctorCheck::Certificate if results.iter().all(|it| it.severity < Severity::Critical) => {
+            "A certificate expires soon".to_owned()
+        }
         DoctorCheck::Certificate => "A certificate has to be renewed now".to_owned(),
         _ => format!("The check of the {} fails", check.as_str()),
     };

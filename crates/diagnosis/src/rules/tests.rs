@@ -1,5 +1,7 @@
 //! The headline and the advice for each state of the runbook, from the views of nodes.
 
+mod all_states;
+
 use std::path::Path;
 
 use mainstay_api::{Backup, Cluster, NodeState, OtherSite, SiteHistoryEvent, SiteStatus};
@@ -93,6 +95,7 @@ fn site(name: &str, role: &str, change: impl Fn(&mut SiteStatus)) -> Vec<NodeVie
             endpoint: url(its_first),
             revision: 9,
             age_ms: 500,
+            ..OtherSite::default()
         }),
         ..SiteStatus::default()
     };
@@ -119,8 +122,13 @@ fn last_report(age_ms: u64) -> impl Fn(&mut SiteStatus) {
     move |status| status.other.as_mut().expect("has reported").age_ms = age_ms
 }
 
+/// The conditions, without the answers about writes that `writes` adds.
+fn diagnose(deployment: &Deployment) -> Diagnosis {
+    causes(deployment, &[])
+}
+
 fn model(views: &[NodeView], silent: &[u64]) -> Deployment {
-    let refused = |id: &u64| Unanswered { endpoint: url(*id), error: "refused".to_owned() };
+    let refused = |id: &u64| Unanswered::new(&url(*id), "refused".to_owned(), None);
     Deployment::of(views, &silent.iter().map(refused).collect::<Vec<_>>(), NOW_MS)
 }
 
@@ -138,7 +146,7 @@ fn only_with(
     severity: Severity,
     headline: &str,
 ) -> Condition {
-    let Diagnosis { main, others } = diagnose_with(deployment, failed);
+    let Diagnosis { main, others, .. } = causes(deployment, failed);
     assert_eq!((main.severity, main.headline.as_str()), (severity, headline), "{main}");
     assert_eq!(others, [], "one cause is one condition");
     assert_eq!(main.advice.is_none(), severity == Severity::Ok, "{main}");
@@ -157,7 +165,11 @@ fn assert_says(condition: &Condition, parts: &[&str]) {
 
 #[test]
 fn a_healthy_cluster_reads_as_healthy() {
-    let found = only(&model(&cluster(1), &[]), Severity::Ok, "Healthy: all 3 members are up");
+    let found = only(
+        &model(&cluster(1), &[]),
+        Severity::Ok,
+        "Healthy: all 3 members are up and take writes",
+    );
     assert_eq!(found.consequences, ["n1 leads the cluster, which tolerates the loss of 1 node."]);
 }
 
@@ -175,7 +187,11 @@ fn a_link_or_disk_beyond_what_is_supported_is_named_with_its_time() {
         });
         model(&views, &[])
     };
-    only(&measuring(5_000.0, 1_000.0, 1_000.0), Severity::Ok, "Healthy: all 3 members are up");
+    only(
+        &measuring(5_000.0, 1_000.0, 1_000.0),
+        Severity::Ok,
+        "Healthy: all 3 members are up and take writes",
+    );
     let headline = "The round trip between n1 and n3 takes 1.5 s";
     let found = only(&measuring(1_600.0, 1_500.0, 1.0), Severity::Warning, headline);
     assert_says(&found, &["Up to 1.0 s is supported", "between n1:2380 and n3:2380"]);
@@ -200,7 +216,7 @@ fn damage_is_one_condition_under_the_name_of_its_node_even_if_only_peers_tell() 
     let mut views = hearing(|it| it.damage = Some("so".to_owned()));
     only(&model(&views, &[]), Severity::Warning, "A file of n3 is damaged");
     views[2].integrity = mainstay_api::Integrity::default();
-    only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
+    only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up and take writes");
 }
 
 #[test]
@@ -223,7 +239,7 @@ fn a_waiting_founder_names_the_missing_ones() {
     let missing = |name| FactKind::FounderMissing.fact(format!("{name}:2380")).about(name);
     founder.facts = vec![missing("n2"), missing("n3")];
     let headline = "The cluster is not founded yet: waiting for n2 and n3";
-    let found = only(&model(&[founder], &[2]), Severity::Warning, headline);
+    let found = only(&model(&[founder], &[2]), Severity::Critical, headline);
     assert_says(&found, &["n3 does not respond at n3:2380", "Start n2 and n3"]);
 }
 
@@ -416,7 +432,7 @@ fn a_failover_is_a_warning_until_a_standby_follows() {
     };
     let headline = "Failover: site b took over 3 s ago, and has no standby";
     let found = only(&model(&took_over(3_000, true), &[1, 2, 3]), Severity::Warning, headline);
-    assert_says(&found, &["a pause of 11 s", "Start the nodes of the lost site", "lost-site.md"]);
+    assert_says(&found, &["paused for 11 s", "Start the nodes of the lost site", "lost-site.md"]);
     let headline = "Failover: site b took over 5 h ago, and has no standby";
     only(&model(&took_over(18_000_000, true), &[]), Severity::Warning, headline);
     let headline = "Failover: site b took over 60 s ago";
@@ -511,7 +527,7 @@ fn a_primary_of_an_earlier_epoch_is_reported_as_replaced() {
 
 #[test]
 fn without_the_witness_an_old_report_is_no_lost_site() {
-    let away = format!("{}refused", alarms::WITNESS_AWAY);
+    let away = "the witness cannot be used: refused".to_owned();
     let views =
         raising(site("b", "standby", last_report(60_000)), &[(FactKind::WitnessAway, &away)]);
     let found = only(&model(&views, &[]), Severity::Warning, "The witness cannot be used");
@@ -534,7 +550,8 @@ fn failed(check: DoctorCheck, node: &str, severity: Severity) -> Condition {
 fn a_serious_measurement_takes_the_headline_from_a_healthy_cluster_but_not_from_a_dead_node() {
     let healthy = model(&cluster(1), &[]);
     let mild = [failed(DoctorCheck::Sync, "n1", Severity::Warning)];
-    let found = only_with(&healthy, &mild, Severity::Ok, "Healthy: all 3 members are up");
+    let found =
+        only_with(&healthy, &mild, Severity::Ok, "Healthy: all 3 members are up and take writes");
     assert_says(&found, &["recommendations on: sync"]);
     let serious = ["n1", "n2"].map(|node| failed(DoctorCheck::Sync, node, Severity::Critical));
     let found =
@@ -595,7 +612,7 @@ fn a_preferred_zone_without_a_voter_and_differing_preferences_are_reported() {
 #[test]
 fn a_repair_is_reported_while_it_runs_or_waits_and_when_it_is_given_up() {
     for (phase, state, headline) in [
-        ("idle", State::Healthy, "Healthy: all 3 members are up"),
+        ("idle", State::Healthy, "Healthy: all 3 members are up and take writes"),
         ("running", State::Repairing, "n2 is repairing itself"),
         ("waiting", State::Repairing, "n2 waits to repair itself"),
         ("gave_up", State::RepairGivenUp, "n2 has given up repairing itself"),
@@ -622,7 +639,8 @@ fn a_loss_that_the_cluster_has_recorded_is_reported_without_its_holder() {
 fn the_files_that_a_repair_has_kept_are_mentioned_whatever_the_headline() {
     let mut views = cluster(1);
     views[1].repairs.kept_files = 2;
-    let found = only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up");
+    let found =
+        only(&model(&views, &[]), Severity::Ok, "Healthy: all 3 members are up and take writes");
     assert_says(&found, &["n2 keeps 2 damaged files"]);
 
     let slow = [failed(DoctorCheck::Sync, "n1", Severity::Critical)];
@@ -757,7 +775,7 @@ fn a_log_that_does_not_flow_is_one_condition_that_names_the_link_and_its_error()
             "It reports: late.",
         ),
     ] {
-        let Diagnosis { main, others } =
+        let Diagnosis { main, others, .. } =
             diagnose(&Deployment::of(&with_facts(&facts), &[], NOW_MS));
         assert_eq!((main.state, main.headline.as_str()), (state, headline));
         assert_eq!((main.consequences[0].as_str(), others), (evidence, Vec::new()));
@@ -785,4 +803,121 @@ fn a_node_that_cannot_dial_its_leader_does_not_claim_that_there_is_none() {
     view.cluster.leader = None;
     let headline = diagnose(&Deployment::of(&[view], &[], NOW_MS)).main.headline;
     assert_eq!(headline, "n2 gets entries from a leader, but cannot connect to it");
+}
+
+#[test]
+fn a_node_that_has_just_started_is_not_blamed_on_the_network() {
+    let mut views = cluster(1);
+    stop_hearing(&mut views[0], 2);
+    views[1].uptime_ms = Some(300);
+    only(&model(&views, &[]), Severity::Notice, "n2 has just started");
+    views[1].uptime_ms = Some(30_000);
+    only(&model(&views, &[]), Severity::Warning, "n2 is cut off from the leader");
+}
+
+#[test]
+fn voters_with_new_directories_are_not_said_to_restore_the_quorum() {
+    let mut views = refusing(without(cluster(1), &[2, 3]), "no_quorum");
+    views.push(outsider(2, "its directory is new"));
+    let found = only(&model(&views, &[3]), Severity::Critical, "No quorum: n3 is down");
+    assert_says(&found, &["Start n3 again", "new data directory runs at the address of n2"]);
+    views.push(outsider(3, "its directory is new"));
+    let headline = "No quorum: n2 and n3 have lost their data";
+    let found = only(&model(&views, &[]), Severity::Critical, headline);
+    assert_says(&found, &["If the old data directories still exist", "recover the cluster"]);
+}
+
+#[test]
+fn unrelated_clusters_are_named_and_not_judged_together() {
+    let views =
+        [without(site("a", "primary", |_| {}), &[3]), refusing(cluster(7), "quota")].concat();
+    let headline = "The endpoints belong to 2 different clusters";
+    let found = only(&model(&views, &[3]), Severity::Critical, headline);
+    assert_says(&found, &["Cluster 101 (site a) responds through n1 and n2", "Cluster 107"]);
+    assert_eq!(crate::diagnose(&model(&views, &[3])).writes, Writes::Unknown);
+}
+
+#[test]
+fn the_headline_says_whether_writes_succeed_and_then_what_would_stop_them() {
+    let zoned = changed(cluster(1), |view| {
+        view.cluster.members.iter_mut().for_each(|it| it.zone = (it.id / 2).to_string());
+    });
+    for (views, beginning) in [
+        (
+            without(cluster(1), &[3]),
+            "Writes succeed. n3 is down. The loss of n1 or n2 would stop writes.",
+        ),
+        (
+            zoned,
+            "Healthy: all 3 members are up and take writes. The loss of zone 1 would stop writes.",
+        ),
+        (refusing(cluster(1), "quota"), "Writes fail. The store is at its quota."),
+        (refusing(cluster(1), "operator"), "Writes are switched off. Read-only as planned"),
+    ] {
+        let main = crate::diagnose(&model(&views, &[3])).main;
+        assert!(main.description().starts_with(beginning), "{main}");
+    }
+}
+
+#[test]
+fn a_certificate_that_expires_soon_takes_the_headline_from_a_healthy_cluster() {
+    let soon = [failed(DoctorCheck::Certificate, "n1", Severity::Warning)];
+    only_with(
+        &model(&cluster(1), &[]),
+        &soon,
+        Severity::Warning,
+        "A certificate expires soon on n1",
+    );
+}
+
+#[test]
+fn writes_that_wait_for_a_failing_archive_are_not_said_to_succeed() {
+    let views = site("a", "primary", |status| status.waits_for_archive = true);
+    let views = changed(views, |view| view.backup.trouble = Some("refused".to_owned()));
+    let Diagnosis { writes, main, .. } = crate::diagnose(&model(&views, &[]));
+    assert_eq!((writes, main.severity), (Writes::Fail, Severity::Critical));
+    assert_eq!(main.headline, "Writes wait. The archive is failing");
+}
+
+#[test]
+fn a_forced_failover_is_not_offered_to_a_fenced_cluster_beside_a_site_that_takes_writes() {
+    let primary = site("b", "primary", |status| status.permit_ms = Some(9_000));
+    for (revision, severity, advice) in [
+        (1, Severity::Warning, "it becomes the standby by itself"),
+        (9, Severity::Critical, "would discard the writes of site b"),
+    ] {
+        let fenced = raising(site("a", "fenced", |_| {}), &[(FactKind::SiteError, "use --force")]);
+        let fenced = changed(fenced, |view| view.cluster.revision = revision);
+        let deployment = model(&[fenced, primary.clone()].concat(), &[]);
+        let found =
+            only(&deployment, severity, "Site a is fenced: another cluster holds its place");
+        assert_says(&found, &[advice]);
+        assert!(!found.to_string().contains("--force"), "{found}");
+    }
+}
+
+#[test]
+fn a_takeover_is_not_promised_while_a_read_of_the_witness_hangs() {
+    let views = site("b", "standby", |status| {
+        last_report(6_000)(status);
+        (status.failover, status.loss_ms_max) = ("on".to_owned(), Some(0));
+        status.witness = Some(mainstay_api::WitnessStatus::default());
+    });
+    let found = only(&model(&views, &[1]), Severity::Critical, "No primary responds");
+    assert_says(&found, &["cannot read the witness, and so cannot take over"]);
+}
+
+#[test]
+fn a_standby_is_not_missed_in_the_first_seconds_after_a_switchover() {
+    for (age_ms, severity, headline) in [
+        (2_000, Severity::Notice, "Site a has just become the standby"),
+        (60_000, Severity::Warning, "No standby follows site b"),
+    ] {
+        let primary = site("b", "primary", |status| {
+            let (time_ms, event) = (NOW_MS - age_ms, "switchover".to_owned());
+            status.history.push(SiteHistoryEvent { time_ms, event, ..Default::default() });
+        });
+        let primary = raising(primary, &[(FactKind::NoStandby, "alone")]);
+        only(&model(&[site("a", "standby", |_| {}), primary].concat(), &[]), severity, headline);
+    }
 }

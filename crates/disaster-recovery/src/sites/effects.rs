@@ -272,9 +272,10 @@ impl Decision<'_> {
     /// taken the permit, and notes that in the decision's facts.
     pub(super) async fn claim(&mut self, claim: Claim) -> Result<bool, SiteStepError> {
         let Claim { version, report, permit } = claim;
-        // The state machine has left these three fields of its report empty.
-        let SiteReport { site, endpoint, term, .. } = self.sites.basic_report(&self.view);
-        let report = SiteReport { site, endpoint, term, ..report };
+        // The state machine has left these fields of its report empty.
+        let SiteReport { site, endpoint, term, endpoints, other_endpoints, .. } =
+            self.sites.basic_report(&self.view);
+        let report = SiteReport { site, endpoint, term, endpoints, other_endpoints, ..report };
         let witness = self.view.witness.as_ref().ok_or(Obstacle::NoWitness)?;
         let is_claimed =
             witness.report_primary(self.view.chain.home, version, report, permit).await?;

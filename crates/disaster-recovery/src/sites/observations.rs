@@ -3,19 +3,23 @@
 //! The bound of a loss is the primary's report, but only while that report is current and the
 //! standby has shown that it can apply what the report names. Anything else is an unknown loss.
 
-use std::time::Duration;
+use std::{slice, time::Duration};
 
+use mainstay_client::WitnessVoter;
 use mainstay_kv::PairWitness;
 use mainstay_site_roles::{Obstacle, Phase, SiteReport, WitnessState};
 use mainstay_world::Instant;
 
 use crate::{
     archive::rules_record::RulesRecord,
-    sites::{SiteView, Sites, WitnessError},
+    sites::{ENDPOINTS_MAX, SiteView, Sites, WitnessError},
 };
 
 /// For how long calls to the witness must fail before it counts as lost.
 const WITNESS_LOST_AFTER: Duration = Duration::from_secs(5);
+
+/// The longest time between the ends of two reads of a witness that is near and works.
+const READ_GAP_MAX: Duration = Duration::from_millis(2_500);
 
 /// For how long a report of the standby shows that it follows.
 pub(super) const STANDBY_SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -27,6 +31,10 @@ pub struct SiteObservations {
     pub witness: WitnessState,
     /// Why the last call to the witness failed.
     pub witness_error: Option<String>,
+    /// The voters of the witness; empty if none of its nodes has responded to the last call.
+    pub witness_voters: Vec<WitnessVoter>,
+    /// The client URLs of the other site's nodes, as they were last known.
+    pub other_endpoints: Vec<String>,
     /// On the leader, and on every node of a fenced cluster: why the last step failed.
     pub error: Option<String>,
     /// The pair in which another cluster holds the name of this site.
@@ -45,6 +53,8 @@ pub struct SiteObservations {
     pub(super) name_checked_since: Option<Instant>,
     /// Set while reads of the witness fail.
     read_failure: Option<ReadFailure>,
+    /// When the next read should have ended. A witness that hangs fails a read only much later.
+    next_read_due: Option<Instant>,
     /// The endpoints at which `witness` was read.
     witness_endpoints: Vec<String>,
     /// The version of a primary's report that is older than one which this witness had before.
@@ -96,6 +106,36 @@ impl SiteObservations {
             self.witness_endpoints = endpoints.to_vec();
         }
         self.witness = state;
+    }
+
+    /// Takes the other site's URLs from the reports at the witness: from its own, or else from that of
+    /// this cluster. They stay as they are if neither has any.
+    fn note_other_endpoints(&mut self, own_cluster_id: u64) {
+        let reports = || self.witness.primary.iter().chain(&self.witness.standby);
+        let of_other = reports().find(|report| report.cluster_id != own_cluster_id);
+        let urls = match of_other {
+            // A node of 0.1.4 reports only its own URL.
+            Some(report) if report.endpoints.is_empty() => slice::from_ref(&report.endpoint),
+            Some(report) => &report.endpoints,
+            None => reports().next().map_or(&[][..], |own| &own.other_endpoints),
+        };
+        if !urls.is_empty() {
+            self.other_endpoints = urls.iter().take(ENDPOINTS_MAX).cloned().collect();
+        }
+    }
+
+    /// At a fenced cluster: takes the URLs of the primary from the `state` of the pair that holds the
+    /// name `own_site`, if that primary is the other site.
+    fn note_primary_endpoints(&mut self, state: &WitnessState, own_site: &str) {
+        if let Some(primary) = state.primary.as_ref().filter(|report| report.site != own_site) {
+            self.other_endpoints = primary.endpoints.iter().take(ENDPOINTS_MAX).cloned().collect();
+        }
+    }
+
+    /// Whether the witness has responded to the last read, and the next one is not overdue.
+    #[must_use]
+    pub fn is_witness_readable(&self) -> bool {
+        self.read_failure.is_none() && self.next_read_due.is_some_and(|due| Instant::now() < due)
     }
 
     /// At a fenced cluster: stores the rules that its pair has recorded in the archive. New rules may
@@ -188,6 +228,7 @@ impl Sites {
         let (Some(client), Some(configured)) = (&view.witness, &view.pair.rules.witness) else {
             return Err(WitnessError("the rules name none".to_owned()));
         };
+        let began = Instant::now();
         let mut result = client.read(home).await;
         // Another cluster at its addresses is no sign of life of the witness.
         let checked =
@@ -199,9 +240,14 @@ impl Sites {
                 && home == view.chain.home
             {
                 seen.note_witness(&configured.endpoints, state.clone());
+                seen.note_other_endpoints(view.identity.cluster_id);
                 // `note_witness` has checked whether the witness was restored from a backup.
                 state.is_outdated = seen.witness.is_outdated;
+            } else if let Ok(state) = &result {
+                seen.note_primary_endpoints(state, &self.name());
             }
+            // Between two reads, a node makes up to three other calls.
+            seen.next_read_due = Some(Instant::now() + READ_GAP_MAX + 4 * began.elapsed());
             let since =
                 seen.read_failure.as_ref().map_or_else(Instant::now, |failure| failure.since);
             seen.read_failure =

@@ -246,6 +246,7 @@ impl LeaseRenewalLoop {
         self.sites.observations.send_modify(|seen| {
             seen.witness = WitnessState::default();
             seen.witness_error = None;
+            seen.other_endpoints.clear();
             seen.compaction_error = None;
         });
         // Only a witness can tell the archiver that this site has used another object store before.

@@ -10,7 +10,8 @@ use std::{
 
 use futures_util::future::join_all;
 use mainstay_client::{
-    CallError, Client, ClientOptions, Credentials, Endpoint, ErrorCode, PageRequest, TxnRequest,
+    CallError, Client, ClientOptions, Credentials, Endpoint, ErrorCode, Member, PageRequest,
+    TxnRequest, WitnessVoter,
 };
 use mainstay_consensus::{Cluster, Replica};
 use mainstay_kv::{
@@ -157,6 +158,17 @@ impl WitnessClient {
             endpoints.dedup();
         }
         Ok(WitnessVoters { endpoints, count: voters.len() })
+    }
+
+    /// The voters by name, and which of them the responding node hears. That needs no quorum.
+    pub(super) async fn voter_states(&self) -> Result<Vec<WitnessVoter>, WitnessError> {
+        let members = self.client.cluster().await.map_err(witness_error)?.value.members;
+        let voters = members.into_iter().filter(|member| member.voter).take(ENDPOINTS_MAX);
+        let mut voters: Vec<_> = voters
+            .map(|Member { name, site, healthy, .. }| WitnessVoter { name, site, healthy })
+            .collect();
+        voters.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(voters)
     }
 
     /// Fails if a response has come from another cluster than the one that this client read last. The

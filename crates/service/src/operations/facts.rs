@@ -131,7 +131,8 @@ fn of_log_fault(fault: LogFault) -> Fact {
         LogFault::NotCommitting | LogFault::QuorumLosesLarge => FactKind::NotCommitting,
         LogFault::Stuck | LogFault::Behind | LogFault::CatchingUp => FactKind::LogBehind,
     };
-    kind.fact(fault.to_string())
+    let subject = if fault == LogFault::QuorumLosesLarge { "large" } else { "" };
+    kind.fact(fault.to_string()).about(subject)
 }
 
 fn of_damage(damage: &Damage) -> Fact {

@@ -69,7 +69,7 @@ async fn a_lost_site_is_replaced_and_comes_back_and_archived_writes_are_all_ther
     }
     let (both, standby) = (endpoints(&runner).await, runner.client("n2").url().to_owned());
     diagnosed(&both, "healthy", &["failover is manual", "takes writes and", "stands by"]).await;
-    diagnosed(&standby, "standby", &["Healthy standby", "writes go to the primary"]).await;
+    diagnosed(&standby, "healthy", &["failover is manual", "takes writes and", "stands by"]).await;
     is_refused(&runner, "mainstay health --endpoints 10.0.0.2:2379", "writes fail at 1 of 1").await;
     let writer = BackgroundWriter::start(&[runner.client("n1")], "load", 8);
     writer.acknowledges(100).await;
@@ -226,6 +226,7 @@ async fn a_standby_that_reads_another_archive_does_not_take_over() {
         (standby["other"]["revision"] == primary["revision"]).ok_or(standby.to_string())
     })
     .await;
+    runner.succeeds("mainstay dr status | grep 'give both sites the same archive'").await;
     runner.kill("n1").await;
     runner.succeeds("mainstay dr failover 2>&1 | grep 'use the same archive'").await;
     runner.succeeds("mainstay dr status | grep 'may lose all later ones'").await;

@@ -10,6 +10,9 @@ use super::{
 const STRICT_RULES: &str =
     "mainstay dr pair set archive_ack=after archive_days=90 failover=observe";
 
+/// Only the procedure for a lost majority has these words.
+const MOVES_DIRECTORIES: &str = ".lost-";
+
 /// Makes a failover lossless and manual, and waits until the standby knows that.
 async fn set_strict_rules(runner: &RunbookRunner) {
     runner.succeeds(STRICT_RULES).await;
@@ -37,7 +40,8 @@ async fn a_lost_site_is_rebuilt_and_then_restored_with_its_unchanged_files_and_k
     set_strict_rules(&runner).await;
     destroy(&mut runner, &SITE_A).await;
     runner.succeeds("mainstay status | grep 'Run `mainstay dr failover`'").await;
-    runner.follow(&page("lost-site.md")).await;
+    // A site that was started empty has no lost writes to list.
+    runner.follow(&page_without("lost-site.md", &[MOVES_DIRECTORIES, "lost-writes"])).await;
     history.assert_newest_kept_by(&runner.client("n1")).await;
     let repeated = runner.succeeds("mainstay dr failback --to a").await;
     assert!(repeated.contains("site a is the primary already"), "{repeated}");
@@ -47,6 +51,46 @@ async fn a_lost_site_is_rebuilt_and_then_restored_with_its_unchanged_files_and_k
     replace_the_primary(&mut runner, "restored-cluster.md").await;
     runner.succeeds("mainstay dr switchover --to b | grep 'site b'").await;
     history.assert_newest_kept_by(&runner.client("b2")).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn any_one_node_shows_a_lost_witness_voter_and_then_the_takeover_after_a_lost_majority() {
+    let Some((mut runner, history)) = two_sites().await else { return };
+    let shows = async |runner: &RunbookRunner, address: &str, words: &str| {
+        let status = format!("mainstay status --endpoints https://{address}:2379 | grep '{words}'");
+        runner.succeeds(&status).await
+    };
+    shows(&runner, "10.0.2.3", "Healthy: site a takes writes and site b stands by").await;
+    runner.kill("w3").await;
+    let found =
+        shows(&runner, "10.0.0.2", "Writes succeed at site a. The witness has lost w3").await;
+    assert!(found.contains("would lose its quorum with site a"), "{found}");
+    runner.start("w3");
+    shows(&runner, "10.0.0.2", "Healthy").await;
+
+    destroy(&mut runner, &["n2", "n3"]).await;
+    let headline = "Writes succeed at site b. Failover: site b took over, and site a has no quorum";
+    for address in ["10.0.0.1", "10.0.2.2"] {
+        let found = shows(&runner, address, headline).await;
+        assert!(found.contains("Do not recover site a"), "{found}");
+    }
+    runner.start("n2");
+    shows(&runner, "10.0.0.2", headline).await;
+    runner
+        .succeeds("mainstay dr status --endpoints https://10.0.0.1:2379 | grep 'no quorum'")
+        .await;
+    runner.succeeds("mainstay put acknowledged 'at site b'").await;
+    let mut refill = page("lost-site.md");
+    refill.steps.retain(|step| {
+        let commands = step.commands.concat();
+        step.section == "Verify"
+            || commands.contains(MOVES_DIRECTORIES)
+            || commands.contains("systemctl")
+    });
+    runner.follow(&refill).await;
+    runner.succeeds("mainstay get acknowledged | grep 'at site b'").await;
+    history.assert_newest_kept_by(&runner.client("b1")).await;
 }
 
 mod long_run {
@@ -60,7 +104,7 @@ mod long_run {
         for name in SITE_A {
             runner.kill(name).await;
         }
-        runner.follow(&page("lost-site.md")).await;
+        runner.follow(&page_without("lost-site.md", &[MOVES_DIRECTORIES])).await;
         runner.succeeds("mainstay dr history | grep deposed").await;
 
         destroy(&mut runner, &["n2", "n3"]).await;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mainstay_client::{
     Client, Endpoint,
     diagnosis::{Condition, Diagnosis, MemberState, Severity},
-    doctor::{self, Examination},
+    doctor::{self, Examination, ExaminationScope},
 };
 
 use crate::{commands::node_timeout, output::format::legible_line};
@@ -13,18 +13,20 @@ use crate::{commands::node_timeout, output::format::legible_line};
 /// The width at which sentences are wrapped.
 const WIDTH: usize = 100;
 
-/// Asks `endpoints` and all members that they know. On a fast network, each call may take `floor`.
+/// Asks `endpoints` and the nodes within `scope` that they know. On a fast network, each call may take
+/// `floor`.
 pub(super) async fn examine(
     client: &Client,
     endpoints: Vec<Endpoint>,
+    scope: &ExaminationScope,
     floor: Duration,
 ) -> Examination {
-    let examination = examine_expecting(client, &endpoints, floor, Duration::ZERO).await;
+    let examination = examine_expecting(client, &endpoints, scope, floor, Duration::ZERO).await;
     if slowest_response(&examination).is_none()
         && let Some(expected) = node_timeout::fastest_response(client).await
         && node_timeout::is_worth_retrying(floor, expected)
     {
-        return examine_expecting(client, &endpoints, floor, expected).await;
+        return examine_expecting(client, &endpoints, scope, floor, expected).await;
     }
     examination
 }
@@ -34,12 +36,14 @@ pub(super) async fn examine(
 pub(super) async fn examine_expecting(
     client: &Client,
     endpoints: &[Endpoint],
+    scope: &ExaminationScope,
     floor: Duration,
     expected: Duration,
 ) -> Examination {
     let ask = async |expected| {
         let options = node_timeout::options(client.options(), floor, expected);
-        doctor::examine(&client.with_options(options), endpoints.to_vec()).await
+        doctor::examine_within(&client.with_options(options), endpoints.to_vec(), scope.clone())
+            .await
     };
     let examination = ask(expected).await;
     let sites = examination.deployment.sites.iter();
@@ -129,7 +133,7 @@ mod tests {
     #[test]
     fn what_a_node_says_breaks_neither_the_width_of_a_terminal_nor_the_columns_of_a_pipe() {
         let error = format!("a\tb\n\u{1b}[2J{}", " long".repeat(40));
-        let unanswered = [Unanswered { endpoint: "http://a:1".to_owned(), error }];
+        let unanswered = [Unanswered::new("http://a:1", error, None)];
         let diagnosis = diagnose(&Deployment::of(&[], &unanswered, 0));
         let text = text(&diagnosis);
         assert!(text.starts_with("CRITICAL: No node responds\n  http://a:1 "), "{text}");

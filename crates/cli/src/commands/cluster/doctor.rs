@@ -15,7 +15,7 @@ use clap::Args;
 use mainstay_client::{
     Client,
     diagnosis::Diagnosis,
-    doctor::{DoctorReport, Verdict},
+    doctor::{DoctorReport, ExaminationScope, Verdict},
 };
 use serde_json::json;
 
@@ -42,6 +42,7 @@ pub(crate) struct DoctorArguments {
 pub(crate) async fn run(
     arguments: DoctorArguments,
     client: &Client,
+    scope: &ExaminationScope,
     output: Output,
 ) -> anyhow::Result<Exit> {
     let (findings, diagnosis) = match arguments.data_dir {
@@ -49,7 +50,7 @@ pub(crate) async fn run(
         None if arguments.capacity => (capacity::check(client).await?, None),
         None => {
             let endpoints = client.options().endpoints.clone();
-            let examination = diagnosis::examine(client, endpoints, NODE_TIMEOUT_MIN).await;
+            let examination = diagnosis::examine(client, endpoints, scope, NODE_TIMEOUT_MIN).await;
             (examination.findings, Some(examination.diagnosis))
         }
     };

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use anyhow::bail;
 use mainstay_admin::members::{self, Member};
-use mainstay_client::{CallError, Client, MemberResults};
+use mainstay_client::{CallError, Client, MemberResults, doctor::ExaminationScope};
 use mainstay_world::with_causes;
 use serde::Serialize;
 use serde_json::json;
@@ -28,7 +28,9 @@ pub(crate) async fn call<T>(
     // If the cluster is unreachable or requires a login, this fails as every other command does.
     client.cluster().await?;
     let endpoints = client.options().endpoints.clone();
-    let examination = diagnosis::examine(client, endpoints, NODE_TIMEOUT_MIN).await;
+    let mut scope = ExaminationScope::default();
+    scope.skips_other_site = true;
+    let examination = diagnosis::examine(client, endpoints, &scope, NODE_TIMEOUT_MIN).await;
     let (mut found, mut silent) = (Vec::<Member>::new(), Vec::new());
     for asked in examination.probe.probes {
         match asked.observation.map(|observation| observation.node) {

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use mainstay_client::{
     Client, Endpoint, Failure, Health,
     diagnosis::{Severity, State, text::count},
+    doctor::ExaminationScope,
 };
 use mainstay_world::{Instant, whole_ms};
 
@@ -105,7 +106,8 @@ pub(crate) async fn run(
 /// when the cause has passed since the endpoints responded.
 async fn cause(client: &Client) -> Option<String> {
     let endpoints = client.options().endpoints.clone();
-    let found = diagnosis::examine(client, endpoints, DIAGNOSIS_TIMEOUT).await.diagnosis;
+    let scope = ExaminationScope::default();
+    let found = diagnosis::examine(client, endpoints, &scope, DIAGNOSIS_TIMEOUT).await.diagnosis;
     let explains = found.main.state != State::NoResponse && found.main.severity != Severity::Ok;
     explains.then(|| diagnosis::text(&found))
 }

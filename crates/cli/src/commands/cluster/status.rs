@@ -11,15 +11,11 @@ use std::{collections::BTreeMap, time::Duration};
 use clap::Args;
 use mainstay_admin::tables;
 use mainstay_client::{
-    Autopilot, AutopilotAdvice, Client, Cluster, Member, NodeState,
-    diagnosis::{
-        MemberState, Severity, Site, State,
-        text::{self, count},
-        thresholds::of_certificate,
-    },
-    doctor::{EndpointProbe, Examination},
+    Autopilot, AutopilotAdvice, Client, Cluster, Endpoint, Member, NodeState,
+    diagnosis::{MemberState, Site, State, text},
+    doctor::{EndpointProbe, Examination, ExaminationScope},
 };
-use mainstay_world::{Instant, timeout, wall_clock_ms};
+use mainstay_world::{Instant, timeout};
 use serde::Serialize;
 
 use crate::{
@@ -49,12 +45,13 @@ pub(crate) struct StatusArguments {
 pub(crate) async fn run(
     arguments: &StatusArguments,
     client: &Client,
+    scope: &ExaminationScope,
     output: Output,
 ) -> anyhow::Result<Exit> {
     // Members that do not respond in time are shown without their state.
     let deadline = Instant::now() + client.options().timeout;
     let left = || deadline.since(Instant::now()).min(MEMBER_TIMEOUT);
-    let (mut cluster, examination) = examine(client, left).await?;
+    let (mut cluster, examination) = examine(client, scope, left).await?;
     cluster.members.sort_by(|one, other| one.name.cmp(&other.name));
     let (states, diagnosis) = (states(&examination, &cluster), &examination.diagnosis);
     let site = examination.deployment.sites.iter().find(|it| it.cluster_id == cluster.cluster_id);
@@ -65,18 +62,21 @@ pub(crate) async fn run(
     if output == Output::Json {
         let mut document = json(&cluster, &states);
         document["diagnosis"] = serde_json::json!(diagnosis.report());
+        document["writes"] = diagnosis.writes.as_str().into();
+        document["witness"] = serde_json::json!(examination.deployment.witness_voters());
         document["warnings"] = by_member(site.map(|site| &site.warnings));
         document["integrity"] = by_member(site.map(|site| &site.integrity));
         document["times"] = by_member(site.map(|site| &site.times));
         stdio::show_json(&document)?;
         return Ok(Exit::Done);
     }
-    let mut notes = certificates(&cluster.members, &states);
+    let mut notes = String::new();
     // Without a quorum, autopilot neither acts nor counts for how long a member is silent.
     if cluster.failures_tolerated >= 0
-        && let Ok(Ok(autopilot)) = timeout(left(), client.autopilot(0)).await
+        && let Some(node) = endpoint_of(&examination, cluster.node.id)
+        && let Ok(Ok(autopilot)) = timeout(left(), client.only(node).autopilot(0)).await
     {
-        notes.push_str(&advice(&autopilot.value));
+        notes = advice(&autopilot.value);
     }
     let notes = legible(notes.as_bytes());
     if output.is_brief(arguments.verbose) {
@@ -85,7 +85,8 @@ pub(crate) async fn run(
     }
     let is_leader_stalled =
         diagnosis.main.state == State::NoQuorum && site.is_some_and(|site| site.leader.is_some());
-    let (summary, members) = (summary(&cluster, is_leader_stalled), &cluster.members);
+    let weaker = weaker_site(&examination, client.options().endpoints.len(), &cluster);
+    let (summary, members) = (summary(&cluster, is_leader_stalled, weaker), &cluster.members);
     let table = members_table(members, &states).show(output);
     let mut text = match output {
         Output::Table if members.is_empty() => diagnosis::text(diagnosis),
@@ -110,14 +111,15 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-/// The verdict, the notes on certificates and autopilot, and one table with the members of all sites.
+/// The verdict, the notes on autopilot, and one table with the members of all sites and the witness.
 fn brief(examination: &Examination, notes: &str) -> String {
     let (verdict, sites) =
         (diagnosis::text(&examination.diagnosis) + notes, &examination.deployment.sites);
     if sites.iter().all(|site| site.members.is_empty()) {
         return verdict;
     }
-    let first_column = usize::from(sites.len() == 1);
+    let witness = examination.deployment.witness_voters();
+    let first_column = usize::from(sites.len() == 1 && witness.is_empty());
     let mut table =
         Table::new(&["SITE", "NAME", "ROLE", "STATE", "LAG", "CLIENTS"][first_column..]);
     for site in sites {
@@ -134,24 +136,55 @@ fn brief(examination: &Examination, notes: &str) -> String {
             table.row(cells.into_iter().skip(first_column));
         }
     }
+    for voter in witness {
+        let state = if voter.healthy { MemberState::Up } else { MemberState::Down };
+        table.row(["witness", &voter.name, "voter", state.as_str(), "-", "-"].map(str::to_owned));
+    }
     format!("{verdict}\n{}", table.render())
+}
+
+/// The endpoint at which a node has responded.
+fn endpoint_of(examination: &Examination, id: u64) -> Option<Endpoint> {
+    let mut probes = examination.probe.probes.iter();
+    probes.find(|probe| probe.cluster().is_some_and(|it| it.node.id == id))?.endpoint.parse().ok()
+}
+
+/// The other site, if the caller has listed one of its nodes and it tolerates fewer failures than
+/// `cluster`. A script that waits for the number must not go on while any listed node is down.
+fn weaker_site<'a>(
+    examination: &'a Examination,
+    listed: usize,
+    cluster: &Cluster,
+) -> Option<&'a Site> {
+    let probes = || examination.probe.probes.iter().take(listed);
+    let is_listed = |site: &&Site| {
+        probes().any(|probe| match probe.cluster() {
+            Some(view) => view.cluster_id == site.cluster_id,
+            None => site.members.iter().any(|member| member.has_url(&probe.endpoint)),
+        })
+    };
+    let sites = examination.deployment.sites.iter().filter(is_listed);
+    let weakest = sites.min_by_key(|site| site.failures_tolerated)?;
+    (weakest.failures_tolerated < cluster.failures_tolerated).then_some(weakest)
 }
 
 /// The examination, and the cluster as its majority sees it.
 async fn examine(
     client: &Client,
+    scope: &ExaminationScope,
     time_left: impl Fn() -> Duration,
 ) -> anyhow::Result<(Cluster, Examination)> {
     let endpoints = &client.options().endpoints;
     let examination =
-        diagnosis::examine_expecting(client, endpoints, time_left(), Duration::ZERO).await;
+        diagnosis::examine_expecting(client, endpoints, scope, time_left(), Duration::ZERO).await;
     if let Some(cluster) = majority_view(&examination) {
         return Ok((cluster.clone(), examination));
     }
     // Waits for a node that is slow or starting, and otherwise fails as every other command does.
     let cluster = client.cluster().await?.value;
     let expected = node_timeout::fastest_response(client).await.unwrap_or_default();
-    let examination = diagnosis::examine_expecting(client, endpoints, time_left(), expected).await;
+    let examination =
+        diagnosis::examine_expecting(client, endpoints, scope, time_left(), expected).await;
     Ok((majority_view(&examination).cloned().unwrap_or(cluster), examination))
 }
 
@@ -206,7 +239,7 @@ fn by_member<T: Serialize>(reports: Option<&BTreeMap<u64, T>>) -> serde_json::Va
 
 /// The numbers of the cluster; nothing for a node that is in none. A leader without a quorum is named
 /// only if it is stalled, that is, if the voters still follow it and its log does not reach them.
-fn summary(cluster: &Cluster, is_leader_stalled: bool) -> String {
+fn summary(cluster: &Cluster, is_leader_stalled: bool, weaker: Option<&Site>) -> String {
     if cluster.members.is_empty() {
         return String::new();
     }
@@ -219,13 +252,16 @@ fn summary(cluster: &Cluster, is_leader_stalled: bool) -> String {
         },
     );
     let Cluster { cluster_id, epoch, term, revision, .. } = cluster;
-    let tolerated = match cluster.failures_tolerated {
+    let tolerated = match weaker.map_or(cluster.failures_tolerated, |site| site.failures_tolerated)
+    {
         ..0 => "0 (no quorum)".to_owned(),
         tolerated => tolerated.to_string(),
     };
+    let place =
+        weaker.map(|site| format!(" at {}", legible_line(&site.label()))).unwrap_or_default();
     format!(
         "cluster {cluster_id}  epoch {epoch}  term {term}  revision {revision}  leader {leader}\n\
-         failures tolerated now: {tolerated}\n"
+         failures tolerated now: {tolerated}{place}\n"
     )
 }
 
@@ -264,28 +300,6 @@ fn verified_table(site: &Site, now_ms: u64) -> Table {
 fn lag(state: &NodeState, states: &BTreeMap<u64, NodeState>) -> u64 {
     let committed = states.values().map(|state| state.committed_index).max().unwrap_or(0);
     committed.saturating_sub(state.applied_index)
-}
-
-/// One line for each member whose certificate should be renewed.
-fn certificates(members: &[Member], states: &BTreeMap<u64, NodeState>) -> String {
-    let line = |member: &Member| {
-        let expiry = expiry(states.get(&member.id)?.certificate_expires_at_ms?)?;
-        Some(format!("{}: {expiry}\n", member.name))
-    };
-    members.iter().filter_map(line).collect()
-}
-
-/// What to say about a certificate that expires at this time; nothing if that is far away.
-fn expiry(expires_at_ms: u64) -> Option<String> {
-    const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
-    let left_ms = expires_at_ms.saturating_sub(wall_clock_ms());
-    match left_ms / DAY_MS {
-        _ if left_ms == 0 => Some("its certificate has expired".to_owned()),
-        days if of_certificate(left_ms) != Severity::Ok => {
-            Some(format!("its certificate expires in {}", count(days, "day")))
-        }
-        _ => None,
-    }
 }
 
 /// The planned actions of the autopilot, one line each.
@@ -378,14 +392,6 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_mentioned_when_it_should_be_renewed() {
-        let in_days = |days: u64| expiry(wall_clock_ms() + days * 24 * 60 * 60 * 1_000 + 60_000);
-        assert_eq!(in_days(31), None);
-        assert_eq!(in_days(7).as_deref(), Some("its certificate expires in 7 days"));
-        assert_eq!(expiry(1).as_deref(), Some("its certificate has expired"));
-    }
-
-    #[test]
     fn plain_lines_have_the_columns_of_the_table() {
         let text = members_table(&cluster().members[1..], &BTreeMap::from([state(2, 7)]))
             .show(Output::Simple);
@@ -421,12 +427,12 @@ mod tests {
     #[test]
     fn the_summary_names_no_leader_without_a_quorum_and_nothing_without_a_cluster() {
         let mut cluster = cluster();
-        assert!(summary(&cluster, false).ends_with("leader n1\nfailures tolerated now: 0\n"));
+        assert!(summary(&cluster, false, None).ends_with("leader n1\nfailures tolerated now: 0\n"));
         cluster.failures_tolerated = -1;
-        let text = summary(&cluster, false);
+        let text = summary(&cluster, false, None);
         assert!(text.ends_with("leader none\nfailures tolerated now: 0 (no quorum)\n"), "{text}");
-        assert!(summary(&cluster, true).contains("leader n1\n"));
+        assert!(summary(&cluster, true, None).contains("leader n1\n"));
         cluster.members.clear();
-        assert_eq!(summary(&cluster, false), "");
+        assert_eq!(summary(&cluster, false, None), "");
     }
 }

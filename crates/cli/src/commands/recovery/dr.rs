@@ -125,12 +125,12 @@ pub(crate) async fn run(
 async fn dispatch(arguments: DrArguments, client: &Client, output: Output) -> anyhow::Result<Exit> {
     let router = match arguments.command {
         // A node without an archive is no site, but has the rules and can change them.
-        DrCommand::Pair(_) => SiteRouter::probe(client).await,
+        DrCommand::Pair(_) => SiteRouter::probe(client).await?,
         _ => SiteRouter::find(client).await?,
     };
     match arguments.command {
         DrCommand::Pair(arguments) => pair::run(arguments, &router, client, output).await,
-        DrCommand::Status => status(&router, output),
+        DrCommand::Status => status(&router, output).await,
         DrCommand::History => history(&router.statuses(), output),
         DrCommand::Cancel { rehearsal: DryRunArguments { dry_run }, force } => {
             let site = &router.route(Recipient::SiteInChange).await?.client;
@@ -232,14 +232,21 @@ fn print_plan(plan: &impl Serialize, text: &str, output: Output) -> anyhow::Resu
     Ok(Exit::Done)
 }
 
-fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
+async fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
     let sites = router.statuses();
     if output == Output::Json {
         return line(&json!({ "sites": sites }).to_string()).map(|()| Exit::Done);
     }
-    let mut remarks = Vec::new();
+    let (mut remarks, without_quorum) = (Vec::new(), router.without_quorum().await);
     for site in &sites {
         let name = site_name(&site.site, site.cluster_id);
+        if site.cluster_id == 0 {
+            remarks.push("This node is in no cluster; see mainstay status.".to_owned());
+            continue;
+        }
+        if without_quorum.contains(site) {
+            remarks.push(format!("{name} has no quorum; see mainstay status."));
+        }
         if router.is_replaced(site.cluster_id) {
             remarks.push(format!(
                 "{name} is in an earlier epoch: it has been replaced, and does not know it yet."
@@ -252,6 +259,11 @@ fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
                 remarks.push(format!(
                     "{name} does not take over by itself: failover = {}.",
                     site.failover
+                ));
+            } else if let Some(ttl) = site.loss_ms_max.and(site.permit_ttl_ms).map(show_ms) {
+                remarks.push(format!(
+                    "{name} takes over by itself when the primary's permit expires, which lasts at \
+                     most {ttl} without a renewal."
                 ));
             }
         }
@@ -266,7 +278,13 @@ fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
         }
         remarks.extend(site.alarms.iter().map(|alarm| format!("alarm at {name}: {alarm}")));
     }
-    line(Table::from(tables::sites(&sites)).show(output).trim_end())?;
+    let shown = |site: &&SiteStatus| match router.is_replaced(site.cluster_id) {
+        true => SiteStatus { role: "replaced".to_owned(), ..(*site).clone() },
+        false if site.cluster_id == 0 => SiteStatus { role: "none".to_owned(), ..(*site).clone() },
+        false => (*site).clone(),
+    };
+    let rows: Vec<SiteStatus> = sites.iter().map(shown).collect();
+    line(Table::from(tables::sites(&rows.iter().collect::<Vec<_>>())).show(output).trim_end())?;
     remarks.iter().try_for_each(|remark| line(&legible_line(remark)))?;
     Ok(Exit::Done)
 }

@@ -50,6 +50,8 @@ pub struct Placement {
 pub struct LinkProblems {
     /// The founders that this node waits for before it can create the cluster.
     pub missing_founders: Vec<BootstrapPeer>,
+    /// The client URL of a founder that is in a cluster without this node, whose directory is new.
+    pub founder_in_cluster: Option<String>,
     /// The running members to which this node, as the leader, cannot send its log.
     pub replication_failures: Vec<ReplicationFailure>,
     /// The members that respond at an earlier peer address and not at their recorded one, each with
@@ -167,8 +169,15 @@ impl Cluster {
         let mut problems = LinkProblems::default();
         if let Some(trouble) = &*self.core.signals.trouble.borrow() {
             problems.missing_founders.clone_from(&trouble.missing_founders);
+            problems.founder_in_cluster.clone_from(&trouble.founder_in_cluster);
         }
-        let Some(running) = self.core.running() else { return problems };
+        let Some(running) = self.core.running() else {
+            // A node that tries to join those founders reports no trouble.
+            if let Some(urls) = &*self.core.signals.excluded_from_bootstrap.borrow() {
+                problems.founder_in_cluster = urls.first().cloned();
+            }
+            return problems;
+        };
         if !self.core.is_storage_failed() {
             problems.replication_failures = running.log_health.replication_failures();
         }

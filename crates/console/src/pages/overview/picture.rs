@@ -11,7 +11,7 @@ use maud::{Html, html};
 use crate::{
     format::{age, counted, label, number, short},
     layout::Base,
-    pages::members::{console_of, role_badge, state_severity},
+    pages::members::{console_of, role_badge, state_severity, witness_state},
     widgets::{badge, icon},
 };
 
@@ -53,7 +53,7 @@ fn missing_site(examined: &Examined) -> Option<Site> {
     let is_missed = examined.examination.diagnosis.conditions().any(misses);
     (is_missed && examined.examination.deployment.sites.len() == 1).then(|| {
         let mut site = Site::default();
-        site.is_lost = true;
+        site.is_lost = !examined.examination.deployment.has_rejected_login();
         if let Some(last) = &examined.last_other {
             (site.name, site.cluster_id) = (last.name.clone(), last.cluster_id);
         }
@@ -82,7 +82,7 @@ fn site(site: &Site, last: &[Member], own: u64) -> Html {
                 }
             }
             @if members.is_empty() {
-                p.empty { "None of its nodes answers this node." }
+                p.empty { "None of its nodes has reported to this node." }
             } @else {
                 div.scroll { div {
                     div.nodes {
@@ -225,13 +225,13 @@ fn services(deployment: &Deployment, sites: &[&Site], base: &Base) -> Html {
     html! {
         div.services {
             @if let Some(archive) = &deployment.archive {
-                @let service = service("Archive", ARCHIVE, &archive.error, archived(archive), Severity::Ok);
+                @let severity = if archive.failed_check.is_some() { Severity::Warning } else { Severity::Ok };
+                @let service = service("Archive", ARCHIVE, &archive.error, archived(archive), severity);
                 (row(service, archive.error.is_none(), &archive_line))
             }
             @if let Some(witness) = &deployment.witness {
-                // The sites know that it answers them, and not how many of its nodes run.
-                @let state = "Reachable, nodes not checked".to_owned();
-                @let service = service("Witness", WITNESS, &witness.error, state, Severity::Notice);
+                @let (severity, state) = witness_state(witness);
+                @let service = service("Witness", WITNESS, &witness.error, state, severity);
                 (row(service, witness.error.is_none(), &witness_line))
             }
         }
@@ -247,6 +247,9 @@ enum Flow {
 
 fn archived(archive: &Archive) -> String {
     match (&archive.status.newest, archive.status.lag_ms) {
+        _ if archive.failed_check.is_some() => "Failed its check".to_owned(),
+        (None, _) if archive.status.audit_age_ms.is_none() => "Not checked".to_owned(),
+        (None, _) if !archive.status.earlier.is_empty() => "Needs a base".to_owned(),
         (None, _) => "Empty".to_owned(),
         (_, lag_ms) if lag_ms >= 2_000.0 => format!("{:.0} s behind", lag_ms / 1_000.0),
         // Only the node that writes the archive knows whether anything is missing.

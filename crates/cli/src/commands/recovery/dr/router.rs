@@ -35,24 +35,31 @@ pub(super) struct SiteRouter {
 }
 
 impl SiteRouter {
-    /// Asks every endpoint. It finds no site if none responds or has an archive.
-    pub(super) async fn probe(client: &Client) -> Self {
+    /// Asks every endpoint. It finds no site if none responds or has an archive, and fails if it finds
+    /// sites of different pairs.
+    pub(super) async fn probe(client: &Client) -> Result<Self, CommandRefused> {
         let responses = ask_each_endpoint(client, Client::site).await.into_iter();
         let mut nodes: Vec<ProbedSite> = responses
             .map(|(client, response)| ProbedSite { client, status: response.value })
             .collect();
+        // A node that is in no cluster yet has no role.
+        if nodes.iter().any(|node| node.status.cluster_id != 0) {
+            nodes.retain(|node| node.status.cluster_id != 0);
+        }
         // The last node of each cluster is kept, which is its leader if that has responded.
         nodes.sort_by_key(|node| (node.status.epoch, node.status.leads, node.status.revision));
         let by_cluster: BTreeMap<_, _> =
             nodes.into_iter().map(|node| (node.status.cluster_id, node)).collect();
         let mut sites: Vec<ProbedSite> = by_cluster.into_values().collect();
         sites.sort_by_key(|site| site.status.site.clone());
-        Self { sites }
+        let router = Self { sites };
+        check_one_pair(&router.statuses())?;
+        Ok(router)
     }
 
     /// As [`Self::probe`], but fails if it finds no site.
     pub(super) async fn find(client: &Client) -> anyhow::Result<Self> {
-        let mut router = Self::probe(client).await;
+        let mut router = Self::probe(client).await?;
         if router.sites.is_empty() {
             // Retry with the regular client, for the same timeout and error as in any other command.
             let status = client.site().await?.value;
@@ -87,10 +94,24 @@ impl SiteRouter {
         (site.status.role() == SiteRole::Standby).then_some(site)
     }
 
-    /// Whether this cluster takes itself for the primary, although another site is in a later epoch.
+    /// Whether this cluster takes itself for the primary, although another site is in a later epoch, by
+    /// its own word or by its report at the witness.
     pub(super) fn is_replaced(&self, cluster_id: u64) -> bool {
-        let site = self.site(cluster_id);
-        site.is_some_and(|site| successor_of(&site.status, &self.statuses()).is_some())
+        let Some(ProbedSite { status, .. }) = self.site(cluster_id) else { return false };
+        let reported_role = status.other.as_ref().and_then(|other| other.role.as_deref());
+        status.role() == SiteRole::Primary && reported_role == Some(&status.role)
+            || successor_of(status, &self.statuses()).is_some()
+    }
+
+    /// The sites whose nodes say that they have no quorum.
+    pub(super) async fn without_quorum(&self) -> Vec<&SiteStatus> {
+        let mut found = Vec::new();
+        for ProbedSite { client, status } in &self.sites {
+            if client.cluster().await.is_ok_and(|it| it.value.failures_tolerated < 0) {
+                found.push(status);
+            }
+        }
+        found
     }
 
     /// Refuses a command for a primary that has been replaced. If that primary has lost its permit, the
@@ -126,6 +147,22 @@ impl SiteRouter {
     }
 }
 
+/// Refuses the endpoints of unrelated clusters, among which a command might reach the wrong one. A new
+/// or fenced cluster has not adopted its pair yet, and so is related to any.
+fn check_one_pair(sites: &[&SiteStatus]) -> Result<(), CommandRefused> {
+    let is_settled = |site: &&&SiteStatus| {
+        matches!(site.role(), SiteRole::Primary | SiteRole::Standby) && site.pair_id.is_some()
+    };
+    let mut settled = sites.iter().filter(is_settled);
+    let Some(one) = settled.next() else { return Ok(()) };
+    let Some(other) = settled.find(|site| site.pair_id != one.pair_id) else { return Ok(()) };
+    Err(CommandRefused(format!(
+        "the endpoints belong to different clusters: {} and {} are no pair of sites. Nothing was \
+         done; name only the nodes of one pair, and see mainstay status",
+        one.cluster_id, other.cluster_id
+    )))
+}
+
 /// The position of the site that a command goes to.
 fn choose(sites: &[&SiteStatus], recipient: Recipient) -> Option<usize> {
     // A fenced cluster is no part of the pair, and counts its epochs by itself.
@@ -157,6 +194,25 @@ fn successor_of<'a>(site: &SiteStatus, sites: &[&'a SiteStatus]) -> Option<&'a S
 #[cfg(test)]
 mod tests {
     use super::{Recipient::*, *};
+
+    #[test]
+    fn sites_of_different_pairs_are_refused_unless_one_has_not_joined_its_pair() {
+        let site = |role: &str, pair_id| SiteStatus {
+            role: role.to_owned(),
+            pair_id,
+            ..SiteStatus::default()
+        };
+        for (role, pair_id, is_accepted) in [
+            ("standby", Some(1), true),
+            ("standby", Some(2), false),
+            ("primary", Some(2), false),
+            ("fenced", Some(2), true),
+            ("standby", None, true),
+        ] {
+            let result = check_one_pair(&[&site("primary", Some(1)), &site(role, pair_id)]);
+            assert_eq!(result.is_ok(), is_accepted, "{role} {pair_id:?}");
+        }
+    }
 
     #[test]
     fn a_command_goes_to_the_site_with_its_role_unless_that_has_been_replaced() {
