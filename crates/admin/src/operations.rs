@@ -42,7 +42,7 @@ pub struct Form {
     /// What can be entered now.
     pub field: fn(&Authorized<'_>) -> FormField,
     /// The command line that does the same, for a value that `submit` has accepted.
-    pub command_line: fn(&str) -> String,
+    pub command_line: fn(&Authorized<'_>, &str) -> String,
     /// Runs the operation or its dry run, and says in a sentence what it did or would do.
     pub submit: fn(Call, &str) -> BoxFuture<'_, Result<String, Problem>>,
 }

@@ -24,7 +24,7 @@ use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
 use mainstay_http::{ErrorResponse, RequestInfo, TrailingSlash};
-use mainstay_service::{Priority, RequestContext};
+use mainstay_service::{Access, Priority, RequestContext};
 use maud::html;
 
 use super::{
@@ -175,7 +175,7 @@ async fn viewer(console: &Console, context: Option<&RequestContext>, has_cookie:
         None => None,
     };
     let Some(authorized) = authorized else {
-        return Viewer { cluster, place: String::new(), login: Login::LoggedOut };
+        return Viewer { cluster, login: Login::LoggedOut, ..Viewer::default() };
     };
     let record = authorized.cluster().own_record();
     let place = match record.site.as_str() {
@@ -187,7 +187,10 @@ async fn viewer(console: &Console, context: Option<&RequestContext>, has_cookie:
         Some(user) if has_cookie => Login::Cookie(user.to_owned()),
         Some(user) => Login::Fixed(user.to_owned()),
     };
-    Viewer { cluster, place, login }
+    let restricted = [("leases", Access::Leases), ("admin", Access::Administer)].into_iter();
+    let forbidden =
+        restricted.filter_map(|(page, access)| (!authorized.may(access)).then_some(page));
+    Viewer { cluster, place, login, forbidden: forbidden.collect() }
 }
 
 /// Replaces the body of a response, and keeps its status and headers.

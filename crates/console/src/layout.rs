@@ -84,6 +84,8 @@ pub(super) struct Viewer {
     /// The site and the node that serves the page; empty before the login.
     pub(super) place: String,
     pub(super) login: Login,
+    /// The addresses in the navigation that this user may not open.
+    pub(super) forbidden: Vec<&'static str>,
 }
 
 /// How the reader is logged in.
@@ -120,7 +122,7 @@ pub(super) fn document(page: &Page, base: &Base, viewer: &Viewer) -> Html {
                     a.brand href=(base.to("overview")) {
                         (icon("M10 2v15M10 2L3 13M10 2l7 11M3 13h14M6 17h8")) "Mainstay"
                     }
-                    (navigation(page.section, base))
+                    (navigation(page.section, base, viewer))
                 }
                 (top(page, base, viewer))
                 div id="connection" role="alert" {}
@@ -133,10 +135,12 @@ pub(super) fn document(page: &Page, base: &Base, viewer: &Viewer) -> Html {
     }
 }
 
-fn navigation(current: &str, base: &Base) -> Html {
+fn navigation(current: &str, base: &Base, viewer: &Viewer) -> Html {
+    let entries =
+        NAVIGATION.into_iter().filter(|(address, ..)| !viewer.forbidden.contains(address));
     html! {
         nav aria-label="Pages" {
-            @for (address, name, path) in NAVIGATION {
+            @for (address, name, path) in entries {
                 a href=(base.to(address)) aria-current=[(address == current).then_some("page")] {
                     (icon(path)) (name)
                 }

@@ -132,7 +132,8 @@ fn routes() -> Router<SharedState> {
         .route("/console/users", read(BoxedHandler::new(users::page)))
         .route(
             "/console/admin",
-            form(BoxedHandler::new(admin::page), BoxedHandler::new(admin::page)),
+            form(BoxedHandler::new(admin::page), BoxedHandler::new(admin::page))
+                .layer(from_fn(admin::submit_once)),
         )
         .route(
             "/console/login",

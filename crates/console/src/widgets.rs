@@ -5,6 +5,7 @@ use std::time::Duration;
 use mainstay_admin::{Column, Table};
 use mainstay_api::{Unit, Value};
 use mainstay_client::diagnosis::Severity;
+use mainstay_codec::checksum;
 use mainstay_consensus::Status;
 use mainstay_service::Freshness;
 use mainstay_world::whole_ms;
@@ -135,11 +136,20 @@ pub(super) fn encoded(bytes: &[u8]) -> Option<String> {
     Some(encoded.to_string()).filter(|encoded| encoded.len() <= QUERY_BYTES_MAX)
 }
 
+/// The parameters that name a key. One that is too long for a link is named by its beginning and its
+/// checksum.
+pub(super) fn key_query(key: &[u8]) -> String {
+    let shortened = || {
+        let beginning = percent_encode(&key[..QUERY_BYTES_MAX / 3], ESCAPED);
+        format!("{beginning}&checksum={}", checksum(0, key))
+    };
+    format!("key={}", encoded(key).unwrap_or_else(shortened))
+}
+
 /// A key, as a link to its value at `revision`; 0 is the present one.
 pub(super) fn key_link(key: &[u8], revision: u64) -> Html {
     let at = if revision == 0 { String::new() } else { format!("&revision={revision}") };
-    let address = encoded(key).map(|key| format!("keys?key={key}{at}"));
-    html! { a.key href=[address] { (legible(key, 160)) } }
+    html! { a.key href={ "keys?" (key_query(key)) (at) } { (legible(key, 160)) } }
 }
 
 /// Says that a page shows old data, if it does.

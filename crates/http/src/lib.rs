@@ -40,7 +40,9 @@ mod state;
 pub use dispatch::origin_policy::OriginPolicy;
 pub use dispatch::port_policy::PortPolicy;
 pub use dispatch::{Dispatcher, Pages, TrailingSlash};
-pub use request::{Admin, Context, Path, Query, RequestInfo, query::percent_decode};
+pub use request::{
+    Admin, Context, Path, Query, RequestInfo, query::percent_decode, recent_commands::run_once,
+};
 pub use response::problem::{ErrorResponse, unknown_route};
 pub use router::allowing;
 pub use router::boxed_handler::BoxedHandler;

@@ -23,7 +23,7 @@ pub(super) const FORMS: &[Form] = &[
             let jobs = [("verify", "Verify the archive"), ("scrub", "Scrub all members")];
             FormField::Choice(jobs.map(|(job, label)| (job.to_owned(), label.to_owned())).into())
         },
-        command_line: |job| {
+        command_line: |_authorized, job| {
             format!("mainstay {}", if job == "verify" { "backup verify" } else { job })
         },
         submit: |call, job| Box::pin(submit_job(call, job)),
@@ -33,7 +33,10 @@ pub(super) const FORMS: &[Form] = &[
         title: "Cancel a job",
         effect: "What it has written stays.",
         field: |_authorized| FormField::Linked,
-        command_line: |id| format!("curl -X DELETE URL/v1/jobs/{id}"),
+        command_line: |authorized, id| {
+            let urls = authorized.cluster().own_record().client_urls;
+            format!("curl -X DELETE {}/v1/jobs/{id}", urls.first().map_or("", String::as_str))
+        },
         submit: |call, id| Box::pin(submit_cancellation(call, id)),
     },
 ];

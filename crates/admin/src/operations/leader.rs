@@ -23,7 +23,7 @@ pub(super) const FORMS: &[Form] = &[Form {
         let leader = authorized.cluster().status().leader;
         FormField::members(authorized, |member| member.voter && Some(member.id) != leader)
     },
-    command_line: |id| format!("mainstay leader transfer {id}"),
+    command_line: |_authorized, id| format!("mainstay leader transfer {id}"),
     submit: |call, id| Box::pin(submit(call, id)),
 }];
 

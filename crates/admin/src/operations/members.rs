@@ -20,7 +20,7 @@ pub(super) const FORMS: &[Form] = &[
         title: "Promote a learner",
         effect: "It gets a vote.",
         field: |authorized| FormField::members(authorized, |member| !member.voter),
-        command_line: |id| format!("mainstay member promote {id}"),
+        command_line: |_authorized, id| format!("mainstay member promote {id}"),
         submit: |call, id| {
             Box::pin(async move {
                 form_value::<u64>("promote", id)?;
@@ -33,7 +33,7 @@ pub(super) const FORMS: &[Form] = &[
         title: "Remove a member",
         effect: "It leaves for good.",
         field: |authorized| FormField::members(authorized, |_any| true),
-        command_line: |id| format!("mainstay member remove {id}"),
+        command_line: |_authorized, id| format!("mainstay member remove {id}"),
         submit: |call, id| {
             Box::pin(async move {
                 form_value::<u64>("remove", id)?;

@@ -13,7 +13,7 @@ pub(super) const FORMS: &[Form] = &[
         title: "Compact the history",
         effect: "Drops earlier revisions.",
         field: |authorized| FormField::Number(authorized.store(Store::revision)),
-        command_line: |revision| format!("mainstay compact {revision}"),
+        command_line: |_authorized, revision| format!("mainstay compact {revision}"),
         submit: |call, revision| Box::pin(submit_compaction(call, revision)),
     },
     Form {
@@ -24,7 +24,9 @@ pub(super) const FORMS: &[Form] = &[
             let wanted = !authorized.store(|store| store.settings().read_only);
             FormField::Choice(vec![(wanted.to_string(), on_or_off(wanted).to_owned())])
         },
-        command_line: |wanted| format!("mainstay read-only {}", on_or_off(wanted == "true")),
+        command_line: |_authorized, wanted| {
+            format!("mainstay read-only {}", on_or_off(wanted == "true"))
+        },
         submit: |call, wanted| Box::pin(submit_read_only(call, wanted)),
     },
 ];

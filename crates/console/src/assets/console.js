@@ -4,14 +4,40 @@
 const ANSWER_MS = 6000;
 // This node is probed separately, because its page may wait for a member.
 const PROBE_MS = 1000;
+// A page whose update is later than this is not called live.
+const LATE_MS = 3000;
 
 const main = document.querySelector("main");
 const connection = document.getElementById("connection");
 const live = document.getElementById("live");
 const pauseMs = Number(main.dataset.refresh);
-// Since when each URL has not been answered.
+// Since when each request has not been answered.
 const lost = new Map();
 let isPaused = false;
+let updatedAt = Date.now();
+
+const utc = (ms) => `${new Date(ms).toISOString().slice(0, 19)}Z`;
+
+// What tells an entry of a list from its neighbours, so that it is never turned into another one.
+function identity(node) {
+  if (node.nodeName === "TR") return node.querySelector("a[href]")?.getAttribute("href");
+  return node.dataset?.key;
+}
+
+function updateChildren(old, next) {
+  const olds = [...old.childNodes];
+  for (const child of [...next.childNodes]) {
+    const wanted = identity(child);
+    const at = olds.findIndex((node) => identity(node) === wanted);
+    if (at < 0) {
+      old.insertBefore(child, olds[0] ?? null);
+      continue;
+    }
+    for (const skipped of olds.splice(0, at)) skipped.remove();
+    update(olds.shift(), child);
+  }
+  for (const surplus of olds) surplus.remove();
+}
 
 function update(old, next) {
   if (old.isEqualNode(next)) return;
@@ -26,26 +52,39 @@ function update(old, next) {
     for (const { name, value } of next.attributes) {
       if (old.getAttribute(name) !== value) old.setAttribute(name, value);
     }
-    const [olds, nexts] = [[...old.childNodes], [...next.childNodes]];
-    nexts.forEach((child, at) => (olds[at] ? update(olds[at], child) : old.append(child)));
-    for (const surplus of olds.slice(nexts.length)) surplus.remove();
+    updateChildren(old, next);
   }
 }
 
-async function take(response) {
-  if (response.status === 401 || response.redirected) return location.reload();
+function request(url, timeout) {
+  return fetch(url, { headers: { Accept: "text/html" }, signal: AbortSignal.timeout(timeout) });
+}
+
+// Brings the page up to date with its present address.
+export async function refresh() {
+  const url = location.href;
+  const response = await request(url, ANSWER_MS);
+  if (response.redirected) return location.reload();
   const next = new DOMParser().parseFromString(await response.text(), "text/html");
   // An error of the node is a page, too; anything else is that of a proxy.
   if (!next.querySelector("main[data-probe]")) throw new Error(response.statusText);
+  // Only this response says that the login has ended, because it has removed the cookie.
+  if (response.status === 401) return document.body.replaceWith(next.body);
+  if (url !== location.href) return;
   update(main, next.querySelector("main"));
+  updatedAt = Date.now();
   main.dispatchEvent(new Event("updated"));
 }
 
-function expectSuccess(response) {
+async function probe() {
+  const response = await request(main.dataset.probe, PROBE_MS);
   if (!response.ok) throw new Error(response.statusText);
 }
 
-function showConnection() {
+function showState() {
+  const isLate = Date.now() - updatedAt > pauseMs + LATE_MS;
+  live.textContent = isPaused || isLate ? `${isPaused ? "Paused" : "Waiting"} since ${utc(updatedAt)}` : "Live";
+  live.classList.toggle("paused", isPaused || isLate);
   const [since] = lost.values();
   if (Boolean(since) === document.body.classList.contains("offline")) return;
   document.body.classList.toggle("offline", Boolean(since));
@@ -56,27 +95,26 @@ function showConnection() {
   if (others.length) connection.append(" Try another node:", ...others);
 }
 
-async function poll(url, timeout, use) {
-  if (!document.hidden && !isPaused && document.getSelection().isCollapsed) {
+async function poll(ask) {
+  if (!document.hidden && !isPaused) {
     try {
-      const options = { headers: { Accept: "text/html" }, signal: AbortSignal.timeout(timeout) };
-      await use(await fetch(url, options));
-      lost.delete(url);
+      await ask();
+      lost.delete(ask);
     } catch {
-      if (!lost.has(url)) lost.set(url, `${new Date().toISOString().slice(0, 19)}Z`);
+      if (!lost.has(ask)) lost.set(ask, utc(Date.now()));
     }
-    showConnection();
   }
-  setTimeout(poll, pauseMs, url, timeout, use);
+  if (!main.isConnected) return;
+  showState();
+  setTimeout(poll, pauseMs, ask);
 }
 
 if (pauseMs) {
   live.hidden = false;
   live.addEventListener("click", () => {
     isPaused = !isPaused;
-    live.textContent = isPaused ? "Paused" : "Live";
-    live.classList.toggle("paused", isPaused);
+    showState();
   });
-  setTimeout(poll, pauseMs, location.href, ANSWER_MS, take);
-  setTimeout(poll, pauseMs, main.dataset.probe, PROBE_MS, expectSuccess);
+  document.addEventListener("visibilitychange", showState);
+  for (const ask of [refresh, probe]) setTimeout(poll, pauseMs, ask);
 }

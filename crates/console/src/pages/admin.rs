@@ -2,20 +2,22 @@
 //!
 //! `GET` with a command shows its dry run, and `POST` to the same address carries it out, if the
 //! option `console_access` allows that. A form of another site is refused by its `Origin` before it
-//! arrives here.
+//! arrives here. Each confirmation has an idempotency key, so a double click or a reload gets the
+//! result of the first submission.
 
 use std::sync::Arc;
 
-use axum::Extension;
-use http::{Method, StatusCode};
+use axum::{Extension, extract::Request, middleware::Next, response::Response};
+use http::{HeaderValue, Method, StatusCode};
 use mainstay_admin::{
     Problem,
     operations::{FORMS, Form, FormField},
 };
 use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
-use mainstay_http::{Admin, ErrorResponse, Query};
+use mainstay_http::{Admin, ErrorResponse, Query, run_once};
 use mainstay_service::{Access, Authorized};
+use mainstay_world::random_u64;
 use maud::{Html, html};
 
 use super::needing;
@@ -23,15 +25,33 @@ use crate::{
     Console,
     format::sentence,
     layout::Page,
-    widgets::{card, heading, note, sign},
+    widgets::{card, encoded, heading, note, sign},
 };
+
+/// The parameter with the idempotency key, which a form cannot send as a header.
+const KEY_PARAMETER: &str = "submission";
+
+/// The layer that runs each confirmation once, as the API runs a command with an idempotency key.
+pub(crate) async fn submit_once(
+    mut request: Request,
+    next: Next,
+) -> Result<Response, ErrorResponse> {
+    let mut parameters = request.uri().query().unwrap_or_default().split('&');
+    let key = parameters.find_map(|it| it.strip_prefix(KEY_PARAMETER)?.strip_prefix('='));
+    if let Some(key) = key.and_then(|key| HeaderValue::from_str(key).ok())
+        && request.method() == Method::POST
+    {
+        request.headers_mut().insert("idempotency-key", key);
+    }
+    Ok(run_once(request, next).await?)
+}
 
 /// `GET` and `POST /console/admin`.
 pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Admin(mut call): Admin,
     method: Method,
-    Query(fields): Query<Vec<(String, String)>>,
+    Query(mut fields): Query<Vec<(String, String)>>,
 ) -> Result<Page, ErrorResponse> {
     let (node, context) = (&console.node, call.context.clone());
     console.authorize(&context).await?;
@@ -45,13 +65,20 @@ pub(crate) async fn page(
         return Err(Problem::new(status, code, "Not permitted", detail).into());
     }
     call.context.dry_run = !is_confirmed;
+    fields.retain(|(name, _value)| name != KEY_PARAMETER);
     let outcome = match named_form(&fields)? {
         Some((form, value)) => match ((form.submit)(call, value).await, is_confirmed) {
             (Err(problem), _) if problem.code() == ErrorCode::BadParameter => {
                 return Err(problem.into());
             }
             (Ok(effect), true) => verdict(Severity::Ok, "Done", &effect, html! {}),
-            (Ok(effect), false) => dry_run(&console, &effect, &(form.command_line)(value)),
+            (Ok(effect), false) => {
+                let in_a_shell = (form.command_line)(&authorized, value);
+                let value = encoded(value.as_bytes()).unwrap_or_default();
+                let action =
+                    format!("admin?{}={value}&{KEY_PARAMETER}={}", form.name, random_u64());
+                dry_run(&console, &effect, &in_a_shell, &action)
+            }
             (Err(why), true) => {
                 verdict(Severity::Critical, "The command failed", why.detail(), html! {})
             }
@@ -93,13 +120,13 @@ fn named_form(fields: &[(String, String)]) -> Result<Option<(&'static Form, &str
     }
 }
 
-fn dry_run(console: &Console, effect: &str, in_a_shell: &str) -> Html {
+fn dry_run(console: &Console, effect: &str, in_a_shell: &str, action: &str) -> Html {
     let next = html! { div.advice {
         @if console.administers { p { "The same in a shell:" } }
         @else { p { "This console only reads. In a shell:" } }
         code { (in_a_shell) }
         @if console.administers {
-            form method="post" {
+            form method="post" action=(action) {
                 button.primary id="confirm" { "Carry it out" } a.button href="admin" { "Cancel" }
             }
         }

@@ -3,6 +3,7 @@
 //! It reads this node's copy with the rights of its user, so it works without a quorum and on a
 //! standby, and says when the copy may be old.
 
+mod text;
 mod tree;
 mod value;
 
@@ -17,6 +18,7 @@ use http::{
 use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_client::diagnosis::Severity;
+use mainstay_codec::checksum;
 use mainstay_http::{Context, ErrorResponse, Query};
 use mainstay_kv::{EventKind, KeyRange, PartlyReadRevision, RangeQuery, Store};
 use mainstay_service::{Access, Authorized, Consistency, PageBounds, Priority};
@@ -40,6 +42,9 @@ const REVISIONS: u64 = 1_000;
 const READS_MAX: usize = 16;
 const READ_BYTES_MAX: usize = 1024 * 1024;
 
+/// The most keys with the same beginning among which a long one is looked for.
+const LONG_KEYS_MAX: u64 = 1_000;
+
 /// The most permissions that are offered to a user who may not read the open prefix.
 const PERMISSIONS_MAX: usize = 50;
 
@@ -48,6 +53,8 @@ const PERMISSIONS_MAX: usize = 50;
 pub(crate) struct KeysQuery {
     /// The key that is shown.
     key: Option<Bytes>,
+    /// If this is given, `key` is only the beginning of a key with this checksum.
+    checksum: Option<u64>,
     /// The revision at which it is shown; 0 for the present one.
     revision: u64,
     /// The branch that is open; by default that of the key.
@@ -58,13 +65,41 @@ pub(crate) struct KeysQuery {
     search: Option<Bytes>,
 }
 
+impl KeysQuery {
+    /// The key that it names, if any.
+    fn whole_key(&self, authorized: &Authorized<'_>) -> Result<Option<Bytes>, Problem> {
+        let Some((beginning, wanted)) = self.key.clone().zip(self.checksum) else {
+            return Ok(self.key.clone());
+        };
+        let range = RangeQuery::new(KeyRange::prefix(beginning));
+        let query =
+            RangeQuery { revision: self.revision, limit: LONG_KEYS_MAX, keys_only: true, ..range };
+        let found = authorized.store(|store| store.stored_range(&query));
+        let keys =
+            found.into_iter().flat_map(|found| found.pairs).map(|pair| pair.without_value.key);
+        let mut readable =
+            keys.filter(|key| authorized.may(Access::Read(&KeyRange::key(key.clone()))));
+        readable.find(|key| u64::from(checksum(0, key)) == wanted).map(Some).ok_or_else(no_such_key)
+    }
+}
+
+fn no_such_key() -> Problem {
+    Problem::new(
+        StatusCode::NOT_FOUND,
+        ErrorCode::NotFound,
+        "No such key",
+        "the key does not exist",
+    )
+}
+
 /// `GET /console/keys`.
 pub(crate) async fn page(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
-    Query(query): Query<KeysQuery>,
+    Query(mut query): Query<KeysQuery>,
 ) -> Result<Page, ErrorResponse> {
     let authorized = console.authorize(&context).await?;
+    query.key = query.whole_key(&authorized)?;
     let (service, context) = (&console.node.service, context.with_priority(Priority::Scan));
     let branch_of_key = || query.key.as_ref().map(tree::branch_of).unwrap_or_default();
     let open = query.prefix.clone().unwrap_or_else(branch_of_key);
@@ -114,21 +149,16 @@ pub(crate) async fn page(
 pub(crate) async fn download(
     Extension(console): Extension<Arc<Console>>,
     Context(context): Context,
-    Query(KeysQuery { key, revision, .. }): Query<KeysQuery>,
+    Query(query): Query<KeysQuery>,
 ) -> Result<Response, ErrorResponse> {
-    console.authorize(&context).await?;
+    let key = query.whole_key(&console.authorize(&context).await?)?.unwrap_or_default();
     let (service, context) = (&console.node.service, context.with_priority(Priority::Read));
-    let read = service.get(&context, Consistency::Stale, key.unwrap_or_default(), revision).await?;
-    let missing = || {
-        Problem::new(
-            StatusCode::NOT_FOUND,
-            ErrorCode::NotFound,
-            "No such key",
-            "the key does not exist",
-        )
-    };
+    let read = service.get(&context, Consistency::Stale, key, query.revision).await?;
     let headers = [(CONTENT_DISPOSITION, "attachment"), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
-    Ok(frame::respond("application/octet-stream", (headers, read.value.ok_or_else(missing)?.value)))
+    Ok(frame::respond(
+        "application/octet-stream",
+        (headers, read.value.ok_or_else(no_such_key)?.value),
+    ))
 }
 
 fn search_form(root: &[u8], text: Option<&Bytes>) -> Html {

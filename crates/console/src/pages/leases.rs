@@ -6,8 +6,9 @@ use axum::Extension;
 use bytes::Bytes;
 use mainstay_client::diagnosis::Severity;
 use mainstay_http::{Context, ErrorResponse, Query};
-use mainstay_kv::{KeyValue, LeaseView, lock_key};
-use mainstay_service::{Access, Consistency, LockState, Priority};
+use mainstay_kv::{KeyRange, KeyValue, LeaseView, RangeQuery, lock_key};
+use mainstay_replica::values::load::load_pairs;
+use mainstay_service::{Access, Authorized, Consistency, LockState, Priority};
 use maud::{Html, html};
 use serde::Deserialize;
 
@@ -25,9 +26,12 @@ const REFRESH_MS: u32 = 2_000;
 const LEASES_SHOWN: usize = 50;
 const KEYS_SHOWN: usize = 2;
 
-/// The locks that are shown, and the holders of each.
+/// The locks that are shown, and of each the holders and the waiters.
 const LOCKS_SHOWN: usize = 40;
-const HOLDERS_SHOWN: usize = 5;
+const KEYS_OF_A_LOCK_SHOWN: usize = 5;
+
+/// The waiters are not listed if there are more than this, because all have to be sorted.
+const WAITERS_MAX: u64 = 1_000;
 
 /// A page with more leases or keys than this costs too much to refresh.
 const REFRESHED_MAX: usize = 10_000;
@@ -67,12 +71,16 @@ pub(crate) async fn page(
         false => counted(locks.len() as u64, "queue"),
         true => "there may be more".to_owned(),
     };
+    let mut rows_of_locks = Vec::new();
+    for state in &locks {
+        rows_of_locks.push(lock(&authorized, state, &waiters(&authorized, state).await));
+    }
     let content = html! {
         (heading("Leases and locks", "A lease deletes its keys unless it is renewed, and so frees a lock."))
         (staleness(&authorized.cluster().status(), read.freshness))
         (card("locks", "Locks and elections", lock_count, match locks.is_empty() {
             true => empty(html! { "None is held. " code { "mainstay lock NAME COMMAND" } " takes one." }),
-            false => table(["Name", "Held by lease", "Value", "Fencing token", "Waiting"], locks.iter().map(lock)),
+            false => table(["Name", "Held by", "Fencing token", "Waiting, in order"], rows_of_locks),
         }))
         (card("leases", "Leases", counted(ids.len() as u64, "lease"), html! {
             @if rows.is_empty() { (empty("There are none.")) }
@@ -102,24 +110,60 @@ fn lease(lease: &LeaseView) -> [Html; 3] {
     ]
 }
 
-fn lock(lock: &LockState) -> [Html; 5] {
+/// The first keys that wait for a lock, in the order in which they get it.
+async fn waiters(authorized: &Authorized<'_>, lock: &LockState) -> Vec<KeyValue> {
+    if !(1..=WAITERS_MAX).contains(&lock.waiting) {
+        return Vec::new();
+    }
+    let range = RangeQuery::new(KeyRange::prefix(lock_key::prefix(&lock.name)));
+    let limit = lock.waiting + lock.holders.len() as u64 + WAITERS_MAX;
+    let query = RangeQuery { revision: lock.revision, limit, ..range };
+    let mut keys =
+        authorized.store(|store| store.stored_range(&query)).map(|it| it.pairs).unwrap_or_default();
+    let waits =
+        |pair: &KeyValue| pair.lease != 0 && lock.holders.iter().all(|it| it.key != pair.key);
+    keys.retain(|pair| waits(&pair.without_value));
+    keys.sort_by_key(|pair| pair.without_value.create_revision);
+    keys.truncate(KEYS_OF_A_LOCK_SHOWN);
+    load_pairs(keys).await.unwrap_or_default()
+}
+
+/// Who has put a key into a lock's queue: by its value, its user and its lease.
+fn owner(authorized: &Authorized<'_>, pair: &KeyValue) -> Html {
+    let author = authorized.replica().author(pair.create_revision);
+    let user = author
+        .map(|it| it.principal)
+        .filter(|it| !it.is_empty() && authorized.may(Access::Administer));
+    html! {
+        (legible(&pair.value, 120)) " "
+        small {
+            @if let Some(user) = user { "user " (user) ", " }
+            "lease " a.key href={ "leases?from=" (pair.lease) } { (pair.lease) }
+        }
+    }
+}
+
+fn lock(authorized: &Authorized<'_>, lock: &LockState, waiters: &[KeyValue]) -> [Html; 4] {
     let address = encoded(&lock_key::prefix(&lock.name)).map(|it| format!("keys?prefix={it}"));
-    let each = |cell: &dyn Fn(&KeyValue) -> Html| {
-        html! { @for holder in lock.holders.iter().take(HOLDERS_SHOWN) { div { (cell(holder)) } } }
-    };
+    let holders = || lock.holders.iter().take(KEYS_OF_A_LOCK_SHOWN);
+    let unlisted = lock.waiting.saturating_sub(waiters.len() as u64);
     [
         html! {
             a.key href=[address] { (legible(&lock.name, 120)) }
             @if lock.limit > 1 { " " small { (lock.holders.len()) " of " (lock.limit) " hold" } }
         },
         html! {
-            (each(&|holder| html! { span.key { (holder.lease) } }))
+            @for holder in holders() { div { (owner(authorized, holder)) } }
             @if let Some(key) = &lock.plain_key {
                 div { (badge(Severity::Warning, "Blocked by a key without a lease")) " " (key_link(key, 0)) }
             }
         },
-        each(&|holder| html! { @if holder.value.is_empty() { "–" } (legible(&holder.value, 120)) }),
-        each(&|holder| html! { (holder.create_revision) }),
-        html! { (number(lock.waiting)) },
+        html! { @for holder in holders() { div { (holder.create_revision) } } },
+        html! {
+            @for (position, waiter) in (1..).zip(waiters) { div { (position) ". " (owner(authorized, waiter)) } }
+            @if lock.waiting == 0 { span.quiet { "nobody" } }
+            @else if waiters.is_empty() { (number(unlisted)) }
+            @else if unlisted > 0 { small { "and " (number(unlisted)) " more" } }
+        },
     ]
 }

@@ -1,4 +1,5 @@
-//! The pages of the runbook, embedded so that they are available when other systems are down.
+//! The pages of the runbook, and those of the manual that advice names. They are embedded so that
+//! they are available when other systems are down.
 
 use maud::{Html, html};
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd, html::push_html};
@@ -9,13 +10,13 @@ use crate::{
 };
 
 macro_rules! pages {
-    ($($name:literal,)*) => {
-        &[$(($name, include_str!(concat!("../../../../docs/runbook/", $name))),)*]
+    ($directory:literal: $($name:literal,)*) => {
+        &[$(($name, include_str!(concat!("../../../../docs/", $directory, $name))),)*]
     };
 }
 
 /// The pages by name, as Markdown.
-const PAGES: &[(&str, &str)] = pages![
+const PAGES: &[(&str, &str)] = pages!["runbook/":
     "README.md",
     "archive-unreachable.md",
     "damaged-data.md",
@@ -44,6 +45,23 @@ const PAGES: &[(&str, &str)] = pages![
     "wiped-node.md",
 ];
 
+/// The other pages, by their paths below `docs/`. An address has a dot in place of the slash.
+const OTHER_PAGES: &[(&str, &str)] = pages!["":
+    "guides/backup.md",
+    "guides/encrypted-backups.md",
+    "guides/membership.md",
+    "guides/migration.md",
+    "guides/operations.md",
+    "guides/protection.md",
+    "guides/read-only.md",
+    "guides/security.md",
+    "guides/sites.md",
+    "guides/users.md",
+    "reference/configuration.md",
+    "reference/etcd-compatibility.md",
+    "reference/sites.md",
+];
+
 const INDEX: &str = "README.md";
 
 /// Where the pages are in the repository, as the diagnosis names them.
@@ -51,7 +69,8 @@ const DIRECTORY: &str = "docs/runbook/";
 
 /// The page called `name`.
 pub(crate) fn page(name: &str) -> Option<Page> {
-    let text = text(name)?;
+    let other = || OTHER_PAGES.iter().find(|(path, _text)| path.replace('/', ".") == name);
+    let text = text(name).or_else(|| Some(other()?.1))?;
     let content = html! {
         @if name != INDEX { p.crumb { a href=(INDEX) { "‹ All pages of the runbook" } } }
         article.card.prose { (render(text)) }
@@ -59,8 +78,12 @@ pub(crate) fn page(name: &str) -> Option<Page> {
     Some(Page::new(INDEX, title(text), content))
 }
 
-/// A link to the page of the manual at `path`; only its name if it is not in the runbook.
+/// A link to the page of the manual at `path`; only its name if it is not here.
 pub(super) fn reference(path: &str, base: &Base) -> Html {
+    let below = path.strip_prefix("docs/");
+    if let Some((path, text)) = OTHER_PAGES.iter().find(|(other, _text)| Some(*other) == below) {
+        return html! { a href=(base.to(&path.replace('/', "."))) { "Manual: " (title(text)) } };
+    }
     match path.strip_prefix(DIRECTORY).and_then(|name| Some((name, text(name)?))) {
         Some((name, text)) => html! { a href=(base.to(name)) { "Runbook: " (title(text)) } },
         None => html! { span.quiet { "See " (path) } },
@@ -83,6 +106,9 @@ fn render(markdown: &str) -> Html {
     let (mut is_linked, mut file) = (false, None);
     let events =
         Parser::new_ext(markdown, Options::ENABLE_TABLES).filter_map(|event| match event {
+            Event::Html(text) if text.starts_with("<!--") => None,
+            // The console has no pictures of the manual, so their descriptions remain.
+            Event::Start(Tag::Image { .. }) | Event::End(TagEnd::Image) => None,
             Event::Html(text) | Event::InlineHtml(text) => Some(Event::Text(text)),
             Event::Start(Tag::Link { ref dest_url, .. }) => {
                 is_linked = dest_url.starts_with('#') || text(dest_url).is_some();
@@ -169,10 +195,12 @@ mod tests {
     }
 
     #[test]
-    fn advice_links_to_its_page_if_that_is_in_the_runbook() {
+    fn advice_links_to_its_page() {
         let link = |path| reference(path, &Base::of("/")).into_string();
         assert!(link("docs/runbook/lost-site.md").starts_with("<a href=\"console/lost-site.md\">"));
-        assert!(!link("docs/guides/sites.md").contains("href"));
+        assert!(link("docs/guides/sites.md").starts_with("<a href=\"console/guides.sites.md\">"));
+        assert!(page("guides.sites.md").is_some());
+        assert!(!link("docs/guides/unknown.md").contains("href"));
     }
 
     #[test]

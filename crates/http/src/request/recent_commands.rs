@@ -43,7 +43,13 @@ struct RecentCommand {
 }
 
 /// Passes a request to its handler, unless it is the retry of a command that this node has run.
-pub(crate) async fn run_once(request: Request, next: Next) -> Result<Response, Problem> {
+///
+/// # Errors
+/// The request is malformed, or the command was interrupted.
+///
+/// # Panics
+/// If the request has not come through the dispatcher.
+pub async fn run_once(request: Request, next: Next) -> Result<Response, Problem> {
     let (head, body) = request.into_parts();
     let context = RequestInfo::of(&head.extensions).context(Priority::Urgent, &head)?;
     if context.origin == Origin::Unnumbered {

@@ -113,7 +113,7 @@ fn many_long_keys_and_large_values_make_small_pages_that_lead_to_all_of_them() {
                 let text = shows(&node, &page, &[]).await;
                 let list = text.split("id=\"detail\"").next().expect("has a beginning");
                 seen += list.matches("keys?key=many/").count();
-                let mut links = list.split("<li class=\"more\"><a href=\"").skip(1);
+                let mut links = list.split("<a href=\"").skip(1);
                 next = links.find_map(|rest| {
                     let link = rest.split('"').next()?;
                     link.contains("from=").then(|| link.replace("&amp;", "&"))
@@ -133,8 +133,8 @@ fn a_lock_is_shown_with_its_holder_and_those_that_wait() {
             let written = node.put(&format!("/v1/kv/jobs/{lease:x}?lease={lease}"), holder).await;
             assert_eq!(written.status, 200);
         }
-        let holder = "\"Held by lease\"><div><div><span class=\"key\">255<";
-        shows(&node, "leases", &[holder, "<div>first<", "\"Waiting\"><div>1<", "2 leases"]).await;
+        let (holder, waiter) = ("\"Held by\"><div><div>first <", "<div>1. second <");
+        shows(&node, "leases", &[holder, "from=255", waiter, "2 leases"]).await;
         node
     });
 }

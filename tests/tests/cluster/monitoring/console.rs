@@ -2,13 +2,18 @@
 
 use std::{io, path::PathBuf};
 
-use mainstay_tests::{Browser, Cluster, CommandLine, Signal, or_skip, until};
+use mainstay_tests::{
+    Browser, Cluster, CommandLine, S3Server, Signal, or_skip, temporary_directory, until,
+};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional},
     net::{TcpListener, TcpStream},
 };
 
-use crate::{PROGRAM, cluster::security::users::enable_for_root_and_ann};
+use crate::{
+    PROGRAM,
+    cluster::{disaster_recovery::archive::archived, security::users::enable_for_root_and_ann},
+};
 
 /// A key that would run a script if a page interpreted it as markup.
 const HOSTILE: &str = "<img src=x onerror=document.title='owned'>";
@@ -104,6 +109,8 @@ async fn a_user_logs_in_below_a_path_and_reads_its_keys_without_a_quorum() {
     assert_eq!(browser.value("getComputedStyle(document.body).margin").await, "0px");
     assert_eq!(browser.value("document.cookie").await, "");
 
+    let closed = "document.querySelectorAll('nav a[href=admin], nav a[href=leases]').length";
+    assert_eq!(browser.value(closed).await, 0);
     browser.activate_by_keyboard("nav a[href=keys]").await;
     shows(&browser, "#list", "the prefix app/").await;
     browser.activate_by_keyboard("#list a").await;
@@ -156,6 +163,137 @@ async fn a_command_has_a_dry_run_and_is_carried_out_only_where_the_option_allows
     expect_output("GET", &format!("compact={revision}"), "This would be refused").await;
     expect_output("POST", &format!("compact={revision}"), "The command failed").await;
     allowing.put("a", "2").response().await.expect_problem(503, "read_only");
+}
+
+/// A cluster of one node whose console carries commands out.
+async fn administered() -> Cluster {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    cluster[0].plan.extra.push(ADMINISTER.to_owned());
+    cluster.start_all();
+    cluster.serves().await;
+    cluster
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_page_with_selected_text_stays_current_and_a_paused_one_says_since_when() {
+    let Some(browser) = or_skip(Browser::open().await) else { return };
+    let cluster = administered().await;
+    browser.go(&format!("{}/console/keys", cluster[0].plan.url())).await;
+    shows(&browser, "#live:not([hidden])", "Live").await;
+    browser.value("getSelection().selectAllChildren(document.querySelector('h1'))").await;
+    cluster[0].client().put("written-later", "1").response().await.expect_status(200);
+    shows(&browser, "#list", "written-later").await;
+    assert_eq!(browser.value("getSelection().toString()").await, "Keys");
+    browser.activate_by_keyboard("#live").await;
+    shows(&browser, "#live", "Paused since 20").await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_branch_opens_in_place_and_an_update_leaves_the_focus_on_its_key() {
+    let Some(browser) = or_skip(Browser::open().await) else { return };
+    let cluster = administered().await;
+    let put = async |key| {
+        cluster[0].client().put(key, "1").response().await.expect_status(200).revision()
+    };
+    put("m/inside").await;
+    browser.go(&format!("{}/console/keys", cluster[0].plan.url())).await;
+    shows(&browser, "#live:not([hidden])", "Live").await;
+    browser.activate_by_keyboard("a[href$='=m/']").await;
+    shows(&browser, "#list", "inside").await;
+    put("l/before").await;
+    shows(&browser, "#list", "l/").await;
+    let focused = browser.value("document.activeElement.querySelector('span').textContent").await;
+    assert_eq!(focused, "m/");
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_live_page_says_so_when_its_login_has_ended() {
+    let Some(browser) = or_skip(Browser::open().await) else { return };
+    let cluster = administered().await;
+    enable_for_root_and_ann(cluster[0].client()).await;
+    let url = cluster[0].plan.url();
+    browser.go(&format!("{url}/console/overview")).await;
+    log_in(&browser, "ann", "secret").await;
+    shows(&browser, "#live:not([hidden])", "Live").await;
+    let delete =
+        ["user", "delete", "ann", "--user", "root:top", "--endpoints", &url, "--timeout", "1m"];
+    CommandLine::new(PROGRAM).run(&delete).await.expect_exit(0);
+    shows(&browser, "#login [role=alert]", "Your login has ended").await;
+    log_in(&browser, "root", "top").await;
+    shows(&browser, "#verdict", "writes").await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_double_click_and_a_reload_show_the_result_of_the_first_submission() {
+    let Some(browser) = or_skip(Browser::open().await) else { return };
+    let cluster = administered().await;
+    let revision = cluster[0].client().put("a", "1").response().await.expect_status(200).revision();
+    browser.go(&format!("{}/console/admin?compact={revision}", cluster[0].plan.url())).await;
+    // The first click has reached the node when the second one replaces its request.
+    let twice = "(form => fetch(form.action, { method: 'POST' }).then(() => form.submit()))\
+                 (document.querySelector('#confirm').form)";
+    browser.value(twice).await;
+    shows(&browser, "#verdict", "The history begins").await;
+    browser.value("(document.querySelector('#verdict').remove(), location.reload())").await;
+    shows(&browser, "#verdict", "The history begins").await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn the_recovery_page_shows_an_archive_in_s3_and_none_of_its_credentials() {
+    let Some(browser) = or_skip(Browser::open().await) else { return };
+    let directory = temporary_directory();
+    let Some(server) = or_skip(S3Server::start(directory.path(), "backups").await) else { return };
+    let endpoint = server.url();
+    let mut cluster = archived(1, |_directory| format!("s3://backups/c?endpoint={endpoint}")).await;
+    cluster[0].plan.prelude = format!(
+        "export AWS_ACCESS_KEY_ID=hunter1 AWS_SECRET_ACCESS_KEY=hunter2 AWS_ENDPOINT_URL={endpoint}"
+    );
+    cluster.start_all();
+    cluster.serves().await;
+    browser.go(&format!("{}/console/recovery", cluster[0].plan.url())).await;
+    shows(&browser, "#archive", "Restorable window").await;
+    shows(&browser, "#archive header", "s3://backups/c").await;
+    cluster[0].client().request("POST", "/v1/backup/drills").response().await;
+    shows(&browser, "#drills", "newest").await;
+    assert!(!browser.text("body").await.contains("hunter"));
+    browser.activate_by_keyboard("a[href=backups]").await;
+    shows(&browser, "#bases tbody", "20").await;
+    browser.go(&format!("{}/console/recovery", cluster[0].plan.url())).await;
+    drop(server);
+    cluster[0].client().put("not", "archived").response().await;
+    shows(&browser, "#archive .note.critical", "s3://backups").await;
+}
+
+#[tokio::test]
+async fn the_pages_list_the_queue_of_a_lock_and_find_any_key() {
+    let cluster = administered().await;
+    let (client, url) = (cluster[0].client(), cluster[0].plan.url());
+    let page = async |address: &str, wanted: &str| {
+        until(wanted, async || {
+            let page = client.request("GET", &format!("/console/{address}")).response().await;
+            Some(page.text().to_owned())
+                .filter(|text| text.contains(wanted))
+                .ok_or(page.text().to_owned())
+        })
+        .await
+    };
+    let (commands, mut programs) = (CommandLine::new(PROGRAM), Vec::new());
+    for (name, shown) in [("zoe", ">zoe"), ("max", "1. max"), ("abe", "2. abe")] {
+        programs.push(commands.start(&["elect", "boss", "--value", name, "--endpoints", &url]));
+        page("leases", shown).await;
+    }
+
+    let long = format!("Ärger/{}", "я".repeat(2_000));
+    commands.run(&["put", &long, "found", "--endpoints", &url]).await.expect_exit(0);
+    let results = page("keys?search=%C3%A4rger", "1 key found").await;
+    let link = results.split("href=\"keys?key=").nth(1).and_then(|rest| rest.split('"').next());
+    let query = link.expect("the key has a link").replace("&amp;", "&");
+    page(&format!("keys?key={query}"), "<code>found</code>").await;
 }
 
 async fn log_in(browser: &Browser, name: &str, password: &str) {

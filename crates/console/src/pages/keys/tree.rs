@@ -6,13 +6,14 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use mainstay_codec::checksum;
 use mainstay_kv::{KeyRange, Store};
 use mainstay_service::Authorized;
 use maud::{Html, html};
 
 use crate::{
     format::{counted, legible, number},
-    widgets::{empty, encoded, icon, key_link},
+    widgets::{empty, encoded, icon, key_link, key_query},
 };
 
 /// The most levels above the open branch.
@@ -104,11 +105,11 @@ impl Tree<'_> {
         };
         html! {
             ul {
-                @if from.is_some() { li.more { a href=[prefix_link(prefix)] { "Back to the first" } } }
+                @if from.is_some() { li.more data-key="first" { a href=[prefix_link(prefix)] { "Back to the first" } } }
                 @for Child { path, is_branch } in &children {
                     @let name = legible(&path[prefix.len()..], 100);
                     @let is_open = Some(path) == on_the_way.as_ref();
-                    li {
+                    li data-key=(checksum(0, path)) {
                         @if *is_branch {
                             a href=[prefix_link(if is_open { prefix } else { path })]
                                 aria-expanded=(is_open) {
@@ -117,14 +118,14 @@ impl Tree<'_> {
                             }
                             @if is_open { (self.branch(path)) }
                         } @else {
-                            a.leaf href=[self.key_link(path, from)]
+                            a.leaf href=(self.key_link(path, from))
                                 aria-current=[(Some(path) == self.chosen).then_some("true")] {
                                 span { @if name.is_empty() { i { "this prefix" } } (name) }
                             }
                         }
                     }
                 }
-                @if let Some(next) = &next { li.more { a href=[more(next)] { "More…" } } }
+                @if let Some(next) = &next { li.more data-key="more" { a href=[more(next)] { "More…" } } }
             }
         }
     }
@@ -144,17 +145,13 @@ impl Tree<'_> {
     }
 
     /// The address of a key, with the list that it is in.
-    fn key_link(&self, key: &Bytes, from: Option<&Bytes>) -> Option<String> {
-        let mut address = format!("keys?key={}", encoded(key)?);
-        if !self.open.ends_with(b"/") && !self.open.is_empty() {
-            address += &format!("&prefix={}", encoded(self.open)?);
-        }
-        Some(
-            address
-                + &from
-                    .and_then(|it| encoded(it))
-                    .map_or(String::new(), |it| format!("&from={it}")),
-        )
+    fn key_link(&self, key: &Bytes, from: Option<&Bytes>) -> String {
+        let is_branch = self.open.ends_with(b"/") || self.open.is_empty();
+        let parameters = [("prefix", (!is_branch).then_some(self.open)), ("from", from)];
+        let parameters = parameters
+            .into_iter()
+            .filter_map(|(name, value)| Some(format!("&{name}={}", encoded(value?)?)));
+        format!("keys?{}{}", key_query(key), parameters.collect::<String>())
     }
 }
 
@@ -197,7 +194,7 @@ fn children(
     (children, None)
 }
 
-/// The keys below `root` that contain `text`, in any case of its ASCII letters.
+/// The keys below `root` that contain `text`, in any case of its letters.
 pub(super) async fn search(
     authorized: &Authorized<'_>,
     root: &Bytes,
@@ -205,7 +202,7 @@ pub(super) async fn search(
     from: Option<&Bytes>,
 ) -> Html {
     // The search of `str` takes linear time, whatever key and text are.
-    let lowercase = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_ascii_lowercase();
+    let lowercase = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_lowercase();
     let wanted = lowercase(text);
     let matches = |key: &[u8]| lowercase(key).contains(&wanted);
     let (mut range, mut found, mut bytes, mut is_complete) =
