@@ -59,6 +59,12 @@ fn an_alarm_about_deleted_objects_of_the_archive_is_not_a_false_alarm() {
 
 #[test]
 #[ignore = "second tier"]
+fn the_error_of_an_inventory_ends_with_the_next_one_even_just_after_a_base() {
+    assert_no_violation(vec![("diverged-standby", 71_016)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_follower_does_not_continue_the_archive_after_a_segment_that_was_deleted() {
     // A stale listing hides the leader's new segment, so the chain seems to have stalled.
     assert_no_violation(vec![("archive-damage", 4_533_736_959_467)]);

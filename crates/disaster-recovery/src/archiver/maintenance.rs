@@ -90,6 +90,8 @@ pub(crate) struct ChainMaintenance {
     lists_bases: bool,
     /// Whether the segments after the newest base do not continue each other.
     is_broken: bool,
+    /// Whether a base could not be written, and is still wanted. No inventory ends that error.
+    has_base_failed: bool,
     /// When the chain last got a new segment.
     grown_at: Instant,
 }
@@ -120,6 +122,7 @@ impl ChainMaintenance {
             cleaning_at: None,
             lists_bases: false,
             is_broken: false,
+            has_base_failed: false,
             grown_at: Instant::now(),
         }
     }
@@ -153,9 +156,12 @@ impl ChainMaintenance {
             match join(task).await? {
                 Ok(_base) => {
                     self.is_broken = false;
-                    self.shared.state.send_modify(|state| state.maintenance_error = None);
+                    self.clear_failure();
                 }
-                Err(error) => self.record_failure(&error),
+                Err(error) => {
+                    self.has_base_failed = true;
+                    self.record_failure(&error);
+                }
             }
             // The next base waits for an inventory that knows this one.
             (self.inventory_task, self.base_at) = (None, Some(Instant::now() + RETRY_INTERVAL));
@@ -197,10 +203,7 @@ impl ChainMaintenance {
             if let Some(earlier) = earlier {
                 state.status.earlier = earlier;
             }
-            // While a base is wanted, the failure of the last one still matters.
-            state
-                .maintenance_error
-                .take_if(|_why| inventory.bases.is_some() && is_due(self.base_at));
+            state.maintenance_error.take_if(|_why| !self.has_base_failed);
             (state.inventory_attempted_at, state.status.inventory_taken_at) =
                 (Some(began), Some(began));
         });
@@ -217,6 +220,11 @@ impl ChainMaintenance {
         });
     }
 
+    fn clear_failure(&mut self) {
+        self.has_base_failed = false;
+        self.shared.state.send_modify(|state| state.maintenance_error = None);
+    }
+
     /// Starts what is due.
     #[expect(clippy::disallowed_methods, reason = "the archiver awaits the task")]
     pub(crate) fn start(&mut self, context: &MaintenanceContext<'_>) {
@@ -229,15 +237,19 @@ impl ChainMaintenance {
         if starts_inventory {
             self.start_inventory(context);
         }
+        let lacks_base =
+            |it: &ChainInventory| needs_base(it, context.tail, self.grown_at.elapsed());
+        let wants_base = context.may_write
+            && (self.is_broken || self.inventory.as_ref().is_some_and(lacks_base));
+        if self.has_base_failed && !wants_base {
+            self.clear_failure();
+        }
         let Some(inventory) = self.inventory.as_ref().filter(|_inventory| context.may_write) else {
             return;
         };
         let is_current =
             self.inventory_task.is_none() && !self.lists_bases && self.writing.is_none();
-        if is_current
-            && is_due(self.base_at)
-            && (self.is_broken || needs_base(inventory, context.tail, self.grown_at.elapsed()))
-        {
+        if is_current && is_due(self.base_at) && wants_base {
             self.writing =
                 Some(world::spawn(self.shared.write_base_after(context.written_by, context.tail)));
         } else if let Some(oldest) = inventory.bases.as_ref().map(|(oldest, _newest)| oldest.name)
