@@ -287,7 +287,8 @@ impl Run<'_> {
         })
     }
 
-    /// Whether the primary has taken writes all the time, and no verdict of this node has said so.
+    /// Whether the primary has taken writes all the time and goes on doing so, and no verdict of this
+    /// node has said that.
     fn overlooks_writes(&self, verdict: &Verdict) -> bool {
         let Some(since_us) = verdict.at_us.checked_sub(self.reported_us) else { return false };
         let own = || self.between(since_us, verdict.at_us).filter(|it| it.node == verdict.node);
@@ -296,7 +297,9 @@ impl Run<'_> {
         let writes = self.calls_between(since_us, verdict.at_us).filter(is_at_primary);
         let served =
             writes.filter(|it| it.wrote_at().is_some() && it.settled_us() <= verdict.at_us);
+        let mut later = self.calls_between(verdict.at_us, verdict.at_us + STILL_FAILING_US);
         own().all(|it| it.primary == verdict.primary && it.writable_site != Some(it.primary))
+            && later.any(|call| is_at_primary(&call) && call.wrote_at().is_some())
             && verdict.voters.contains(&verdict.member)
             && is_continuous(since_us, own().map(|it| it.at_us), verdict.at_us)
             && is_continuous(since_us, served.map(|write| write.invoked_us), verdict.at_us)

@@ -84,7 +84,10 @@ impl Cluster {
             sites: called.map(|host| (host, topology.cluster_of(host))).collect(),
             primary: self.primary(),
             has_unrepaired_damage: self.all_hosts().any(|host| self.has_unrepaired_damage(host)),
-            is_out_of_touch: view.site.as_ref().is_some_and(is_out_of_touch),
+            is_out_of_touch: view
+                .site
+                .as_ref()
+                .is_some_and(|site| self.is_out_of_touch(node, site)),
             headline: diagnosis.main.headline.clone(),
             writable_site: deployment
                 .writable_site()
@@ -134,6 +137,15 @@ impl Cluster {
         Deployment::of(&views, &unanswered, self.wall_ms())
     }
 
+    /// Whether the site of `node` has no way to learn from the witness where the other one is. A fenced
+    /// cluster finds its pair by the name of its site, unless it was started as a standby.
+    fn is_out_of_touch(&self, node: u32, site: &SiteStatus) -> bool {
+        let is_standby = || self.hosts[at(node)].config().sites.begins_as_standby;
+        site.witness.as_ref().is_none_or(|witness| !witness.readable)
+            || site.role() == SiteRole::Filling
+            || site.role() == SiteRole::Fenced && (site.site.is_empty() || is_standby())
+    }
+
     fn host_at(&self, url: &str) -> Option<u32> {
         self.all_hosts().find(|host| client_url(*host) == url)
     }
@@ -164,10 +176,4 @@ impl Cluster {
         let claimed = members.iter().filter(|(_id, record)| !record.is_unclaimed());
         claimed.map(|(id, _record)| *id).find(|id| is_down(*id) && !runs(*id))
     }
-}
-
-/// Whether a site has no way to learn from the witness where the other one is.
-fn is_out_of_touch(site: &SiteStatus) -> bool {
-    site.witness.as_ref().is_none_or(|witness| !witness.readable)
-        || matches!(site.role(), SiteRole::Filling | SiteRole::Fenced)
 }

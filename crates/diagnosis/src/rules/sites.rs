@@ -167,12 +167,9 @@ impl<'a> SiteRules<'a> {
             let condition = Condition { severity, ..condition }.with("It has no data.");
             return condition.advise(advice, SITE_STATUS, page);
         }
-        if let Some(writer) = self.deployment.writable_site() {
-            let advice = format!(
-                "Stop it, or start its nodes with empty data directories. A forced failover to it \
-                 would discard the writes of {}.",
-                writer.label()
-            );
+        if has_writer(self.deployment) {
+            let advice = "Stop it, or start its nodes with empty data directories. A forced failover \
+                 to it would discard the writes of the primary.";
             return condition.advise(advice, SITE_STATUS, page);
         }
         condition.with_all(alarms.into_iter().map(reported)).advise(

@@ -884,7 +884,7 @@ fn a_forced_failover_is_not_offered_to_a_fenced_cluster_beside_a_site_that_takes
     let primary = site("b", "primary", |status| status.permit_ms = Some(9_000));
     for (revision, severity, advice) in [
         (1, Severity::Warning, "it becomes the standby by itself"),
-        (9, Severity::Critical, "would discard the writes of site b"),
+        (9, Severity::Critical, "would discard the writes of the primary"),
     ] {
         let fenced = raising(site("a", "fenced", |_| {}), &[(FactKind::SiteError, "use --force")]);
         let fenced = changed(fenced, |view| view.cluster.revision = revision);

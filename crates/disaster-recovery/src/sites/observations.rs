@@ -108,12 +108,15 @@ impl SiteObservations {
         self.witness = state;
     }
 
-    /// Takes the other site's URLs from the reports at the witness: from its own, or else from that of
-    /// this cluster. They stay as they are if neither has any.
-    fn note_other_endpoints(&mut self, own_cluster_id: u64) {
-        let reports = || self.witness.primary.iter().chain(&self.witness.standby);
-        let of_other = reports().find(|report| report.cluster_id != own_cluster_id);
-        let urls = match of_other {
+    /// Takes the other site's URLs from the reports in `state`: from the one that `is_other`, or else
+    /// from that of this site. They stay as they are if neither has any.
+    fn note_other_endpoints(
+        &mut self,
+        state: &WitnessState,
+        is_other: impl Fn(&SiteReport) -> bool,
+    ) {
+        let reports = || state.primary.iter().chain(&state.standby);
+        let urls = match reports().find(|report| is_other(report)) {
             // A node of 0.1.4 reports only its own URL.
             Some(report) if report.endpoints.is_empty() => slice::from_ref(&report.endpoint),
             Some(report) => &report.endpoints,
@@ -121,14 +124,6 @@ impl SiteObservations {
         };
         if !urls.is_empty() {
             self.other_endpoints = urls.iter().take(ENDPOINTS_MAX).cloned().collect();
-        }
-    }
-
-    /// At a fenced cluster: takes the URLs of the primary from the `state` of the pair that holds the
-    /// name `own_site`, if that primary is the other site.
-    fn note_primary_endpoints(&mut self, state: &WitnessState, own_site: &str) {
-        if let Some(primary) = state.primary.as_ref().filter(|report| report.site != own_site) {
-            self.other_endpoints = primary.endpoints.iter().take(ENDPOINTS_MAX).cloned().collect();
         }
     }
 
@@ -234,17 +229,18 @@ impl Sites {
         let checked =
             result.as_ref().map_err(Clone::clone).and_then(|state| check_identity(state, view));
         self.observations.send_modify(|seen| {
-            // A new cluster also reads the state of another pair that uses its site name. That
-            // response is not stored.
+            // A new cluster also reads the state of another pair that uses its site name. Of that
+            // response, only the addresses are stored.
             if let Ok(state) = &mut result
                 && home == view.chain.home
             {
                 seen.note_witness(&configured.endpoints, state.clone());
-                seen.note_other_endpoints(view.identity.cluster_id);
+                seen.note_other_endpoints(state, |it| it.cluster_id != view.identity.cluster_id);
                 // `note_witness` has checked whether the witness was restored from a backup.
                 state.is_outdated = seen.witness.is_outdated;
             } else if let Ok(state) = &result {
-                seen.note_primary_endpoints(state, &self.name());
+                // The pair has no report of this cluster, only of the one that it is to replace.
+                seen.note_other_endpoints(state, |it| it.site != self.name());
             }
             // Between two reads, a node makes up to three other calls.
             seen.next_read_due = Some(Instant::now() + READ_GAP_MAX + 4 * began.elapsed());
