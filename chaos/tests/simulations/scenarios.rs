@@ -65,6 +65,18 @@ fn the_error_of_an_inventory_ends_with_the_next_one_even_just_after_a_base() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_follower_is_not_ready_while_a_leader_with_a_damaged_store_has_not_given_way() {
+    assert_no_violation(vec![("swarm", 80_183)]);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn writes_are_not_said_to_succeed_while_a_new_leader_waits_for_a_follower_that_needs_a_snapshot() {
+    assert_no_violation(vec![("swarm", 90_254)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_follower_does_not_continue_the_archive_after_a_segment_that_was_deleted() {
     // A stale listing hides the leader's new segment, so the chain seems to have stalled.
     assert_no_violation(vec![("archive-damage", 4_533_736_959_467)]);

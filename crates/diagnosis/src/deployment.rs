@@ -324,15 +324,25 @@ impl Site {
     /// Whether a write succeeds through one of the members that have responded.
     #[must_use]
     pub fn takes_writes(&self) -> bool {
-        // A node that is catching up, as after every election, still passes writes on.
+        // A follower that is catching up, as after every election, still passes writes on.
         let blocks = |kind: FactKind| kind.blocks_writes() && kind != FactKind::LogBehind;
         let accepts = |member: &Member| {
             member.responded && !member.facts.iter().filter_map(FactKind::of).any(blocks)
         };
         self.is_working_primary()
             && self.read_only.is_none()
-            && !self.waits_for_archive()
+            && !self.holds_writes_up()
             && self.members.iter().any(accepts)
+    }
+
+    /// Whether it accepts writes, but they wait for the archive or for the leader. A new leader is
+    /// behind its own log until a quorum has its first entry. A leader also notices before its
+    /// followers that it has lost its quorum.
+    pub(crate) fn holds_writes_up(&self) -> bool {
+        let leader = self.leader.and_then(|id| self.member(id));
+        let has = |kind| leader.is_some_and(|leader| leader.fact(kind).is_some());
+        self.is_working_primary() && (has(FactKind::LogBehind) || has(FactKind::NoLeader))
+            || self.waits_for_archive()
     }
 
     /// Whether it is open, but cannot acknowledge writes because the archive fails.

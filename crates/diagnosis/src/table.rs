@@ -119,6 +119,9 @@ table! {
     /// The node's store is damaged.
     StoreDamaged "store_damaged" => Rule::through(&[State::Damaged])
         .fails(Check::Storage, Blocks::Everything);
+    /// The leader's store is damaged, so writes fail until another voter has taken over.
+    LeaderDamaged "leader_damaged" => Rule::through(&[State::Damaged])
+        .fails(Check::Leader, Blocks::Readiness);
     /// A write or sync has failed, or an entry cannot be applied.
     StorageFailed "storage_failed" => Rule::through(&[State::StorageFailed])
         .fails(Check::Storage, Blocks::Readiness)

@@ -120,6 +120,12 @@ impl Replica {
         self.store.damage()
     }
 
+    /// Whether another member has reported that its store is damaged.
+    #[must_use]
+    pub fn is_damaged_at(&self, member: u64) -> bool {
+        self.store.agreement().is_damaged_at(member)
+    }
+
     /// Checks that this node's store has no known damage. It is cheap enough for every request.
     ///
     /// # Errors

@@ -880,6 +880,17 @@ fn writes_that_wait_for_a_failing_archive_are_not_said_to_succeed() {
 }
 
 #[test]
+fn writes_are_not_said_to_succeed_if_the_leader_itself_doubts_it() {
+    for kind in [FactKind::LogBehind, FactKind::NoLeader] {
+        for (node, expected) in [(0, Writes::Fail), (1, Writes::Succeed)] {
+            let mut views = cluster(1);
+            views[node].facts.push(kind.fact("so it says"));
+            assert_eq!(crate::diagnose(&model(&views, &[])).writes, expected, "{kind:?} {node}");
+        }
+    }
+}
+
+#[test]
 fn a_forced_failover_is_not_offered_to_a_fenced_cluster_beside_a_site_that_takes_writes() {
     let primary = site("b", "primary", |status| status.permit_ms = Some(9_000));
     for (revision, severity, advice) in [

@@ -72,9 +72,7 @@ pub(super) fn add(deployment: &Deployment, mut diagnosis: Diagnosis) -> Diagnosi
             main.severity = Severity::Critical;
             match diagnosis.writes {
                 _ if deployment.members().any(loses_large_writes) => "Large writes fail".to_owned(),
-                _ if deployment.sites.iter().any(Site::waits_for_archive) => {
-                    "Writes wait".to_owned()
-                }
+                _ if deployment.sites.iter().any(Site::holds_writes_up) => "Writes wait".to_owned(),
                 Writes::Fail if deployment.has_sites() => "No site takes writes".to_owned(),
                 Writes::Fail => "Writes fail".to_owned(),
                 Writes::Succeed | Writes::Unknown => {

@@ -58,10 +58,17 @@ impl Service {
         let is = |reason| status.read_only == Some(reason);
         let is_outsider = status.role == Role::Outsider || status.cluster_id == 0;
         let has_leader = status.leader.is_some() && status.has_quorum;
+        let is_leader_damaged =
+            status.leader.is_some_and(|leader| self.replica().is_damaged_at(leader));
         let stated = [
             (is_outsider, FactKind::NotMember, trouble("this node is not in a cluster yet")),
             (status.role == Role::Learner, FactKind::Learner, "this node has no vote yet"),
             (!has_leader, FactKind::NoLeader, trouble("there is no leader with a quorum")),
+            (
+                is_leader_damaged,
+                FactKind::LeaderDamaged,
+                "the leader's store is damaged, and no other voter has taken over yet",
+            ),
             (
                 status.disk_nearly_full,
                 FactKind::DiskNearlyFull,
