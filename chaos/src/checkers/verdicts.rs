@@ -188,14 +188,10 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    /// The outages of `node` that a verdict at `at_us` has to show. Calls that fail after a later fault
-    /// do not show that the outage was still going on.
+    /// The outages of `node` that a verdict at `at_us` has to show.
     fn lasting_outages(&self, node: u32, at_us: u64) -> impl Iterator<Item = &Outage> {
-        let is_later = |it: &FaultWindow| (at_us..at_us + STILL_FAILING_US).contains(&it.began_us);
-        let has_later_cause = self.faults.iter().any(is_later);
         self.outages.iter().filter(move |outage| {
             outage.node == node
-                && !has_later_cause
                 && outage.from_us + self.reported_us <= at_us
                 && outage.to_us >= at_us + STILL_FAILING_US
         })
@@ -212,8 +208,23 @@ impl Run<'_> {
         if self.faults.iter().any(cuts_clients_off) {
             return Some(Excuse::ClientsCutOff);
         }
+        if self.is_between_two_outages(verdict, since_us) {
+            return Some(Excuse::NextFault);
+        }
         let was_paused = |node: &u32| self.was_paused_with_its_cluster(verdict, *node, since_us);
         nodes.iter().any(was_paused).then_some(Excuse::ClusterPaused)
+    }
+
+    /// Whether the node has reported an outage after `since_us`, and another fault has begun since that
+    /// report or is about to. Calls fail throughout if the time between the two is too short for one.
+    fn is_between_two_outages(&self, verdict: &Verdict, since_us: u64) -> bool {
+        let earlier = self.between(since_us, verdict.at_us.saturating_sub(1));
+        let mut reports =
+            earlier.filter(|it| it.node == verdict.node && (!it.is_ready || it.reports_outage));
+        reports.next().is_some_and(|report| {
+            let afterwards = report.at_us..verdict.at_us + STILL_FAILING_US;
+            self.faults.iter().any(|fault| afterwards.contains(&fault.began_us))
+        })
     }
 
     fn unreported_failure(&self, verdict: &Verdict) -> Option<Discrepancy> {

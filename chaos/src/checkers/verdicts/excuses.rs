@@ -8,6 +8,8 @@ pub(super) enum Excuse {
     ClientsCutOff,
     /// All voters were paused together, so none could notice anything.
     ClusterPaused,
+    /// The node has reported an outage within the last seconds, and another fault has followed that.
+    NextFault,
     /// Leadership is being transferred, and for that moment the node knows no leader.
     LeadershipTransfer,
     /// A process has not given its first verdict yet, and so counts as not responding.
@@ -26,6 +28,7 @@ impl Excuse {
         match self {
             Self::ClientsCutOff => "excused-clients-cut-off",
             Self::ClusterPaused => "excused-cluster-paused",
+            Self::NextFault => "excused-next-fault",
             Self::LeadershipTransfer => "excused-leadership-transfer",
             Self::NodeStarting => "excused-node-starting",
             Self::UnrepairedDamage => "excused-unrepaired-damage",

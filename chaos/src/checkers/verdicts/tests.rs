@@ -104,7 +104,9 @@ fn a_node_that_recovers_just_before_the_next_fault_is_right_to_say_so() {
         let kill = FaultStart::new(0, FaultKind::Step(Fault::Kill), &[1]);
         broken_after(&verdicts, 10..30, Some((at_us, EventKind::FaultBegan(kill))))
     };
+    assert_eq!(kill_at(19 * S + S / 2), []);
     assert_eq!(kill_at(20 * S + S / 10), []);
+    assert_eq!(kill_at(12 * S), [Rule::FailureIsReported]);
     assert_eq!(kill_at(23 * S), [Rule::FailureIsReported]);
 }
 
