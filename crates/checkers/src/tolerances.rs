@@ -35,7 +35,7 @@ impl Default for CheckerTolerances {
             slower_ms: 0,
             liveness_ms: 20_000,
             liveness_calls: 3,
-            search_steps: 300_000,
+            search_steps: 5_000_000,
         }
     }
 }
