@@ -128,6 +128,8 @@ pub enum EventKind {
         /// The node id of the member.
         id: u64,
     },
+    /// An operator told this node to force a failover, which closes the other site.
+    FailoverForced,
     /// All faults have ended. From here on the cluster must recover and stay available.
     Healed,
     /// A violation was found.

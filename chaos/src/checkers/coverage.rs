@@ -145,6 +145,7 @@ const fn event_name(kind: &EventKind) -> Option<&'static str> {
         EventKind::LeadershipTransferred { .. } => "leadership-transfers",
         EventKind::VotersChange { .. } => "voter-changes",
         EventKind::RemovalForced { .. } => "forced-removals",
+        EventKind::FailoverForced => "orders-to-force-a-failover",
         EventKind::Role { .. }
         | EventKind::Named { .. }
         | EventKind::FaultEnded { .. }

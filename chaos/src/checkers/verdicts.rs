@@ -121,11 +121,14 @@ pub(crate) fn check(
         FaultKind::WrongApply | FaultKind::MemoryError => (window.began_us, Some(window.began_us)),
         _ => (window.began_us, window.ended_us),
     };
+    let disrupts =
+        |event: &&Event| matches!(event.kind, EventKind::FaultBegan(_) | EventKind::FailoverForced);
     let faults = timeline.faults();
     let run = Run {
         verdicts,
         calls: &history.operations,
         disturbed_us: timeline.disturbed_by(faults.iter().map(period_us), cleared_us),
+        disruptions_us: timeline.events().iter().filter(disrupts).map(|it| it.at_us).collect(),
         transfers_us: timeline.transfers_us(),
         starts: timeline.events().iter().filter_map(start).collect(),
         outages: outages(&history.operations, patient_calls),
@@ -179,6 +182,8 @@ struct Run<'a> {
     calls: &'a [Operation],
     faults: Vec<FaultWindow>,
     disturbed_us: Vec<(u64, u64)>,
+    /// When a fault began, or an operator forced a failover.
+    disruptions_us: Vec<u64>,
     transfers_us: Vec<RangeInclusive<u64>>,
     /// When a process was started, and for which member.
     starts: Vec<(u64, u64)>,
@@ -223,7 +228,7 @@ impl Run<'_> {
             earlier.filter(|it| it.node == verdict.node && (!it.is_ready || it.reports_outage));
         reports.next().is_some_and(|report| {
             let afterwards = report.at_us..verdict.at_us + STILL_FAILING_US;
-            self.faults.iter().any(|fault| afterwards.contains(&fault.began_us))
+            self.disruptions_us.iter().any(|at_us| afterwards.contains(at_us))
         })
     }
 

@@ -24,7 +24,7 @@ use crate::{
     cluster::{FaultId, PendingCall, SitesSpec, WITNESS, archive_keys},
     driver::{ScenarioDriver, offline_commands::block_on},
     history::{Call, WriteIdentity},
-    timeline::FaultKind,
+    timeline::{EventKind, FaultKind},
 };
 
 /// The number in the history of the operator, who writes now and then.
@@ -326,6 +326,7 @@ impl<'a> TwoSiteDriver<'a> {
     pub(crate) fn begin_forced_failover(&mut self, site: u32) -> PendingOrder {
         let (node, request) = (self.leader_of(site), SiteRequest { dry_run: false, force: true });
         self.allowances.forced_at = Some(site);
+        self.record().lock().record_event(self.now_us(), Some(node), EventKind::FailoverForced);
         self.call(node, async move |client| {
             client.order_site(SiteCommand::Failover, request).await.map(drop)
         })

@@ -8,7 +8,8 @@ pub(super) enum Excuse {
     ClientsCutOff,
     /// All voters were paused together, so none could notice anything.
     ClusterPaused,
-    /// The node has reported an outage within the last seconds, and another fault has followed that.
+    /// The node has reported an outage within the last seconds, and another fault or a forced
+    /// failover has followed that.
     NextFault,
     /// Leadership is being transferred, and for that moment the node knows no leader.
     LeadershipTransfer,

@@ -108,6 +108,7 @@ fn a_node_that_recovers_just_before_the_next_fault_is_right_to_say_so() {
     assert_eq!(kill_at(20 * S + S / 10), []);
     assert_eq!(kill_at(12 * S), [Rule::FailureIsReported]);
     assert_eq!(kill_at(23 * S), [Rule::FailureIsReported]);
+    assert_eq!(broken_after(&verdicts, 10..30, Some((20 * S, EventKind::FailoverForced))), []);
 }
 
 #[test]
