@@ -1,12 +1,10 @@
 //! Gives the verdicts of the nodes to the checkers, with what was the case.
 
-use std::collections::BTreeSet;
-
 use mainstay_client::{
     ReadOnly, SiteRole, SiteStatus,
     diagnosis::{
-        Deployment, FactKind, NamedNode, NodeHealth, NodeView, Severity, Site, State, Unanswered,
-        Writes, alert_conditions, diagnose,
+        Deployment, FactKind, NodeHealth, NodeView, Severity, Site, State, Unanswered, Writes,
+        alert_conditions, diagnose,
     },
 };
 use mainstay_consensus::LocalNode;
@@ -110,31 +108,10 @@ impl Cluster {
     /// The model from the newest views of `node`, and of the nodes that an examination would find from
     /// there. A node without a recent view counts as an endpoint that does not respond.
     fn deployment_seen_from(&self, node: u32) -> Deployment {
-        let (mut views, mut unanswered) = (Vec::<NodeView>::new(), Vec::<Unanswered>::new());
-        let (mut asked, mut next) = (BTreeSet::new(), vec![(client_url(node), None::<NamedNode>)]);
-        while !next.is_empty() {
-            for (endpoint, named) in
-                next.into_iter().filter(|(url, _named)| asked.insert(url.clone()))
-            {
-                let view = self.host_at(&endpoint).and_then(|host| self.recent_view(host));
-                match view
-                    .filter(|view| named.as_ref().is_none_or(|it| it.mismatch(view).is_none()))
-                {
-                    Some(view) => views.push(view.clone()),
-                    None => unanswered.push(Unanswered::new(
-                        &endpoint,
-                        "no response".to_owned(),
-                        named.as_ref(),
-                    )),
-                }
-            }
-            let named = NamedNode::missing_from(&views.iter().collect::<Vec<_>>()).into_iter();
-            next = named
-                .filter(|it| !asked.contains(&it.url))
-                .map(|it| (it.url.clone(), Some(it)))
-                .collect();
-        }
-        Deployment::of(&views, &unanswered, self.wall_ms())
+        Deployment::examined(vec![client_url(node)], self.wall_ms(), |url, named| {
+            let view = self.host_at(url).and_then(|host| self.recent_view(host));
+            view.cloned().ok_or_else(|| Unanswered::new(url, "no response".to_owned(), named))
+        })
     }
 
     /// Whether the site of `node` has no way to learn from the witness where the other one is. A fenced

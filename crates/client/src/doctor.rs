@@ -20,9 +20,6 @@ use crate::{
 pub use mainstay_api::{CertificateReport, DoctorReport, Finding, Verdict};
 pub use mainstay_diagnosis::doctor::ClockOffset;
 
-/// The endpoints, their members and the other site, and the members of that site.
-const ROUNDS_MAX: usize = 3;
-
 /// A response that is older than this at the end of an examination is asked for again.
 const RESPONSE_AGE_MAX: Duration = Duration::from_millis(500);
 
@@ -169,7 +166,7 @@ async fn ask_deployment(
 ) -> Vec<Asked> {
     let mut asked = Vec::<Asked>::new();
     let mut next: Vec<_> = endpoints.into_iter().map(|endpoint| (endpoint, None)).collect();
-    for _round in 0..ROUNDS_MAX {
+    for _round in 0..NamedNode::ROUNDS {
         asked.extend(ask_all(client, next).await);
         let views: Vec<&NodeView> = asked.iter().filter_map(Asked::view).collect();
         let named = NamedNode::missing_from(&views).into_iter();

@@ -1,6 +1,10 @@
 //! Merges the views of nodes into the model. Where they differ, the leader's counts.
 
-use std::{collections::BTreeMap, iter, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+    time::Duration,
+};
 
 use mainstay_api::{self as api, ReadOnly, SiteStatus};
 
@@ -12,7 +16,7 @@ use crate::{
     },
     rule::Check,
     table::FactKind,
-    view::{NodeView, Unanswered},
+    view::{NamedNode, NodeView, Unanswered},
 };
 
 /// A site reports to the witness every second. One whose last report is older than this is lost.
@@ -25,6 +29,32 @@ const UNANSWERED_REPORT_AGE_MAX_MS: u64 = 2_000;
 const START_MS: u64 = 5_000;
 
 impl Deployment {
+    /// The model that an examination of the `listed` endpoints builds, if `ask` gives the result of
+    /// each call.
+    #[must_use]
+    pub fn examined(
+        listed: Vec<String>,
+        now_ms: u64,
+        ask: impl Fn(&str, Option<&NamedNode>) -> Result<NodeView, Unanswered>,
+    ) -> Self {
+        let (mut views, mut unanswered, mut asked) = (Vec::new(), Vec::new(), BTreeSet::new());
+        let mut next: Vec<_> = listed.into_iter().map(|url| (url, None)).collect();
+        for _round in 0..NamedNode::ROUNDS {
+            for (url, named) in next.into_iter().filter(|(url, _named)| asked.insert(url.clone())) {
+                match ask(&url, named.as_ref()) {
+                    Ok(view) => match named.as_ref().and_then(|named| named.mismatch(&view)) {
+                        None => views.push(view),
+                        Some(why) => unanswered.push(Unanswered::new(&url, why, named.as_ref())),
+                    },
+                    Err(silent) => unanswered.push(silent),
+                }
+            }
+            let named = NamedNode::missing_from(&views.iter().collect::<Vec<_>>());
+            next = named.into_iter().map(|named| (named.url.clone(), Some(named))).collect();
+        }
+        Self::of(&views, &unanswered, now_ms)
+    }
+
     /// The model that follows from these views, and from the endpoints that gave none.
     #[must_use]
     pub fn of(views: &[NodeView], unanswered: &[Unanswered], now_ms: u64) -> Self {

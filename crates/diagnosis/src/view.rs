@@ -125,6 +125,10 @@ pub struct NamedNode {
 }
 
 impl NamedNode {
+    /// The rounds of an examination: the listed endpoints, their members and the other site, and the
+    /// members of that site.
+    pub const ROUNDS: usize = 3;
+
     /// The members without a view, and the nodes of the other site unless a second cluster has one.
     #[must_use]
     pub fn missing_from(views: &[&NodeView]) -> Vec<Self> {

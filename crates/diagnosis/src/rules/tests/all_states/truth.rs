@@ -6,7 +6,7 @@
 use mainstay_api::{OtherSite, SiteHistoryEvent, SiteStatus, WitnessStatus, WitnessVoter};
 
 use crate::{
-    Deployment, FactKind, NamedNode, NodeView, Unanswered,
+    Deployment, FactKind, NodeView, Unanswered,
     rules::tests::{NOW_MS, changed, raising, site, url, without},
 };
 
@@ -278,37 +278,18 @@ impl Truth {
     pub(super) fn observed(&self) -> Deployment {
         let running: Vec<NodeView> =
             (0..2).filter(|it| self.responds(*it)).flat_map(|it| self.views(it)).collect();
-        let (mut views, mut unanswered) = (Vec::<&NodeView>::new(), Vec::<Unanswered>::new());
         let listed = match self.asked {
             Reach::Only(site) => vec![node_ids(site)[0]],
             Reach::Both => [node_ids(0), node_ids(1)].concat(),
         };
-        let mut next: Vec<(String, Option<NamedNode>)> =
-            listed.into_iter().map(|id| (url(id), None)).collect();
-        for _round in 0..3 {
-            for (endpoint, named) in next {
-                let mut asked = views
-                    .iter()
-                    .map(|it| &it.endpoint)
-                    .chain(unanswered.iter().map(|it| &it.endpoint));
-                if asked.any(|it| *it == endpoint) {
-                    continue;
-                }
-                let site = usize::from(!node_ids(0).map(url).contains(&endpoint));
-                let silent = Unanswered::new(&endpoint, "refused".to_owned(), named.as_ref());
-                match running.iter().find(|view| view.endpoint == endpoint) {
-                    Some(view) => views.push(view),
-                    None if self.sites[site] == SiteState::RejectsLogin => {
-                        unanswered.push(silent.rejected())
-                    }
-                    None => unanswered.push(silent),
-                }
+        Deployment::examined(listed.into_iter().map(url).collect(), NOW_MS, |endpoint, named| {
+            let site = usize::from(node_ids(0).into_iter().all(|id| url(id) != endpoint));
+            let silent = Unanswered::new(endpoint, "refused".to_owned(), named);
+            match running.iter().find(|view| view.endpoint == endpoint) {
+                Some(view) => Ok(view.clone()),
+                None if self.sites[site] == SiteState::RejectsLogin => Err(silent.rejected()),
+                None => Err(silent),
             }
-            next = NamedNode::missing_from(&views)
-                .into_iter()
-                .map(|it| (it.url.clone(), Some(it)))
-                .collect();
-        }
-        Deployment::of(&views.into_iter().cloned().collect::<Vec<_>>(), &unanswered, NOW_MS)
+        })
     }
 }
