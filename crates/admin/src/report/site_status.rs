@@ -72,6 +72,7 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
         revision: replica.read(Store::revision),
         open,
         leads: own.leader == Some(own.node_id),
+        lacks_quorum: !own.has_quorum,
         failover: failover.to_string(),
         permit_ms,
         permit_ttl_ms: gate.rules().permit_ttl.map(whole_ms),

@@ -38,6 +38,9 @@ report_part! {
         pub open: bool,
         /// Whether this node leads it, and so knows best.
         pub leads: bool,
+        /// Whether this node knows no leader with a quorum.
+        #[serde(default)]
+        pub lacks_quorum: bool,
         /// Automatic failover: `off`, `observe` or `on`; `paused` in place of `on` during a pause.
         pub failover: String,
         /// For how long this node may still count on the permit.

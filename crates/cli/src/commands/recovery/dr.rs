@@ -130,7 +130,7 @@ async fn dispatch(arguments: DrArguments, client: &Client, output: Output) -> an
     };
     match arguments.command {
         DrCommand::Pair(arguments) => pair::run(arguments, &router, client, output).await,
-        DrCommand::Status => status(&router, output).await,
+        DrCommand::Status => status(&router, output),
         DrCommand::History => history(&router.statuses(), output),
         DrCommand::Cancel { rehearsal: DryRunArguments { dry_run }, force } => {
             let site = &router.route(Recipient::SiteInChange).await?.client;
@@ -232,19 +232,19 @@ fn print_plan(plan: &impl Serialize, text: &str, output: Output) -> anyhow::Resu
     Ok(Exit::Done)
 }
 
-async fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
+fn status(router: &SiteRouter, output: Output) -> anyhow::Result<Exit> {
     let sites = router.statuses();
     if output == Output::Json {
         return line(&json!({ "sites": sites }).to_string()).map(|()| Exit::Done);
     }
-    let (mut remarks, without_quorum) = (Vec::new(), router.without_quorum().await);
+    let mut remarks = Vec::new();
     for site in &sites {
         let name = site_name(&site.site, site.cluster_id);
         if site.cluster_id == 0 {
             remarks.push("This node is in no cluster; see mainstay status.".to_owned());
             continue;
         }
-        if without_quorum.contains(site) {
+        if site.lacks_quorum {
             remarks.push(format!("{name} has no quorum; see mainstay status."));
         }
         if router.is_replaced(site.cluster_id) {

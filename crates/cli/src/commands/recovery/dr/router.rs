@@ -47,7 +47,9 @@ impl SiteRouter {
             nodes.retain(|node| node.status.cluster_id != 0);
         }
         // The last node of each cluster is kept, which is its leader if that has responded.
-        nodes.sort_by_key(|node| (node.status.epoch, node.status.leads, node.status.revision));
+        nodes.sort_by_key(|ProbedSite { status, .. }| {
+            (status.epoch, !status.lacks_quorum, status.leads, status.revision)
+        });
         let by_cluster: BTreeMap<_, _> =
             nodes.into_iter().map(|node| (node.status.cluster_id, node)).collect();
         let mut sites: Vec<ProbedSite> = by_cluster.into_values().collect();
@@ -101,17 +103,6 @@ impl SiteRouter {
         let reported_role = status.other.as_ref().and_then(|other| other.role.as_deref());
         status.role() == SiteRole::Primary && reported_role == Some(&status.role)
             || successor_of(status, &self.statuses()).is_some()
-    }
-
-    /// The sites whose nodes say that they have no quorum.
-    pub(super) async fn without_quorum(&self) -> Vec<&SiteStatus> {
-        let mut found = Vec::new();
-        for ProbedSite { client, status } in &self.sites {
-            if client.cluster().await.is_ok_and(|it| it.value.failures_tolerated < 0) {
-                found.push(status);
-            }
-        }
-        found
     }
 
     /// Refuses a command for a primary that has been replaced. If that primary has lost its permit, the
