@@ -260,12 +260,13 @@ impl Run<'_> {
     /// Compares what the status says about writes with what they get at each site.
     fn misplaced_writes(&self, verdict: &Verdict) -> Option<Discrepancy> {
         let (own_site, headline) = (verdict.site()?, &verdict.headline);
-        let unknown = verdict.is_out_of_touch.then_some(Excuse::OtherSiteUnknown);
         let nodes_at = |site: Option<u32>| -> Vec<u32> {
             let nodes = verdict.sites.iter().filter(|(_node, of)| site.is_none_or(|it| it == **of));
             nodes.map(|(node, _site)| *node).collect()
         };
         let since_us = verdict.at_us.saturating_sub(self.reported_us);
+        let mut own = self.between(since_us, verdict.at_us).filter(|it| it.node == verdict.node);
+        let unknown = own.any(|it| it.is_out_of_touch).then_some(Excuse::OtherSiteUnknown);
         let fails = |node: &u32| {
             self.lasting_outages(*node, verdict.at_us).any(|it| it.kind == CallKind::Write)
         };

@@ -206,11 +206,13 @@ fn damage_excuses_an_alarm_only_until_it_is_repaired() {
 
 #[test]
 fn a_status_that_overlooks_the_site_that_takes_writes_is_found_unless_it_cannot_know_that_site() {
-    for (is_out_of_touch, expected) in [(false, &[Rule::WritesAreLocated][..]), (true, &[])] {
+    let found = &[Rule::WritesAreLocated][..];
+    for (out_of_touch_until_s, expected) in [(0, found), (20, found), (26, &[])] {
         let mut verdicts = verdicts(30);
         for verdict in verdicts.iter_mut().filter(|verdict| verdict.node == 2) {
             verdict.sites.insert(2, 1);
-            (verdict.writable_site, verdict.is_out_of_touch) = (None, is_out_of_touch);
+            verdict.writable_site = None;
+            verdict.is_out_of_touch = verdict.at_us < out_of_touch_until_s * S;
         }
         assert_eq!(broken(&verdicts, 0..0, None), expected);
     }

@@ -498,7 +498,13 @@ impl LeaseRenewalLoop {
         self.sites.observations.send_modify(|seen| {
             match (&seen.witness_error, error) {
                 (None, Some(error)) => warn!(%error, "there is no automatic failover for now"),
-                (Some(_before), None) => info!("the witness can be used again"),
+                (Some(_before), None) => {
+                    info!("the witness can be used again");
+                    // A fenced cluster would read the state of its pair only after a long pause.
+                    if seen.fenced_by.is_some() {
+                        self.sites.wake_reconciler.notify_one();
+                    }
+                }
                 _ => {}
             }
             seen.witness_error = error.map(WitnessError::to_string);
