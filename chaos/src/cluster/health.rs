@@ -1,7 +1,7 @@
 //! Gives the verdicts of the nodes to the checkers, with what was the case.
 
 use mainstay_client::{
-    ReadOnly, SiteRole, SiteStatus,
+    ReadOnly, SiteRole,
     diagnosis::{
         Deployment, FactKind, NodeHealth, NodeView, Severity, Site, State, Unanswered, Writes,
         alert_conditions, diagnose,
@@ -12,6 +12,7 @@ use mainstay_world::NodeEvent;
 
 use crate::{
     checkers::{
+        Topology,
         health::Judgement,
         verdicts::{VERDICT_AGE_US_MAX, Verdict},
     },
@@ -82,10 +83,7 @@ impl Cluster {
             sites: called.map(|host| (host, topology.cluster_of(host))).collect(),
             primary: self.primary(),
             has_unrepaired_damage: self.all_hosts().any(|host| self.has_unrepaired_damage(host)),
-            is_out_of_touch: view
-                .site
-                .as_ref()
-                .is_some_and(|site| self.is_out_of_touch(node, site)),
+            is_out_of_touch: topology != Topology::OneCluster && self.is_out_of_touch(node, view),
             headline: diagnosis.main.headline.clone(),
             writable_site: deployment
                 .writable_site()
@@ -116,7 +114,9 @@ impl Cluster {
 
     /// Whether the site of `node` has no way to learn from the witness where the other one is. A fenced
     /// cluster finds its pair by the name of its site, unless it was started as a standby.
-    fn is_out_of_touch(&self, node: u32, site: &SiteStatus) -> bool {
+    fn is_out_of_touch(&self, node: u32, view: &NodeView) -> bool {
+        // A node that was started without its archive does not call the witness either.
+        let Some(site) = &view.site else { return true };
         let is_standby = || self.hosts[at(node)].config().sites.begins_as_standby;
         site.witness.as_ref().is_none_or(|witness| !witness.readable)
             || site.role() == SiteRole::Filling
