@@ -152,13 +152,12 @@ fn site(views: &[&NodeView], unanswered: &[Unanswered]) -> Option<Site> {
     alarm_facts
         .retain(|fact| FactKind::of(fact).is_some_and(|it| it.rule().check == Some(Check::Site)));
     let own = cluster.members.iter().find(|member| member.id == cluster.node.id)?;
-    let backup = Some(&best.backup).filter(|backup| backup.archive.is_some());
     let read_only =
         read_only(best).filter(|why| !matches!(why, ReadOnly::NoQuorum | ReadOnly::StorageFailed));
     Some(Site {
         name: status.as_ref().map_or(&own.site, |status| &status.site).clone(),
         cluster_id: cluster.cluster_id,
-        pair_id: backup.map(|backup| backup.cluster_id),
+        pair_id: Some(best.backup.cluster_id).filter(|id| *id != 0),
         epoch: views.iter().map(|view| view.cluster.epoch).max()?,
         role: role(status.as_ref(), read_only.as_ref()),
         leader,

@@ -5,10 +5,11 @@ use std::time::Duration;
 use mainstay_api::{
     Fact, FailoverState, OtherSite, SiteHistoryEvent, SiteRole, SiteStatus, WitnessStatus,
 };
+use mainstay_consensus::Role;
 use mainstay_diagnosis::{FactKind, alarms, text::list};
 use mainstay_disaster_recovery::{Phase, SiteObservations, Sites, WitnessState, unmet_protections};
 use mainstay_kv::{ArchiveAck, FailoverMode, SiteEvent, SiteEventKind, Store};
-use mainstay_replica::write_gate::ARCHIVE_LAG_MAX;
+use mainstay_replica::write_gate::{ARCHIVE_LAG_MAX, PendingWriteAck, WriteGateState};
 use mainstay_world::{Instant, planted, wall_clock_ms, whole_ms};
 
 /// The targets for the time without a primary, in milliseconds.
@@ -20,6 +21,9 @@ const SILENCE_MS_MAX: u64 = 30_000;
 
 /// A failed call to the archive that is retried with success within this time holds up no client.
 const ARCHIVE_RETRY_MAX: Duration = Duration::from_millis(500);
+
+/// A call to the archive that has not returned after this time counts as failing.
+const ARCHIVE_CALL_MAX: Duration = Duration::from_secs(3);
 
 /// The alarm of a standby whose primary has left the pair.
 const PAIR_LEFT: &str = "the primary has left the pair, so this site will not take over; stop it, or \
@@ -59,9 +63,6 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
     let permit_ms = (is_primary && gate.rules().has_witness).then(|| whole_ms(permit));
     // Both sites count the epochs of their chains, whatever those of their clusters are.
     let epoch = if site.chain.id == 0 { own.epoch } else { site.chain.epoch };
-    let is_archive_failing = archive.error.is_some()
-        && gate_state.stalled_since.is_some_and(|since| since.elapsed() >= ARCHIVE_RETRY_MAX);
-    let is_archived_first = gate.rules().ack == ArchiveAck::After || permit_ms == Some(0);
     let open = sites.cluster().site_takes_writes();
     let mut status = SiteStatus {
         site: sites.name(),
@@ -86,7 +87,7 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
             voters: findings.witness_voters.clone(),
         }),
         needs_archive: gate.rules().ack != ArchiveAck::Before || permit_ms == Some(0),
-        waits_for_archive: open && is_archived_first && is_archive_failing,
+        waits_for_archive: open && waits_for_archive(sites, &gate_state, archive.error.is_some()),
         alarms: Vec::new(),
         history: site.history.iter().map(event).collect(),
     };
@@ -122,6 +123,17 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
         (status.other, status.other_endpoints) = (None, Vec::new())
     );
     (status, facts)
+}
+
+/// Whether this node leads, and could acknowledge a new write only after archiving it, which makes no
+/// progress.
+fn waits_for_archive(sites: &Sites, gate: &WriteGateState, has_failed: bool) -> bool {
+    let (raft, now) = (sites.log().raft_position(), Instant::now());
+    let unarchived = PendingWriteAck { term: raft.term, sequence: u64::MAX, is_barrier: false };
+    let patience = if has_failed { ARCHIVE_RETRY_MAX } else { ARCHIVE_CALL_MAX };
+    raft.role == Role::Leader
+        && gate.stalled_since.is_some_and(|since| now.since(since) >= patience)
+        && !sites.replica().gate().rules().may_acknowledge(gate, unarchived, now)
 }
 
 /// The other site's last report. A site that takes itself for the primary learns from it that it is

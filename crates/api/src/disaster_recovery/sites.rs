@@ -66,7 +66,7 @@ report_part! {
         /// Whether writes at this site stop if the archive fails.
         #[serde(default)]
         pub needs_archive: bool,
-        /// Whether it still accepts writes, but cannot acknowledge them because the archive fails.
+        /// At the leader: whether it still accepts writes, but cannot acknowledge them because the archive fails.
         #[serde(default)]
         pub waits_for_archive: bool,
         /// What needs attention, as sentences.

@@ -248,3 +248,12 @@ fn a_standby_is_not_missed_in_the_first_seconds_after_a_switchover() {
         only(&model(&[site("a", "standby", |_| {}), primary].concat(), &[]), severity, headline);
     }
 }
+
+#[test]
+fn a_standby_that_was_started_without_its_archive_still_belongs_to_its_pair() {
+    let standby = changed(site("b", "standby", |_| {}), |view| {
+        (view.site, view.backup.archive) = (None, None);
+    });
+    let deployment = model(&[site("a", "primary", |_| {}), standby].concat(), &[]);
+    assert_eq!(crate::diagnose(&deployment).writes, Writes::Succeed);
+}
