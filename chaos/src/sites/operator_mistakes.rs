@@ -244,7 +244,8 @@ pub(crate) fn force_a_moved_primary_out(pair: &mut TwoSiteDriver<'_>, primary: u
     force_failover(pair, 1 - primary);
     pair.run_for(REPORT_MS);
     nodes.iter().for_each(|node| pair.restart(*node));
-    pair.run_for(REPORT_MS);
+    // Only the witness can tell it of the failover, so it has to start before that is lost.
+    pair.run_for(pair.allowed_ms(REPORT_MS));
     pair.sites.cluster(pair.sites.witness).into_iter().for_each(|node| pair.kill_process(node));
     pair.outlast_the_permit();
     pair.share_the_store(None);
