@@ -48,6 +48,7 @@ pub(super) fn next_rules(stored: Option<&PairRules>, facts: &PairFacts) -> Optio
         }
         Some(stored) if stored.epoch == facts.epoch => with_agreed_options(stored, facts),
         _ if !facts.voters.most_have_archive() => return stored.cloned(),
+        _ if facts.applies_all => with_agreed_options(&first_of_epoch(stored, facts), facts),
         _ => first_of_epoch(stored, facts),
     };
     if let Some(witness) = &mut rules.witness {

@@ -113,6 +113,8 @@ fn a_site_that_takes_over_keeps_the_rules_until_an_operator_applies_its_options(
     assert_eq!([2, 1].map(|id| rules.site_name(id)), [Some("b"), Some("a")]);
     at_b.applies_all = true;
     assert_eq!(after(&rules, &at_b).archive_days, 1);
+    // The operator may be faster than the site's first change of the rules.
+    assert_eq!(after(&seeded(&paired()), &at_b), after(&rules, &at_b));
 }
 
 #[test]
