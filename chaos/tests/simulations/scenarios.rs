@@ -77,6 +77,12 @@ fn writes_are_not_said_to_succeed_while_a_new_leader_waits_for_a_follower_that_n
 
 #[test]
 #[ignore = "second tier"]
+fn a_forced_failover_that_waits_for_the_old_primary_is_not_given_up_for_one_failed_read() {
+    assert_no_violation(vec![("sites-without-witness", 131_012)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_follower_does_not_continue_the_archive_after_a_segment_that_was_deleted() {
     // A stale listing hides the leader's new segment, so the chain seems to have stalled.
     assert_no_violation(vec![("archive-damage", 4_533_736_959_467)]);

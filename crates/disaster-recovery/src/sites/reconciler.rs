@@ -236,6 +236,11 @@ impl Memory {
         // switchover, may have been sent. That becomes unknown if another leader has changed the
         // site since.
         self.end_put.observe(decision.view.site.changes);
+        // After its end marker, a failover cannot be given up. The wait for the old primary is longer
+        // than a change may stall, so one failed read of the marker would otherwise abandon it.
+        if self.own_end_seen.is_some_and(|(epoch, _at)| epoch > decision.view.chain.epoch) {
+            decision.facts.is_overdue = false;
+        }
         // `outage` is kept only while a new primary waits for its first acknowledged write.
         if decision.view.phase != Phase::Primary {
             self.outage = None;
