@@ -49,7 +49,8 @@ follow_the_upgrade_steps() {
     replace '"The archive has more", "mainstay restore --config"' '"it is used instead"' tests/tests
     replace 'before_recovery.expect_exit(1).stderr.contains("--cluster ")' 'before_recovery.exit == 0' tests/tests
     # The list of lost writes fails if the lost site was started empty.
-    replace '^mainstay backup lost-writes$' 'mainstay backup lost-writes; true' docs/runbook/lost-site.md
+    replace '^mainstay backup lost-writes$' 'if mainstay backup lost-writes; then true; fi' \
+        docs/runbook/lost-site.md
 }
 
 # The tests that take commands, configurations or programs from the manual.
