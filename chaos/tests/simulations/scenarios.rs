@@ -83,6 +83,12 @@ fn a_forced_failover_that_waits_for_the_old_primary_is_not_given_up_for_one_fail
 
 #[test]
 #[ignore = "second tier"]
+fn a_leader_with_a_wrong_store_does_not_archive_its_hash_for_a_client_that_waits() {
+    assert_no_violation(vec![("diverged-standby", 141_020)]);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_follower_does_not_continue_the_archive_after_a_segment_that_was_deleted() {
     // A stale listing hides the leader's new segment, so the chain seems to have stalled.
     assert_no_violation(vec![("archive-damage", 4_533_736_959_467)]);

@@ -151,11 +151,10 @@ impl ArchiverLoop {
             // It was deposed before it had archived the entries of a switchover that it gave up.
             return Ok(STEP_INTERVAL_MAX);
         }
-        // A wrong hash in a segment would fail every restore through it. Waiting clients go first.
-        if !self.facts().is_awaited() {
-            let confirmed = self.replica.confirm_state(to.position.index);
-            world::timeout(CONFIRMATION_WAIT_MAX, confirmed).await.unwrap_or(Ok(()))?;
-        }
+        // A wrong hash in a segment would fail every restore through it, and the other members would
+        // take it for a fork. That is worth the delay, even for clients that wait for the archive.
+        let confirmed = self.replica.confirm_state(to.position.index);
+        world::timeout(CONFIRMATION_WAIT_MAX, confirmed).await.unwrap_or(Ok(()))?;
         let segment = ChainTail::next(self.chain.state.tail(), identity, from, to, entries);
         self.write(archive, segment).await?;
         // Another node's segment with this number may end earlier.
