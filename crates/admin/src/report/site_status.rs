@@ -93,7 +93,9 @@ pub(super) fn with_alarms(sites: &Sites) -> (SiteStatus, Vec<Fact>) {
     };
     // A fork or a fence explains every other alarm.
     let is_forked = is_primary && gate_state.is_forked;
-    let facts = match (&role, archive.alarm) {
+    let held_up = archive.error.filter(|_why| status.waits_for_archive);
+    let held_up = held_up.map(|why| format!("writes wait for the archive: {why}"));
+    let facts = match (&role, archive.alarm.or(held_up)) {
         (SiteRole::Fenced, _) => {
             findings.error.into_iter().map(|it| FactKind::SiteError.fact(it)).collect()
         }
