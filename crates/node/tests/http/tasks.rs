@@ -1,6 +1,7 @@
 //! What operators see when a background task of a node fails.
 
 use std::{
+    cell::OnceCell,
     future::pending,
     sync::{
         Arc,
@@ -9,6 +10,7 @@ use std::{
 };
 
 use mainstay_node::RunError;
+use mainstay_storage::PeerSecret;
 use mainstay_world::{
     BugInjector, Buggify, Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk,
     NodeEvent, RealNet, TaskFailure, spawn_critical, spawn_restarted,
@@ -97,9 +99,19 @@ async fn failure_of(mut node: Node) -> TaskFailure {
 
 #[tokio::test]
 async fn a_panic_in_the_storage_ends_the_node() {
-    let bug = Bug::default();
-    let wrap = |disk| Arc::new(InterposedDisk::new(disk, bug.clone())) as Arc<dyn Disk>;
+    let (bug, real_disk) = (Bug::default(), OnceCell::new());
+    let wrap = |disk| {
+        real_disk.get_or_init(|| Arc::clone(&disk));
+        Arc::new(InterposedDisk::new(disk, bug.clone())) as Arc<dyn Disk>
+    };
     let node = Node::start(&wrap, Arc::new(RealNet), Buggify::none()).await;
+    // Until then another task syncs a file, too, and might be the one that panics.
+    let disk = real_disk.get().expect("the node has a disk");
+    node.until("the cluster's secret is in force", async |_node| {
+        let Ok(Some(owner)) = PeerSecret::owner(disk).await else { return false };
+        matches!(PeerSecret::load(disk, &owner).await, Ok(Some(secret)) if secret.in_force)
+    })
+    .await;
     bug.arm();
     let failure = failure_of(node).await;
     assert!(failure.panicked && failure.task.starts_with("log-"), "{failure}");
