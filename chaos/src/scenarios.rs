@@ -20,6 +20,7 @@ mod etcd;
 mod falling_behind;
 mod false_alarms;
 mod file;
+mod flood;
 mod idle;
 mod large_messages;
 mod large_work;

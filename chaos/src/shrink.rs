@@ -102,7 +102,7 @@ impl<T: Trial> Search<T> {
     }
 
     fn simplify(&mut self) {
-        let changes: [fn(&mut Candidate); 15] = [
+        let changes: [fn(&mut Candidate); 16] = [
             |it| it.close_gaps(GAP_MS),
             |it| it.is_by_number = false,
             |it| it.base.simulation.sync_times_ms.clear(),
@@ -124,6 +124,7 @@ impl<T: Trial> Search<T> {
             |it| it.base.workload.removes_locks &= it.base.workload.locks > 0,
             |it| it.base.workload.watchers = 0,
             |it| (it.base.workload.compactors, it.base.workload.history_readers) = (0, 0),
+            |it| it.base.workload.flood_rate = 0,
             |it| it.base.workload.local_writers = 0,
             |it| it.base.workload.writers = it.base.workload.writers.min(2),
             |it| it.base.workload.writers = 1,

@@ -38,6 +38,7 @@ const TEXTS: &[(&str, &str)] = files![
     "power-loss-of-all",
     "stalled-disk",
     "resource-exhaustion",
+    "flooding-client",
     "lagging-follower",
     "cascading-failures",
     "raft-under-chaos",

@@ -10,7 +10,7 @@ use mainstay_tools::scenario::{Fault, ScenarioError, ScenarioFile, Topology, Var
 use mainstay_world::whole_ms;
 use serde::{Deserialize, Serialize};
 
-use super::{slow_takeover::SlowTakeover, steps::Steps, warnings};
+use super::{flood::Flood, slow_takeover::SlowTakeover, steps::Steps, warnings};
 use crate::{
     cluster::{ClusterSpec, SitesSpec, SlowestTimes, WITNESS},
     driver::{ScenarioDriver, WAIT_MS_MAX, WaitTimeout},
@@ -149,6 +149,7 @@ impl FileScenario {
             driver.begin()?;
             wait_until_all_serve(driver);
             let mut steps = Steps::begin_varied(&file, &variation, driver);
+            let flood = Flood::start(driver, &variation.workload, topology.nodes);
             let is_calm = self.path.is_none() && self.file.faults().next().is_none();
             while steps.play_due(driver) {
                 if is_calm {
@@ -157,12 +158,14 @@ impl FileScenario {
                     driver.run_ms(1)
                 }
             }
+            flood.stop(driver);
             return Ok(());
         }
         let mut pair = TwoSiteDriver::of(driver);
         pair.settle()?;
         pair.begin(STEPS_EPISODE);
         let mut steps = Steps::begin_varied(&file, &variation, &mut pair);
+        let flood = Flood::start(&mut pair, &variation.workload, 2 * topology.nodes);
         let mut slow_takeover = variation.has_slow_takeover.then(|| SlowTakeover::new(&file));
         while steps.play_due(&mut pair) {
             if let Some(slow_takeover) = &mut slow_takeover {
@@ -170,6 +173,7 @@ impl FileScenario {
             }
             pair.run_for(1);
         }
+        flood.stop(&pair);
         pair.finish()
     }
 }

@@ -59,6 +59,8 @@ pub struct OpenLoopCounts {
     dialled: Vec<String>,
     /// Whether the lease was lost before the last call was sent.
     pub lost_lease: bool,
+    /// Whether it is to make no further calls.
+    pub is_stopped: bool,
     /// Whether all calls have ended.
     pub is_done: bool,
 }
@@ -108,6 +110,9 @@ impl OpenLoopClient {
             let due = began + Duration::from_millis(self.within_ms) * number / self.calls;
             if due > Instant::now() {
                 world::sleep_until(due).await;
+            }
+            if stats.lock().is_stopped {
+                break;
             }
             let client = if self.op == OpenLoopOp::Reconnect { program() } else { shared.clone() };
             calls.push(world::spawn(self.op.count(client, stats.clone())));

@@ -11,6 +11,9 @@ use crate::scenario::{
 
 const CLIENTS_MAX: u32 = 64;
 
+/// The highest rate of a flood, in calls per second.
+const FLOOD_RATE_MAX: u32 = 5_000;
+
 /// Some clients have to write so often, or a recovery cannot be told from an outage.
 const SOLE_PAUSE_MS_MAX: u64 = 500;
 
@@ -26,6 +29,17 @@ pub enum Api {
 }
 
 const APIS: [(&str, Api); 3] = [("native", Api::Native), ("etcd", Api::Etcd), ("both", Api::Both)];
+
+/// What a flooding client sends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FloodCall {
+    /// Writes of one key.
+    Put,
+    /// Linearizable lists of a prefix.
+    List,
+}
+
+const FLOOD_CALLS: [(&str, FloodCall); 2] = [("put", FloodCall::Put), ("list", FloodCall::List)];
 
 /// Which clients run where a file does not say so.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -90,6 +104,10 @@ pub struct Workload {
     pub compactors: u32,
     /// The clients that read old revisions.
     pub history_readers: u32,
+    /// The calls per second of a client that does not wait for responses; 0 for no such client.
+    pub flood_rate: u32,
+    /// What that client sends.
+    pub flood_call: FloodCall,
     /// The pause between two of their reads, in milliseconds. No file sets this or what follows.
     pub history_pause_ms: RangeInclusive<u64>,
     /// The pause of a local writer after a failed call, in milliseconds.
@@ -127,6 +145,8 @@ impl Default for Workload {
             removes_locks: false,
             compactors: 0,
             history_readers: 0,
+            flood_rate: 0,
+            flood_call: FloodCall::Put,
             history_pause_ms: 20..=120,
             local_retry_ms: 20..=60,
             has_local_readers: false,
@@ -182,12 +202,18 @@ impl Workload {
             removes_locks: table.read("lock_removals", Field::switch)?.unwrap_or_default(),
             compactors: count("compactors", 0, default.compactors)?,
             history_readers: count("history_readers", 0, default.history_readers)?,
+            flood_rate: table
+                .read("flood_rate", |field| field.count(0..=FLOOD_RATE_MAX))?
+                .unwrap_or_default(),
+            flood_call: table
+                .read("flood_call", |field| field.choice("call", &FLOOD_CALLS))?
+                .unwrap_or(default.flood_call),
             ..default
         })
     }
 
     /// All keys, with their values as TOML.
-    fn entries(&self) -> [(&'static str, String); 17] {
+    fn entries(&self) -> [(&'static str, String); 19] {
         let api = APIS.iter().filter(|(_name, api)| *api == self.api);
         [
             ("mix", self.mix.iter().map(|mix| format!("{:?}", mix.name())).collect()),
@@ -207,6 +233,8 @@ impl Workload {
             ("lock_removals", self.removes_locks.to_string()),
             ("compactors", self.compactors.to_string()),
             ("history_readers", self.history_readers.to_string()),
+            ("flood_rate", self.flood_rate.to_string()),
+            ("flood_call", format!("{:?}", FLOOD_CALLS[self.flood_call as usize].0)),
         ]
     }
 }
