@@ -31,6 +31,14 @@ impl Credentials {
         Self(value)
     }
 
+    /// The user name and the password, unless these credentials are a token.
+    #[must_use]
+    pub fn name_and_password(&self) -> Option<(String, String)> {
+        let pair = STANDARD.decode(self.0.as_bytes().strip_prefix(b"Basic ")?).ok()?;
+        let (name, password) = str::from_utf8(&pair).ok()?.split_once(':')?;
+        Some((name.to_owned(), password.to_owned()))
+    }
+
     /// The value of the header `Authorization`. It contains the password.
     #[must_use]
     pub const fn header(&self) -> &HeaderValue {
@@ -46,6 +54,7 @@ mod tests {
     fn credentials_are_sent_and_not_shown() {
         let credentials = Credentials::new("ann", "secret");
         assert_eq!(credentials.header(), "Basic YW5uOnNlY3JldA==");
+        assert_eq!(credentials.name_and_password(), Some(("ann".to_owned(), "secret".to_owned())));
         for shown in [format!("{credentials:?}"), format!("{:?}", credentials.header())] {
             assert!(!shown.contains("YW5u"), "{shown}");
         }

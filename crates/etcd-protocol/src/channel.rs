@@ -36,6 +36,12 @@ pub struct Channel {
 }
 
 impl Channel {
+    /// The same connection, with the token of a login.
+    #[must_use]
+    pub fn with_token(self, token: HeaderValue) -> Self {
+        Self { token: Some(token), ..self }
+    }
+
     /// Starts HTTP/2 on the stream that `connect` opens.
     ///
     /// # Errors

@@ -5,12 +5,13 @@ use std::{io, ops::Range};
 use anyhow::{Context, ensure};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use mainstay_client::Credentials;
 use mainstay_etcd_protocol::{
     channel::Channel,
     etcdserverpb::{
-        DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest, WatchCreateRequest,
-        WatchRequest, WatchResponse, kv_client::KvClient, request_op, watch_client::WatchClient,
-        watch_request::RequestUnion,
+        AuthenticateRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+        WatchCreateRequest, WatchRequest, WatchResponse, auth_client::AuthClient,
+        kv_client::KvClient, request_op, watch_client::WatchClient, watch_request::RequestUnion,
     },
 };
 use tonic::{Status, Streaming, codegen::http::Uri};
@@ -34,12 +35,20 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects to the endpoint with this index.
+    /// Connects to the endpoint with this index, and logs in if the plan has a user.
     pub(crate) async fn open(plan: &LoadPlan, index: usize) -> io::Result<Self> {
         let endpoint = plan.endpoint(index);
-        let origin = endpoint.to_string().parse().map_err(io::Error::other)?;
+        let origin: Uri = endpoint.to_string().parse().map_err(io::Error::other)?;
         let channel = Channel::open(endpoint.connect(plan.net.as_ref()), None).await?;
-        Ok(Self { channel, origin })
+        let Some((name, password)) =
+            plan.credentials.as_ref().and_then(Credentials::name_and_password)
+        else {
+            return Ok(Self { channel, origin });
+        };
+        let mut auth = AuthClient::with_origin(channel.clone(), origin.clone());
+        let login = auth.authenticate(AuthenticateRequest { name, password }).await;
+        let token = login.map_err(|status| io::Error::other(status.message()))?.into_inner().token;
+        Ok(Self { channel: channel.with_token(token.parse().map_err(io::Error::other)?), origin })
     }
 
     pub(crate) fn kv(&self) -> EtcdKvClient {

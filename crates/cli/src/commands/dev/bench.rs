@@ -112,7 +112,7 @@ fn parse_measured_time(text: &str) -> Result<Duration, String> {
 }
 
 /// Refuses what the chosen API does not support.
-fn check_api(arguments: &BenchArguments, has_user: bool) -> Result<(), UsageError> {
+fn check_api(arguments: &BenchArguments) -> Result<(), UsageError> {
     let BenchArguments { api, mode, connections, streams, one_key_each, deaf, .. } = arguments;
     let why = match api {
         TargetApi::Native if connections.or(*streams).is_some() || *one_key_each || *deaf > 0 => {
@@ -126,7 +126,7 @@ fn check_api(arguments: &BenchArguments, has_user: bool) -> Result<(), UsageErro
         TargetApi::Native if matches!(mode, LoadMode::Kubernetes | LoadMode::FanOut) => {
             format!("--mode {} needs --api etcd", mode.name())
         }
-        TargetApi::Etcd if has_user => "--user needs --api native".to_owned(),
+
         _ => return Ok(()),
     };
     Err(UsageError(why))
@@ -137,7 +137,7 @@ fn plan(
     client: &Client,
     cluster: &ClusterArguments,
 ) -> anyhow::Result<LoadPlan> {
-    check_api(arguments, client.credentials().is_some())?;
+    check_api(arguments)?;
     let keys = match arguments.mode {
         LoadMode::Cas => CAS_KEYS,
         LoadMode::Kubernetes => PODS,
